@@ -1,6 +1,6 @@
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
-import { PACKED_FLAGS } from "./sim/cli/pack.ts";
+import { BUNDLE_V8_FLAGS } from "./sim/cli/pack.ts";
 
 // Each program of a test would read them at its start, which takes longer than the rest of it; nothing here speaks TLS.
 delete process.env["NODE_EXTRA_CA_CERTS"];
@@ -51,7 +51,7 @@ export default defineConfig({
     testTimeout: 60_000,
     hookTimeout: 60_000,
     pool: "forks",
-    execArgv: [...PACKED_FLAGS],
+    execArgv: [...BUNDLE_V8_FLAGS],
     isolate: false, // a process reads the kernel once, not for each file
     maxWorkers: 3, // tests with real servers wait a third of their time
     sequence: { sequencer: LongestFirst },

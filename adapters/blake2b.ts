@@ -15,29 +15,29 @@ const DIGEST_BYTES = 32;
 /** Shared library names for the two ABI versions that libsodium has had since 2017. */
 const LIBRARIES = ["libsodium.so.23", "libsodium.so.26"];
 /** Test vector: the digest of "abc" from `b2sum -l 256`. RFC 7693 only has a 512-bit vector. */
-const ABC = "bddd813c634239723171ef3fee98579b94964e3bb1cb3e427262c8c068d52319";
+const ABC_DIGEST_HEX = "bddd813c634239723171ef3fee98579b94964e3bb1cb3e427262c8c068d52319";
 
 /** @param native  pass false to use WebAssembly even if libsodium is installed */
 export async function createBlake2b(
   native = process.env["CIRUELA_NO_SODIUM"] === undefined,
 ): Promise<Blake2b> {
-  const found = native ? loadSodium() : null;
-  if (found !== null) return found;
+  const sodiumHash = native ? loadSodium() : null;
+  if (sodiumHash !== null) return sodiumHash;
   const hasher = await createBLAKE2b(DIGEST_BYTES * 8);
   return (bytes, into, at) => into.set(hasher.init().update(bytes).digest("binary"), at);
 }
 
 export function loadSodium(names: readonly string[] = LIBRARIES): Blake2b | null {
   for (const name of names) {
-    const hash = loadFrom(name);
-    const made = new Uint8Array(DIGEST_BYTES);
-    hash?.(Buffer.from("abc"), made, 0);
-    if (hash !== null && equalBytes(made, Buffer.from(ABC, "hex"))) return hash;
+    const hash = loadLibrary(name);
+    const digest = new Uint8Array(DIGEST_BYTES);
+    hash?.(Buffer.from("abc"), digest, 0);
+    if (hash !== null && equalBytes(digest, Buffer.from(ABC_DIGEST_HEX, "hex"))) return hash;
   }
   return null;
 }
 
-function loadFrom(name: string): Blake2b | null {
+function loadLibrary(name: string): Blake2b | null {
   try {
     const sodium = koffi.load(name);
     if (sodium.func("int sodium_init()")() < 0) return null;

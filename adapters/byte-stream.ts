@@ -10,7 +10,7 @@ import type { Readable } from "node:stream";
 import { isatty, ReadStream } from "node:tty";
 
 /** @throws if the file cannot be opened; read errors are emitted by the stream */
-export function streamOf(file: PathLike): Readable {
+export function openReadStream(file: PathLike): Readable {
   const fd = openSync(file, constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
   if (isatty(fd)) return new ReadStream(fd);
   if (fstatSync(fd).isFIFO()) return new Socket({ fd, readable: true, writable: false });

@@ -11,7 +11,7 @@ export type SystemClock = Clock & { close(): void };
 export function createClock(wall: () => number = Date.now): SystemClock {
   let timer: NodeJS.Timeout | null = null;
   let timerAt = -1;
-  let ringing: (() => void) | null = null;
+  let onAlarm: (() => void) | null = null;
 
   function cancel(): void {
     if (timer !== null) clearTimeout(timer);
@@ -20,16 +20,16 @@ export function createClock(wall: () => number = Date.now): SystemClock {
 
   return {
     now: () => now(wall),
-    setAlarm(at, ring) {
-      ringing = ring;
+    setAlarm(at, callback) {
+      onAlarm = callback;
       if (timer !== null && timerAt === at) return; // Most events do not change the alarm time.
       cancel();
       timerAt = at;
-      const wait = Math.min(Math.max(at - performance.now(), 0), TIMER_MS_MAX);
+      const delayMs = Math.min(Math.max(at - performance.now(), 0), TIMER_MS_MAX);
       timer = setTimeout(() => {
         timer = null;
-        ringing?.();
-      }, Math.ceil(wait));
+        onAlarm?.();
+      }, Math.ceil(delayMs));
     },
     close: cancel,
   };

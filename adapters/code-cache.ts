@@ -11,14 +11,14 @@ import { cachedDataVersionTag } from "node:v8";
 import * as zlib from "node:zlib";
 import { closeQuietly, removeQuietly } from "./os-error.ts";
 
-const OFF = "CIRUELA_NO_CODE_CACHE";
-const SUM_BYTES = 4;
+const DISABLE_VARIABLE = "CIRUELA_NO_CODE_CACHE";
+const CHECKSUM_BYTES = 4;
 const OTHERS_WRITE = 0o022;
 /** Each file is 1 to 2 MiB. For each version and set of flags, a server needs three files and a client one. */
 const FILES_MAX = 16;
 
 /** A candidate cache directory with its required owner. The directory is only created if `ancestor` already exists. */
-type Place = {
+type CacheLocation = {
   readonly directory: string;
   readonly owner: number;
   readonly ancestor: string;
@@ -49,28 +49,28 @@ export function codeCacheOf(
 ): CodeCache | null {
   const user = process.geteuid?.();
   const crc32 = "crc32" in zlib ? zlib.crc32 : null; // Node 22.0 and 22.1 have no `zlib.crc32`.
-  if (user === undefined || crc32 === null || environment[OFF] !== undefined) return null;
+  if (user === undefined || crc32 === null || environment[DISABLE_VARIABLE] !== undefined) return null;
   const key = crc32(text);
   const name = [basename(program, ".js"), hex(key), hex(cachedDataVersionTag())].join("-");
-  const places = placesOf(program, user, environment);
+  const locations = cacheLocationsOf(program, user, environment);
 
   return {
     read() {
-      for (const place of places) {
-        const bytes = readOwned(place, name);
-        if (bytes === null || bytes.length <= SUM_BYTES) continue;
-        const code = bytes.subarray(0, -SUM_BYTES);
+      for (const location of locations) {
+        const bytes = readTrustedFile(location, name);
+        if (bytes === null || bytes.length <= CHECKSUM_BYTES) continue;
+        const code = bytes.subarray(0, -CHECKSUM_BYTES);
         if (crc32(code, key) === bytes.readUInt32LE(code.length)) return code;
       }
       return null;
     },
     writer() {
-      const place = places.find((each) => each.owner === user && isMade(each));
-      if (place === undefined) return null;
+      const location = locations.find((each) => each.owner === user && ensureDirectory(each));
+      if (location === undefined) return null;
       return (code) => {
-        const sum = Buffer.alloc(SUM_BYTES);
-        sum.writeUInt32LE(crc32(code, key));
-        writeWhole(place.directory, name, [code, sum]);
+        const checksum = Buffer.alloc(CHECKSUM_BYTES);
+        checksum.writeUInt32LE(crc32(code, key));
+        writeAndPrune(location.directory, name, [code, checksum]);
       };
     },
   };
@@ -80,20 +80,20 @@ function hex(number: number): string {
   return number.toString(16).padStart(8, "0");
 }
 
-function placesOf(program: string, user: number, environment: Environment): readonly Place[] {
+function cacheLocationsOf(program: string, user: number, environment: Environment): readonly CacheLocation[] {
   const dist = dirname(dirname(program));
-  const beside = { directory: join(dist, "cache"), owner: ownerOf(dist), ancestor: dist, mode: 0o755 };
+  const nextToProgram = { directory: join(dist, "cache"), owner: ownerOf(dist), ancestor: dist, mode: 0o755 };
   const { CACHE_DIRECTORY: service, XDG_CACHE_HOME: caches, HOME: home } = environment;
-  const own = (above: string, ...names: readonly string[]): Place => ({
-    directory: join(above, ...names, "code"),
+  const userLocation = (ancestor: string, ...names: readonly string[]): CacheLocation => ({
+    directory: join(ancestor, ...names, "code"),
     owner: user,
-    ancestor: above,
+    ancestor,
     mode: 0o700,
   });
-  if (service) return [beside, own(service)]; // systemd sets CACHE_DIRECTORY.
+  if (service) return [nextToProgram, userLocation(service)]; // systemd sets CACHE_DIRECTORY.
   // The XDG specification says to ignore relative paths.
-  if (caches?.startsWith("/")) return [beside, own(caches, "ciruela")];
-  return home ? [beside, own(home, ".cache", "ciruela")] : [beside];
+  if (caches?.startsWith("/")) return [nextToProgram, userLocation(caches, "ciruela")];
+  return home ? [nextToProgram, userLocation(home, ".cache", "ciruela")] : [nextToProgram];
 }
 
 /** Returns -1, which matches no user, if the directory cannot be examined. */
@@ -105,16 +105,16 @@ function ownerOf(directory: string): number {
   }
 }
 
-function isOwned(found: fs.Stats, owner: number): boolean {
-  return found.uid === owner && (found.mode & OTHERS_WRITE) === 0;
+function isTrusted(stats: fs.Stats, owner: number): boolean {
+  return stats.uid === owner && (stats.mode & OTHERS_WRITE) === 0;
 }
 
-function readOwned({ directory: folder, owner }: Place, name: string): Buffer | null {
+function readTrustedFile({ directory, owner }: CacheLocation, name: string): Buffer | null {
   let fd: number | null = null;
   try {
-    if (!isOwned(fs.statSync(folder), owner)) return null;
-    fd = fs.openSync(join(folder, name), "r");
-    return isOwned(fs.fstatSync(fd), owner) ? fs.readFileSync(fd) : null;
+    if (!isTrusted(fs.statSync(directory), owner)) return null;
+    fd = fs.openSync(join(directory, name), "r");
+    return isTrusted(fs.fstatSync(fd), owner) ? fs.readFileSync(fd) : null;
   } catch {
     return null; // The file is missing, or this user cannot read it.
   } finally {
@@ -126,28 +126,28 @@ function readOwned({ directory: folder, owner }: Place, name: string): Buffer | 
  * Creates the cache directory if needed and returns true if it is usable. Root creates nothing in another user's home
  * directory.
  */
-function isMade({ directory: folder, owner, ancestor: above, mode }: Place): boolean {
+function ensureDirectory({ directory, owner, ancestor, mode }: CacheLocation): boolean {
   try {
-    if (fs.statSync(above).uid !== owner) return false;
-    fs.mkdirSync(folder, { recursive: true, mode });
-    fs.accessSync(folder, fs.constants.W_OK);
-    return isOwned(fs.statSync(folder), owner);
+    if (fs.statSync(ancestor).uid !== owner) return false;
+    fs.mkdirSync(directory, { recursive: true, mode });
+    fs.accessSync(directory, fs.constants.W_OK);
+    return isTrusted(fs.statSync(directory), owner);
   } catch {
     return false;
   }
 }
 
-function writeWhole(folder: string, name: string, parts: readonly Buffer[]): void {
-  const young = join(folder, `${name}.${process.pid}`);
+function writeAndPrune(directory: string, name: string, parts: readonly Buffer[]): void {
+  const temporary = join(directory, `${name}.${process.pid}`);
   try {
-    fs.writeFileSync(young, Buffer.concat(parts), { mode: 0o644 });
-    fs.renameSync(young, join(folder, name));
+    fs.writeFileSync(temporary, Buffer.concat(parts), { mode: 0o644 });
+    fs.renameSync(temporary, join(directory, name));
     const times = fs
-      .readdirSync(folder)
-      .map((each) => [each, fs.statSync(join(folder, each)).mtimeMs] as const);
+      .readdirSync(directory)
+      .map((each) => [each, fs.statSync(join(directory, each)).mtimeMs] as const);
     const old = times.toSorted(([, a], [, b]) => b - a).slice(FILES_MAX);
-    for (const [each] of old) fs.rmSync(join(folder, each), { force: true });
+    for (const [each] of old) fs.rmSync(join(directory, each), { force: true });
   } catch {
-    removeQuietly(young); // The next start will try again.
+    removeQuietly(temporary); // The next start will try again.
   }
 }

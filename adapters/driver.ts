@@ -14,15 +14,15 @@ import type { Machine, Ports } from "./port.ts";
 export type Driver = { feed(event: Event): void };
 
 export function createDriver(machine: Machine, ports: Ports): Driver {
-  const waiting: Event[] = [];
+  const queue: Event[] = [];
   let busy = false;
 
   function feed(event: Event): void {
-    waiting.push(event);
+    queue.push(event);
     if (busy) return;
     busy = true;
     try {
-      for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
+      for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
         for (const effect of machine.step(next, ports.clock.now())) perform(effect);
       }
     } finally {
@@ -37,29 +37,29 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
 
   // These callbacks are created outside `perform`, because a closure created there would keep the effect's bytes alive
   // until completion.
-  function sent(conn: ConnId): () => void {
+  function onSent(conn: ConnId): () => void {
     return () => feed({ kind: "sent", conn });
   }
-  function stored(op: OpId): (result: DiskResult) => void {
+  function onDiskDone(op: OpId): (result: DiskResult) => void {
     return (result) => feed({ kind: "disk_done", op, result });
   }
-  function moves(op: OpId): () => void {
+  function onDiskProgress(op: OpId): () => void {
     return () => feed({ kind: "disk_moves", op });
   }
-  function verified(op: OpId): (holds: readonly boolean[]) => void {
+  function onVerified(op: OpId): (holds: readonly boolean[]) => void {
     return (holds) => feed({ kind: "verified", op, holds });
   }
-  function digested(op: OpId): (digest: Digest) => void {
+  function onDigested(op: OpId): (digest: Digest) => void {
     return (digest) => feed({ kind: "digested", op, digest });
   }
-  function resolved(op: OpId): (addresses: readonly Address[]) => void {
+  function onResolved(op: OpId): (addresses: readonly Address[]) => void {
     return (addresses) => feed({ kind: "resolved", op, addresses });
   }
-  function got(op: OpId): Parameters<Ports["pages"]["get"]>[2] {
+  function onHttpResponse(op: OpId): Parameters<Ports["pages"]["get"]>[2] {
     return (body, date, info) =>
       feed({ kind: "http_got", op, body, ...info, ...(date === undefined ? {} : { date }) });
   }
-  function signed(op: OpId, timestamp: number): (signatures: readonly (readonly Uint8Array[])[]) => void {
+  function onSigned(op: OpId, timestamp: number): (signatures: readonly (readonly Uint8Array[])[]) => void {
     return (signatures) => feed({ kind: "signed", op, timestamp, signatures });
   }
 
@@ -73,24 +73,24 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
         return ports.links.send(
           effect.conn,
           effect.bytes,
-          effect.told ? sent(effect.conn) : undefined,
+          effect.told ? onSent(effect.conn) : undefined,
           effect.asksIndex,
         );
       case "close":
         return ports.links.close(effect.conn);
       case "disk":
-        return ports.storage.run(effect.request, stored(effect.op), moves(effect.op));
+        return ports.storage.run(effect.request, onDiskDone(effect.op), onDiskProgress(effect.op));
       case "verify":
-        return ports.verifier.verify(effect.checks, verified(effect.op));
+        return ports.verifier.verify(effect.checks, onVerified(effect.op));
       case "digest":
-        return ports.digester.digest(effect.bytes, digested(effect.op));
+        return ports.digester.digest(effect.bytes, onDigested(effect.op));
       case "resolve":
-        return ports.names.resolve(effect.name, resolved(effect.op), effect.port);
+        return ports.names.resolve(effect.name, onResolved(effect.op), effect.port);
       case "http_get":
         return ports.pages.get(
           effect.address,
           effect.path,
-          got(effect.op),
+          onHttpResponse(effect.op),
           effect.tls,
           effect.extendedTimeout,
         );
@@ -103,7 +103,7 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
         return ports.hooks?.end(effect.op);
       case "sign":
         assert(ports.signer !== undefined, "only an uploader emits sign effects");
-        return ports.signer.sign(effect.payloads, signed(effect.op, effect.timestamp));
+        return ports.signer.sign(effect.payloads, onSigned(effect.op, effect.timestamp));
       case "report":
         assert(ports.reporter !== undefined, "only an uploader emits report effects");
         return ports.reporter.report(effect.report);

@@ -10,8 +10,8 @@ export function disableFeatureOption(): Option {
     `disable an extension to the 0.6.12 protocol (${NAMES}); can be repeated`,
   )
     .default([], "none")
-    .argParser((text: string, before: Features): Features => {
+    .argParser((text: string, previous: Features): Features => {
       if (!isFeature(text)) throw new InvalidArgumentError(`Known features: ${NAMES}.`);
-      return before.includes(text) ? before : [...before, text];
+      return previous.includes(text) ? previous : [...previous, text];
     });
 }

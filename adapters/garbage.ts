@@ -9,29 +9,29 @@
  */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { free } from "./net/own-frame.ts";
+import { freeBuffer } from "./net/own-frame.ts";
 
-const LOOK_BYTES = 24 * 1024 * 1024;
+const COLLECT_THRESHOLD_BYTES = 24 * 1024 * 1024;
 /** Buffers below this size are left to V8's normal garbage collection. */
-const LARGE_BYTES = 1024 * 1024;
+const LARGE_BUFFER_BYTES = 1024 * 1024;
 /**
- * Delay before an idle thread collects less than `LOOK_BYTES` of garbage. It lets consecutive updates share one
+ * Delay before an idle thread collects less than `COLLECT_THRESHOLD_BYTES` of garbage. It lets consecutive updates share one
  * collection.
  */
-const KEPT_MS = 8_000;
+const IDLE_COLLECT_DELAY_MS = 8_000;
 
 /** A tracked buffer. `collections` is the number of collections that the thread had run when the buffer was allocated. */
-export type Tracked = {
+export type TrackedBuffer = {
   readonly buffer: WeakRef<ArrayBuffer>;
   readonly bytes: number;
   readonly collections: number;
 };
 
-export type Garbage = {
+export type BufferReleaser = {
   /** Starts tracking a buffer that a storage routine has allocated. Returns an empty list for a small buffer. */
-  readonly track: (buffer: ArrayBuffer) => readonly Tracked[];
+  readonly track: (buffer: ArrayBuffer) => readonly TrackedBuffer[];
   /** Frees the buffers of a finished routine, except those that were transferred to another thread. */
-  readonly free: (spent: readonly Tracked[]) => void;
+  readonly free: (buffers: readonly TrackedBuffer[]) => void;
   /** Accounts for shared memory that this thread references. Each name is counted once per collection. */
   readonly trackShared: (name: string, bytes: number) => void;
   /**
@@ -43,52 +43,52 @@ export type Garbage = {
   readonly onIdle: () => void;
 };
 
-export function createGarbage(keptMs = KEPT_MS): Garbage {
+export function createBufferReleaser(idleDelayMs = IDLE_COLLECT_DELAY_MS): BufferReleaser {
   const names = new Set<string>();
-  let unseen = 0;
-  let looks = 0;
-  let isLookOwed = false;
+  let uncollectedBytes = 0;
+  let collections = 0;
+  let isCollectionPending = false;
   let timer: NodeJS.Timeout | null = null;
   let collect: (() => void) | null = null;
 
-  function look(): void {
+  function runCollection(): void {
     if (timer !== null) clearTimeout(timer);
     timer = null;
-    unseen = 0;
-    looks += 1;
+    uncollectedBytes = 0;
+    collections += 1;
     names.clear();
-    collect ??= collector();
+    collect ??= exposeGc();
     collect();
   }
 
   return {
     track(buffer) {
       const bytes = buffer.byteLength;
-      if (bytes < LARGE_BYTES) return [];
-      unseen += bytes;
-      return [{ buffer: new WeakRef(buffer), bytes, collections: looks }];
+      if (bytes < LARGE_BUFFER_BYTES) return [];
+      uncollectedBytes += bytes;
+      return [{ buffer: new WeakRef(buffer), bytes, collections }];
     },
-    free(spent) {
-      for (const each of spent) {
+    free(buffers) {
+      for (const each of buffers) {
         const buffer = each.buffer.deref();
-        if (buffer !== undefined && buffer.byteLength > 0) free(buffer);
-        if (each.collections === looks) unseen -= each.bytes;
+        if (buffer !== undefined && buffer.byteLength > 0) freeBuffer(buffer);
+        if (each.collections === collections) uncollectedBytes -= each.bytes;
       }
     },
     trackShared(name, bytes) {
-      if (bytes < LARGE_BYTES || names.has(name)) return;
+      if (bytes < LARGE_BUFFER_BYTES || names.has(name)) return;
       names.add(name);
-      unseen += bytes;
+      uncollectedBytes += bytes;
     },
     onYield() {
-      if (unseen < LOOK_BYTES) return;
-      look();
-      isLookOwed = true;
+      if (uncollectedBytes < COLLECT_THRESHOLD_BYTES) return;
+      runCollection();
+      isCollectionPending = true;
     },
     onIdle() {
-      if (unseen >= LOOK_BYTES || isLookOwed) look();
-      else if (unseen > 0) timer ??= setTimeout(look, keptMs).unref();
-      isLookOwed = false;
+      if (uncollectedBytes >= COLLECT_THRESHOLD_BYTES || isCollectionPending) runCollection();
+      else if (uncollectedBytes > 0) timer ??= setTimeout(runCollection, idleDelayMs).unref();
+      isCollectionPending = false;
     },
   };
 }
@@ -97,7 +97,7 @@ export function createGarbage(keptMs = KEPT_MS): Garbage {
  * Returns V8's `gc` function, which exists only in contexts created under `--expose-gc`. The flag is process-wide, so
  * no thread may clear it.
  */
-function collector(): () => void {
+function exposeGc(): () => void {
   setFlagsFromString("--expose-gc");
   return runInNewContext("gc") as () => void;
 }

@@ -6,7 +6,7 @@ import { writeSync } from "node:fs";
 import { osErrorName } from "./os-error.ts";
 
 const BACKLOG_BYTES_MAX = 1024 * 1024;
-const AGAIN_MS = 50;
+const RETRY_MS = 50;
 
 export type LineSink = {
   /** Writes a whole line. If the backlog is full, the line is dropped and counted. */
@@ -19,44 +19,44 @@ export function createLineSink(fd: number): LineSink {
   let backlogBytes = 0;
   let dropped = 0;
   let timer: NodeJS.Timeout | null = null;
-  let gone = false;
+  let isClosed = false;
 
   /** Writes as much as possible without blocking, and returns the unwritten remainder. */
-  function push(bytes: Buffer): Buffer {
-    let rest = bytes;
-    while (rest.length > 0) {
+  function tryWrite(bytes: Buffer): Buffer {
+    let remaining = bytes;
+    while (remaining.length > 0) {
       try {
-        rest = rest.subarray(writeSync(fd, rest));
+        remaining = remaining.subarray(writeSync(fd, remaining));
       } catch (error) {
         const code = osErrorName(error);
-        if (code === "EAGAIN") return rest;
+        if (code === "EAGAIN") return remaining;
         // A logging failure must not stop the server. A closed descriptor is permanent, but after a disk error the next
         // line tries again.
-        if (code === "EPIPE" || code === "EBADF") gone = true;
+        if (code === "EPIPE" || code === "EBADF") isClosed = true;
         return Buffer.alloc(0);
       }
     }
-    return rest;
+    return remaining;
   }
 
   function drain(): void {
     timer = null;
-    const rest = push(Buffer.concat(backlog));
-    backlog = rest.length > 0 ? [rest] : [];
-    backlogBytes = rest.length;
-    if (rest.length > 0) timer = setTimeout(drain, AGAIN_MS);
+    const remaining = tryWrite(Buffer.concat(backlog));
+    backlog = remaining.length > 0 ? [remaining] : [];
+    backlogBytes = remaining.length;
+    if (remaining.length > 0) timer = setTimeout(drain, RETRY_MS);
   }
 
   return {
     write(line) {
-      if (gone) return;
+      if (isClosed) return;
       const bytes = Buffer.from(line);
       if (timer === null) {
-        const rest = push(bytes);
-        if (rest.length === 0) return;
-        backlog = [rest];
-        backlogBytes = rest.length;
-        timer = setTimeout(drain, AGAIN_MS);
+        const remaining = tryWrite(bytes);
+        if (remaining.length === 0) return;
+        backlog = [remaining];
+        backlogBytes = remaining.length;
+        timer = setTimeout(drain, RETRY_MS);
       } else if (backlogBytes + bytes.length <= BACKLOG_BYTES_MAX) {
         backlog.push(bytes);
         backlogBytes += bytes.length;

@@ -5,33 +5,33 @@
  * rate-limited, and the number of suppressed lines is logged.
  */
 import { pino } from "pino";
-import { type TraceFields, type FieldsOf, type LogEvent, rowOf } from "../kernel/log-events.ts";
+import { type TraceFields, type LogFieldsOf, type LogEvent, logEventSpecOf } from "../kernel/log-events.ts";
 import { BoundedMap } from "./bounded-map.ts";
-import { escaped } from "./printable.ts";
+import { escapeForTerminal } from "./printable.ts";
 import { fingerprintOf } from "./keys/public.ts";
 import type { Tracer } from "./port.ts";
 
 const VALUE_CHARACTERS_MAX = 256;
 /** Limit for the server's own messages. It is higher because they end with the remedy. */
-const SENTENCE_CHARACTERS_MAX = 4_096;
-const SENTENCES: ReadonlySet<string> = new Set(["what", "problem", "warning"]);
+const MESSAGE_CHARACTERS_MAX = 4_096;
+const MESSAGE_FIELDS: ReadonlySet<string> = new Set(["what", "problem", "warning"]);
 const WINDOW_MS = 10_000;
 const SAME_LINES_MAX = 5; // Limit per window for one event with identical fields.
 const EVENT_LINES_MAX = 1_000; // Limit per window for one event with any fields: 100 per second.
-const HELD_BACK: LogEvent = "lines_held_back";
-const NAMES_MAX = 4_096; // Maximum number of distinct lines and events that the rate limiter tracks.
+const SUPPRESSED_EVENT: LogEvent = "lines_held_back";
+const RATE_LIMIT_KEYS_MAX = 4_096; // Maximum number of distinct lines and events that the rate limiter tracks.
 
 export type LogLevel = "trace" | "debug" | "info" | "warn" | "error" | "silent";
 const LEVELS: readonly LogLevel[] = ["trace", "debug", "info", "warn", "error", "silent"];
 
-function levelOf(mark: string, fields: TraceFields): LogLevel {
-  const row = rowOf(mark);
+function levelOf(eventName: string, fields: TraceFields): LogLevel {
+  const row = logEventSpecOf(eventName);
   return ("peer" in fields ? row?.levelOfPeers : null) ?? row?.level ?? "info";
 }
 
 /** Logger for events that the server emits outside its kernel. */
 export type Log = {
-  trace<Event extends LogEvent>(event: Event, fields: FieldsOf<Event>): void;
+  trace<Event extends LogEvent>(event: Event, fields: LogFieldsOf<Event>): void;
 };
 
 export type LogOptions = {
@@ -43,7 +43,7 @@ export type LogOptions = {
   readonly mono: () => number;
 };
 
-type Window = { readonly until: number; count: number; suppressed: number };
+type RateLimitWindow = { readonly until: number; count: number; suppressed: number };
 
 export function createLog(options: LogOptions): Tracer {
   const logger = pino(
@@ -54,26 +54,26 @@ export function createLog(options: LogOptions): Tracer {
       timestamp: () => `,"time":"${new Date().toISOString()}"`,
       formatters: { level: (level) => ({ level }) },
     },
-    { write: (line) => options.write(`${escaped(line.trimEnd())}\n`) },
+    { write: (line) => options.write(`${escapeForTerminal(line.trimEnd())}\n`) },
   );
-  const windows = new BoundedMap<Window>(NAMES_MAX);
+  const windows = new BoundedMap<RateLimitWindow>(RATE_LIMIT_KEYS_MAX);
 
-  function write(mark: string, fields: TraceFields): void {
-    const level = levelOf(mark, fields);
+  function write(eventName: string, fields: TraceFields): void {
+    const level = levelOf(eventName, fields);
     if (level === "silent") return;
-    logger[level](fields, mark);
+    logger[level](fields, eventName);
   }
 
   /**
    * Applies the rate limit, and returns false if the line must be suppressed. The first line after a window ends also
    * logs how many were suppressed.
    */
-  function admit(name: string, linesMax: number, told: TraceFields): boolean {
+  function admit(name: string, linesMax: number, summaryFields: TraceFields): boolean {
     const now = options.mono();
     const window = windows.get(name);
     if (window === undefined || now >= window.until) {
       if (window !== undefined && window.suppressed > 0) {
-        logger.warn({ ...told, held: window.suppressed, window_ms: WINDOW_MS }, HELD_BACK);
+        logger.warn({ ...summaryFields, held: window.suppressed, window_ms: WINDOW_MS }, SUPPRESSED_EVENT);
       }
       windows.delete(name); // Re-insert the key so that it is evicted last.
       windows.set(name, { until: now + WINDOW_MS, count: 1, suppressed: 0 });
@@ -86,13 +86,16 @@ export function createLog(options: LogOptions): Tracer {
   }
 
   return {
-    trace(mark, fields) {
-      const level = levelOf(mark, fields);
+    trace(eventName, fields) {
+      const level = levelOf(eventName, fields);
       if (!logger.isLevelEnabled(level)) return;
-      const shown = shownFields(fields, options.machine);
-      if (!admit(mark, EVENT_LINES_MAX, { of: mark })) return;
-      if (!admit(`${mark} ${JSON.stringify(shown)}`, SAME_LINES_MAX, { of: mark, ...shown })) return;
-      write(mark, shown);
+      const sanitised = sanitiseFields(fields, options.machine);
+      if (!admit(eventName, EVENT_LINES_MAX, { of: eventName })) return;
+      if (
+        !admit(`${eventName} ${JSON.stringify(sanitised)}`, SAME_LINES_MAX, { of: eventName, ...sanitised })
+      )
+        return;
+      write(eventName, sanitised);
     },
   };
 }
@@ -118,18 +121,18 @@ const RESERVED = new Set(["event", "level", "time"]);
  * Prepares fields for output: truncates values, renames reserved keys, and omits a machine ID that every line already
  * carries.
  */
-function shownFields(fields: TraceFields, machine: string | null): TraceFields {
+function sanitiseFields(fields: TraceFields, machine: string | null): TraceFields {
   return Object.fromEntries(
     Object.entries(fields)
       .filter(([name, value]) => name !== "machine_id" || value !== machine)
       .map(([name, value]) => [
         RESERVED.has(name) || (name === "machine_id" && machine !== null) ? `${name}_` : name,
-        typeof value === "string" ? brief(name, name === "key" ? fingerprintOf(value) : value) : value,
+        typeof value === "string" ? truncate(name, name === "key" ? fingerprintOf(value) : value) : value,
       ]),
   );
 }
 
-function brief(name: string, text: string): string {
-  const max = SENTENCES.has(name) ? SENTENCE_CHARACTERS_MAX : VALUE_CHARACTERS_MAX;
+function truncate(name: string, text: string): string {
+  const max = MESSAGE_FIELDS.has(name) ? MESSAGE_CHARACTERS_MAX : VALUE_CHARACTERS_MAX;
   return text.length <= max ? text : `${text.slice(0, max - 3).replace(/[\ud800-\udbff]$/, "")}...`;
 }

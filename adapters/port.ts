@@ -5,30 +5,30 @@
  * contract test suite covers both. A port must never make a protocol decision.
  */
 import type { SignatureCheck } from "../kernel/signature/payload.ts";
-import type { Effect, HookRun, Mark } from "../kernel/effect.ts";
-import type { HookEnd } from "../kernel/hook-report.ts";
+import type { Effect, HookRun, TraceEventName } from "../kernel/effect.ts";
+import type { HookOutcome } from "../kernel/hook-report.ts";
 import type { TraceFields } from "../kernel/log-events.ts";
 import type { Event } from "../kernel/event.ts";
 import type { Address, ConnId, Digest, MonoMs, Now, OpId, UnixMs } from "../kernel/ids.ts";
 import type { ResponseInfo } from "../kernel/relay.ts";
-import type { Report } from "../kernel/report.ts";
+import type { UploaderReport } from "../kernel/report.ts";
 import type { KeyedMode } from "../kernel/security.ts";
 import type { DiskRequest, DiskResult } from "../kernel/storage/request.ts";
 
 export type Clock = {
   now(): Now;
   /** Sets the single alarm, replacing any previous one. */
-  setAlarm(at: MonoMs, ring: () => void): void;
+  setAlarm(at: MonoMs, callback: () => void): void;
 };
 
 /** Sends UDP datagrams. If `sealed` is true, the datagram is encrypted with a cluster key. */
-export type Datagrams = { send(to: Address, bytes: Uint8Array, sealed?: boolean): void };
+export type DatagramPort = { send(to: Address, bytes: Uint8Array, sealed?: boolean): void };
 
 /**
  * Connections that carry framed, ordered messages. Opened connections, received frames and closures are delivered as
  * events.
  */
-export type Links = {
+export type ConnectionPort = {
   /** Opens a connection. If `tls` is true, the server must prove that it has a cluster key. */
   dial(conn: ConnId, address: Address, tls?: boolean): void;
   /**
@@ -41,24 +41,24 @@ export type Links = {
 
 export type Storage = {
   /**
-   * Runs a disk request. `done` is called exactly once, and requests may complete in any order. `moves` is called about
+   * Runs a disk request. `done` is called exactly once, and requests may complete in any order. `onProgress` is called about
    * once a second while a long request makes progress, but not while it is blocked in a system call.
    */
-  run(request: DiskRequest, done: (result: DiskResult) => void, moves?: () => void): void;
+  run(request: DiskRequest, done: (result: DiskResult) => void, onProgress?: () => void): void;
 };
 
 export type Digester = { digest(bytes: Uint8Array, done: (digest: Digest) => void): void };
 
 export type Verifier = {
-  verify(checks: readonly SignatureCheck[], done: (holds: readonly boolean[]) => void): void;
+  verify(checks: readonly SignatureCheck[], done: (valid: readonly boolean[]) => void): void;
 };
 
-export type Names = {
+export type NameResolver = {
   /** @param port  the port for a name that has none; defaults to the configured port */
   resolve(name: string, done: (addresses: readonly Address[]) => void, port?: number): void;
 };
 
-export type Pages = {
+export type HttpPort = {
   /** Fetches a status page over HTTP. `date` is the server's clock reading, if the response includes one. */
   get(
     address: Address,
@@ -71,7 +71,7 @@ export type Pages = {
 
 /** Runs the operator's hook commands. `done` is called exactly once for each run, even after `end`. */
 export type HookRunner = {
-  run(op: OpId, run: HookRun, done: (end: HookEnd) => void): void;
+  run(op: OpId, run: HookRun, done: (end: HookOutcome) => void): void;
   end(op: OpId): void;
 };
 
@@ -80,30 +80,30 @@ export type Signer = {
   sign(payloads: readonly Uint8Array[], done: (signatures: readonly (readonly Uint8Array[])[]) => void): void;
 };
 
-export type Reporter = { report(report: Report): void };
+export type ReportSink = { report(report: UploaderReport): void };
 
 /** Receives the blocks that were requested from a reader. */
-export type Taker = { take(block: number, given: Extract<Effect, { kind: "block" }>["given"]): void };
+export type BlockSink = { take(block: number, result: Extract<Effect, { kind: "block" }>["given"]): void };
 
-export type Tracer = { trace(mark: Mark, fields: TraceFields): void };
+export type Tracer = { trace(event: TraceEventName, fields: TraceFields): void };
 
 export type Ports = {
   readonly clock: Clock;
-  readonly datagrams: Datagrams;
-  readonly links: Links;
+  readonly datagrams: DatagramPort;
+  readonly links: ConnectionPort;
   readonly storage: Storage;
   readonly digester: Digester;
   readonly verifier: Verifier;
-  readonly names: Names;
-  readonly pages: Pages;
+  readonly names: NameResolver;
+  readonly pages: HttpPort;
   readonly tracer: Tracer;
   /** Only servers have this port. */
   readonly hooks?: HookRunner;
   /** Only uploaders have this port and the next: a server holds no private key and has no user to report to. */
   readonly signer?: Signer;
-  readonly reporter?: Reporter;
+  readonly reporter?: ReportSink;
   /** Only long-lived readers have this port. */
-  readonly taker?: Taker;
+  readonly taker?: BlockSink;
   /** Called once, when a server can accept connections or a reader can accept block requests. */
   ready?(): void;
   /** Called on a new server to persist the mode that it will use from now on. */

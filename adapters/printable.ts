@@ -9,12 +9,12 @@
 /**
  * Matches control characters, bidirectional and invisible formatting characters, line separators, and lone surrogates.
  */
-export const HARMFUL =
+export const UNSAFE_CHARACTERS =
   /[\p{Cc}\u061c\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff\ufff9-\ufffb]|\p{Surrogate}/gu;
 
 /** Replaces each character that a terminal would interpret with a visible escape sequence. */
-export function escaped(line: string): string {
-  return line.replace(HARMFUL, escapeOf);
+export function escapeForTerminal(line: string): string {
+  return line.replace(UNSAFE_CHARACTERS, escapeOf);
 }
 
 /**
@@ -22,7 +22,7 @@ export function escaped(line: string): string {
  * unescaped.
  */
 export function jsonLine(value: unknown): string {
-  return escaped(JSON.stringify(value));
+  return escapeForTerminal(JSON.stringify(value));
 }
 
 function escapeOf(character: string): string {

@@ -10,9 +10,9 @@ import { availableParallelism, cpus } from "node:os";
 import { readUtf8 } from "./utf8-file.ts";
 
 const SAMPLE_MS = 2_000;
-const UNASKED_SAMPLES = 5; // After this many intervals without a request, only every fifth sample is taken.
-const UNASKED_EACH = 5;
-const TICKS_A_SECOND = 100; // USER_HZ, which is the same on every Linux system.
+const IDLE_AFTER_SAMPLES = 5; // After this many intervals without a request, only every fifth sample is taken.
+const IDLE_SAMPLE_STRIDE = 5;
+const TICKS_PER_SECOND = 100; // USER_HZ, which is the same on every Linux system.
 const THREADS_MAX = 64;
 
 export type ThreadUsage = {
@@ -39,26 +39,26 @@ type Sample = {
 
 export function createProcessStats(sampleMs = SAMPLE_MS): ProcessStats {
   const startTime = Date.now() - Math.round(process.uptime() * 1000);
-  let before: Sample | null = null;
+  let previous: Sample | null = null;
   let last: Sample = sample();
-  let unasked = 0;
+  let idleIntervals = 0;
   const timer = setInterval(() => {
-    unasked += 1;
-    if (unasked > UNASKED_SAMPLES && unasked % UNASKED_EACH !== 0) return;
-    before = last;
+    idleIntervals += 1;
+    if (idleIntervals > IDLE_AFTER_SAMPLES && idleIntervals % IDLE_SAMPLE_STRIDE !== 0) return;
+    previous = last;
     last = sample();
   }, sampleMs);
   timer.unref();
 
   return {
     process() {
-      unasked = 0;
-      if (before === null) return null;
-      const ms = last.mono - before.mono;
+      idleIntervals = 0;
+      if (previous === null) return null;
+      const ms = last.mono - previous.mono;
       const memory = memoryBytes();
       const cores = availableParallelism();
-      const ownPercent = (last.cpuUs - before.cpuUs) / 10 / ms;
-      const from = before.io;
+      const ownPercent = (last.cpuUs - previous.cpuUs) / 10 / ms;
+      const from = previous.io;
       const rate = (name: string) =>
         Math.round((((last.io.get(name) ?? 0) - (from.get(name) ?? 0)) * 1000) / ms);
       return {
@@ -66,7 +66,7 @@ export function createProcessStats(sampleMs = SAMPLE_MS): ProcessStats {
         duration: Math.round(ms),
         start_time: startTime,
         system_uptime: uptimeMs(),
-        global_cpu_usage: percent((last.systemMs - before.systemMs) * 100, ms),
+        global_cpu_usage: percent((last.systemMs - previous.systemMs) * 100, ms),
         process_cpu_usage: round(ownPercent),
         gross_cpu_usage: round(ownPercent / cores),
         memory_rss: memory.get("VmRSS") ?? 0,
@@ -86,13 +86,13 @@ export function createProcessStats(sampleMs = SAMPLE_MS): ProcessStats {
     },
     threads() {
       const out: Record<string, ThreadUsage> = {};
-      if (before === null) return out;
-      const ms = last.mono - before.mono;
+      if (previous === null) return out;
+      const ms = last.mono - previous.mono;
       for (const [name, now] of last.threads) {
-        const then = before.threads.get(name);
+        const then = previous.threads.get(name);
         if (then === undefined) continue;
-        const user = percent((now.user - then.user) * (1000 / TICKS_A_SECOND) * 100, ms);
-        const system = percent((now.system - then.system) * (1000 / TICKS_A_SECOND) * 100, ms);
+        const user = percent((now.user - then.user) * (1000 / TICKS_PER_SECOND) * 100, ms);
+        const system = percent((now.system - then.system) * (1000 / TICKS_PER_SECOND) * 100, ms);
         out[name] = { cpu_usage: round(user + system), system_cpu: system, user_cpu: user };
       }
       return out;
@@ -115,18 +115,18 @@ function sample(): Sample {
     mono: performance.now(),
     cpuUs: cpu.user + cpu.system,
     systemMs: cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0),
-    io: numbersOf("/proc/self/io", 1),
+    io: readProcNumbers("/proc/self/io", 1),
     threads: threadTicks(),
   };
 }
 
 /** Returns memory usage in bytes, keyed by the field names of `/proc/self/status`, such as `VmRSS`. */
 export function memoryBytes(): ReadonlyMap<string, number> {
-  return numbersOf("/proc/self/status", 1024);
+  return readProcNumbers("/proc/self/status", 1024);
 }
 
 /** Parses a /proc file that has one `Name: NUMBER [unit]` per line. */
-function numbersOf(file: string, factor: number): ReadonlyMap<string, number> {
+function readProcNumbers(file: string, factor: number): ReadonlyMap<string, number> {
   const out = new Map<string, number>();
   for (const line of readText(file).split("\n")) {
     const match = /^(\w+):\s*([0-9]+)/.exec(line);

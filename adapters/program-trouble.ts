@@ -14,73 +14,74 @@ const CAUSES: Readonly<Record<string, string>> = {
   ERR_INVALID_ARG_VALUE: "an argument contains a NUL byte, or the program name is empty",
   ETXTBSY: "another process is writing it",
 };
-const INTERPRETER = "the interpreter in its #! line is missing or not executable";
+const BAD_INTERPRETER = "the interpreter in its #! line is missing or not executable";
 
-const FILE_TROUBLES: Readonly<Record<string, string>> = {
+const FILE_ERRORS: Readonly<Record<string, string>> = {
   EACCES: "this user is not allowed to execute it",
   EISDIR: "it is a directory",
   ELOOP: "it is a symbolic link loop",
   ENOENT: "there is no such file",
   ENOTDIR: "a component of its path is not a directory",
 };
-const FOLDER_TROUBLES: Readonly<Record<string, string>> = {
+const DIRECTORY_ERRORS: Readonly<Record<string, string>> = {
   EACCES: "this user is not allowed to enter it",
   ENOENT: "there is no such directory",
   ENOTDIR: "it is not a directory",
 };
 
 /** The default search path when PATH is not set. */
-const USUAL_PATH = "/bin:/usr/bin";
+const DEFAULT_PATH = "/bin:/usr/bin";
 
-export function causeOf(code: string, program: string, folder: string, path?: string): string {
+export function explainSpawnError(code: string, program: string, directory: string, path?: string): string {
   const known = CAUSES[code];
   if (known !== undefined) return known;
-  const outside = folderTrouble(folder);
-  if (outside !== null) return `its working directory is ${folder}: ${outside}`;
-  const seen = programTrouble(program, folder, path);
+  const directoryError = checkWorkingDirectory(directory);
+  if (directoryError !== null) return `its working directory is ${directory}: ${directoryError}`;
+  const programError = checkExecutable(program, directory, path);
   return (
-    seen ?? (code === "ENOENT" || code === "EACCES" ? INTERPRETER : "the operating system refused to run it")
+    programError ??
+    (code === "ENOENT" || code === "EACCES" ? BAD_INTERPRETER : "the operating system refused to run it")
   );
 }
 
 /**
  * Returns the reason why a program could not be executed, as far as the file system shows it in advance, or null.
  *
- * @param folder  the working directory; if null, it is not known yet and relative paths are not checked
+ * @param directory  the working directory; if null, it is not known yet and relative paths are not checked
  */
-export function programTrouble(
+export function checkExecutable(
   program: string,
-  folder: string | null,
-  path = process.env["PATH"] ?? USUAL_PATH,
+  directory: string | null,
+  path = process.env["PATH"] ?? DEFAULT_PATH,
 ): string | null {
-  const placed = (file: string): readonly string[] => {
+  const resolveCandidate = (file: string): readonly string[] => {
     if (isAbsolute(file)) return [file];
     // Do not normalise the path, because a trailing slash is significant.
-    return folder === null ? [] : [`${folder}/${file}`];
+    return directory === null ? [] : [`${directory}/${file}`];
   };
-  if (program.includes("/")) return placed(program).map(fileTrouble)[0] ?? null;
-  const folders = path.split(delimiter).map((each) => each || ".");
-  const found = folders.flatMap((each) => placed(`${each}/${program}`)).map(fileTrouble);
+  if (program.includes("/")) return resolveCandidate(program).map(checkFile)[0] ?? null;
+  const directories = path.split(delimiter).map((each) => each || ".");
+  const found = directories.flatMap((each) => resolveCandidate(`${each}/${program}`)).map(checkFile);
   if (found.includes(null)) return null;
-  const barred = found.find((each) => each === FILE_TROUBLES["EACCES"]);
-  return barred ?? "it was not found in PATH";
+  const denied = found.find((each) => each === FILE_ERRORS["EACCES"]);
+  return denied ?? "it was not found in PATH";
 }
 
-export function folderTrouble(folder: string): string | null {
-  const code = codeOf(folder, (isFolder) => (isFolder ? null : "ENOTDIR"));
-  return code === null ? null : (FOLDER_TROUBLES[code] ?? `it cannot be used (${code})`);
+export function checkWorkingDirectory(directory: string): string | null {
+  const code = accessErrorOf(directory, (isDirectory) => (isDirectory ? null : "ENOTDIR"));
+  return code === null ? null : (DIRECTORY_ERRORS[code] ?? `it cannot be used (${code})`);
 }
 
-function fileTrouble(file: string): string | null {
-  const code = codeOf(file, (isFolder) => (isFolder ? "EISDIR" : null));
-  return code === null ? null : (FILE_TROUBLES[code] ?? `it cannot be used (${code})`);
+function checkFile(file: string): string | null {
+  const code = accessErrorOf(file, (isDirectory) => (isDirectory ? "EISDIR" : null));
+  return code === null ? null : (FILE_ERRORS[code] ?? `it cannot be used (${code})`);
 }
 
-function codeOf(path: string, wrongKind: (isFolder: boolean) => string | null): string | null {
+function accessErrorOf(path: string, wrongKind: (isDirectory: boolean) => string | null): string | null {
   try {
-    const wrong = wrongKind(statSync(path).isDirectory());
-    if (wrong === null) accessSync(path, constants.X_OK);
-    return wrong;
+    const kindError = wrongKind(statSync(path).isDirectory());
+    if (kindError === null) accessSync(path, constants.X_OK);
+    return kindError;
   } catch (error) {
     return errnoOf(error);
   }

@@ -4,62 +4,63 @@
  */
 import { type ChildProcess, spawn, type SpawnOptions } from "node:child_process";
 import { setTimeout } from "node:timers/promises";
-import { accepted, refused, type Result } from "../kernel/result.ts";
+import { okResult, errorResult, type Result } from "../kernel/result.ts";
 import { errnoOf } from "./os-error.ts";
-import { causeOf } from "./program-trouble.ts";
+import { explainSpawnError } from "./program-trouble.ts";
 
 export type ProgramOptions = SpawnOptions & { readonly cwd?: string };
 /**
  * The result of a spawn. On failure, the code is an errno name or Node error code, and the detail is a phrase to follow
  * the program's name.
  */
-export type Started = Result<Running, string>;
-export type Running = ChildProcess & { readonly pid: number };
+export type SpawnResult = Result<RunningProcess, string>;
+export type RunningProcess = ChildProcess & { readonly pid: number };
 
-const AGAIN_MS = 100;
+const RETRY_INTERVAL_MS = 100;
 /** Retry period for transient conditions, such as a large executable being copied or a burst of other processes. */
-const SHORTAGE_MS = 10_000;
+const SHORTAGE_RETRY_MS = 10_000;
 /** Retry period for a missing or non-executable program, which may be in the middle of being reinstalled. */
-const REPLACEMENT_MS = 1_000;
+const REINSTALL_RETRY_MS = 1_000;
 
 /** How long to keep retrying a spawn, by error code. */
-const PATIENCE_MS: ReadonlyMap<string, number> = new Map([
-  ...["ETXTBSY", "EAGAIN", "EMFILE", "ENFILE", "ENOMEM"].map((code) => [code, SHORTAGE_MS] as const),
-  ...["ENOENT", "EACCES"].map((code) => [code, REPLACEMENT_MS] as const),
+const RETRY_PERIOD_MS: ReadonlyMap<string, number> = new Map([
+  ...["ETXTBSY", "EAGAIN", "EMFILE", "ENFILE", "ENOMEM"].map((code) => [code, SHORTAGE_RETRY_MS] as const),
+  ...["ENOENT", "EACCES"].map((code) => [code, REINSTALL_RETRY_MS] as const),
 ]);
 
-export async function startProgram(words: readonly string[], options: ProgramOptions): Promise<Started> {
-  const [program = "", ...others] = words;
+export async function startProgram(argv: readonly string[], options: ProgramOptions): Promise<SpawnResult> {
+  const [program = "", ...args] = argv;
   let error: unknown;
   try {
-    const child = spawn(program, others, options);
+    const child = spawn(program, args, options);
     // This listener also absorbs later errors from failed `kill` calls.
     const failure = new Promise((done) => child.on("error", done));
-    if (isRunning(child)) return accepted(child);
+    if (isRunning(child)) return okResult(child);
     error = await failure;
   } catch (thrown) {
     error = thrown;
   }
   const code = errnoOf(error);
-  const cause = causeOf(code, program, options.cwd ?? ".", options.env?.["PATH"]);
-  return refused(code, `cannot be started (${code}): ${cause}`);
+  const cause = explainSpawnError(code, program, options.cwd ?? ".", options.env?.["PATH"]);
+  return errorResult(code, `cannot be started (${code}): ${cause}`);
 }
 
-function isRunning(child: ChildProcess): child is Running {
+function isRunning(child: ChildProcess): child is RunningProcess {
   return child.pid !== undefined;
 }
 
 /** Spawns a program, retrying transient failures until the retry period ends or `stop` is aborted. */
-export async function startPatiently(
-  words: readonly string[],
+export async function startProgramWithRetry(
+  argv: readonly string[],
   options: ProgramOptions,
   stop: AbortSignal,
-): Promise<Started> {
-  const began = performance.now();
+): Promise<SpawnResult> {
+  const startedAt = performance.now();
   for (;;) {
-    const started = await startProgram(words, options);
-    if (started.ok || performance.now() - began >= (PATIENCE_MS.get(started.code) ?? 0)) return started;
-    await setTimeout(AGAIN_MS, undefined, { signal: stop }).catch(() => {}); // Aborting `stop` ends the wait early.
+    const started = await startProgram(argv, options);
+    if (started.ok || performance.now() - startedAt >= (RETRY_PERIOD_MS.get(started.code) ?? 0))
+      return started;
+    await setTimeout(RETRY_INTERVAL_MS, undefined, { signal: stop }).catch(() => {}); // Aborting `stop` ends the wait early.
     if (stop.aborted) return started;
   }
 }

@@ -9,36 +9,48 @@ import { setFlagsFromString } from "node:v8";
 import { Script } from "node:vm";
 import { isMainThread } from "node:worker_threads";
 import { codeCacheOf } from "./code-cache.ts";
-import { tuneEngine } from "./engine.ts";
+import { tuneV8 } from "./engine.ts";
 
 type Module = { exports: unknown };
-type Body = (module: Module, exports: unknown, require: NodeJS.Require, file: string, folder: string) => void;
+type ModuleWrapper = (
+  module: Module,
+  exports: unknown,
+  require: NodeJS.Require,
+  file: string,
+  directory: string,
+) => void;
 
 /** Node modules that the bundles import but rarely use. We load them lazily, because each takes milliseconds. */
-const LATE = /^(node:)?(child_process|crypto|https|tls|dgram|dns\/promises|readline\/promises)$/;
+const LAZY_MODULES = /^(node:)?(child_process|crypto|https|tls|dgram|dns\/promises|readline\/promises)$/;
 
 /** Entry point of a process: sets the V8 flags, then loads the bundle. */
 export function start(file: string): unknown {
-  tuneEngine();
+  tuneV8();
   return load(file);
 }
 
 /** Loads and runs a bundle, and returns its exports. Threads and lazily loaded code call this directly. */
 export function load(file: string): unknown {
   const module: Module = { exports: {} };
-  const body = compile(file).runInThisContext() as Body;
+  const body = compile(file).runInThisContext() as ModuleWrapper;
   body(module, module.exports, requireFor(file), file, dirname(file));
   return module.exports;
 }
 
 function requireFor(file: string): NodeJS.Require {
   const require = createRequire(file);
-  const late = (name: string) => {
+  const lazyModule = (name: string) => {
     let module: Readonly<Record<string | symbol, unknown>> | null = null;
     const loaded = () => (module ??= require(name) as NonNullable<typeof module>);
-    return new Proxy({}, { get: (_, member) => loaded()[member], ownKeys: () => Reflect.ownKeys(loaded()) });
+    return new Proxy(
+      {},
+      { get: (_, property) => loaded()[property], ownKeys: () => Reflect.ownKeys(loaded()) },
+    );
   };
-  return Object.assign((name: string) => (LATE.test(name) ? late(name) : require(name)), require);
+  return Object.assign(
+    (name: string) => (LAZY_MODULES.test(name) ? lazyModule(name) : require(name)),
+    require,
+  );
 }
 
 /**

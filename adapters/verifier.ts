@@ -7,52 +7,52 @@ import type { SignatureCheck } from "../kernel/signature/payload.ts";
 import { BoundedMap } from "./bounded-map.ts";
 import type { Verifier } from "./port.ts";
 
-const ANSWERS_MAX = 65_536; // Result cache size. At 64 characters per entry, it uses at most 10 MiB.
-const KEYS_MAX = 1_024; // Key cache size. Each directory uses only a few keys.
+const RESULT_CACHE_MAX = 65_536; // Result cache size. At 64 characters per entry, it uses at most 10 MiB.
+const KEY_CACHE_MAX = 1_024; // Key cache size. Each directory uses only a few keys.
 const KEY_BYTES = 32;
 const SIGNATURE_BYTES = 64;
 
 export function createVerifier(): Verifier {
-  const answers = new BoundedMap<boolean>(ANSWERS_MAX);
-  const keys = new BoundedMap<KeyObject | null>(KEYS_MAX);
+  const results = new BoundedMap<boolean>(RESULT_CACHE_MAX);
+  const keys = new BoundedMap<KeyObject | null>(KEY_CACHE_MAX);
 
   function keyOf(bytes: Uint8Array): KeyObject | null {
     const x = Buffer.from(bytes).toString("base64url");
-    const known = keys.get(x);
-    if (known !== undefined) return known;
+    const cached = keys.get(x);
+    if (cached !== undefined) return cached;
     const key = loadKey(x);
     keys.set(x, key);
     return key;
   }
 
-  function check(one: SignatureCheck, done: (holds: boolean) => void): void {
-    if (one.publicKey.length !== KEY_BYTES || one.signature.length !== SIGNATURE_BYTES) return done(false);
-    const name = createHash("sha256")
-      .update(one.publicKey)
-      .update(one.signature)
-      .update(one.payload)
+  function check(item: SignatureCheck, done: (valid: boolean) => void): void {
+    if (item.publicKey.length !== KEY_BYTES || item.signature.length !== SIGNATURE_BYTES) return done(false);
+    const cacheKey = createHash("sha256")
+      .update(item.publicKey)
+      .update(item.signature)
+      .update(item.payload)
       .digest("base64");
-    const known = answers.get(name);
-    if (known !== undefined) return done(known);
-    const key = keyOf(one.publicKey);
+    const cached = results.get(cacheKey);
+    if (cached !== undefined) return done(cached);
+    const key = keyOf(item.publicKey);
     if (key === null) return done(false);
-    verify(null, one.payload, key, one.signature, (error, holds) => {
-      const answer = error === null && holds;
-      answers.set(name, answer);
-      done(answer);
+    verify(null, item.payload, key, item.signature, (error, valid) => {
+      const verified = error === null && valid;
+      results.set(cacheKey, verified);
+      done(verified);
     });
   }
 
   return {
     verify(checks, done) {
       if (checks.length === 0) return done([]);
-      const holds = checks.map(() => false);
-      let open = checks.length;
-      for (const [at, one] of checks.entries()) {
-        check(one, (answer) => {
-          holds[at] = answer;
-          open -= 1;
-          if (open === 0) done(holds);
+      const valid = checks.map(() => false);
+      let remaining = checks.length;
+      for (const [at, item] of checks.entries()) {
+        check(item, (verified) => {
+          valid[at] = verified;
+          remaining -= 1;
+          if (remaining === 0) done(valid);
         });
       }
     },

@@ -132,24 +132,27 @@ export const PROBLEMS = {
 } as const satisfies Readonly<Record<string, readonly [happened: string, remedy: string]>>;
 
 /** A key of `PROBLEMS`. A word in capitals, such as PATH or ADDRESS, is a placeholder. */
-export type Kind = keyof typeof PROBLEMS;
+export type ProblemKind = keyof typeof PROBLEMS;
 /** Replaces the placeholder in a problem kind (KEY, PATH, PLACE or ADDRESS) with any string. */
-type Named<Text extends string> = Text extends `${infer Before}${"KEY" | "PATH" | "PLACE" | "ADDRESS"}`
-  ? `${Before}${string}`
-  : Text;
+type WithPlaceholderFilled<Text extends string> =
+  Text extends `${infer Before}${"KEY" | "PATH" | "PLACE" | "ADDRESS"}` ? `${Before}${string}` : Text;
 /** Identifies one problem: its kind with the placeholder filled in, such as `damage of /site/current`. */
-export type About = Kind extends infer Each ? (Each extends string ? Named<Each> : never) : never;
+export type ProblemSubject = ProblemKind extends infer Each
+  ? Each extends string
+    ? WithPlaceholderFilled<Each>
+    : never
+  : never;
 
-const ROWS = Object.keys(PROBLEMS);
-const KINDS = ROWS.map((row) => row.replace(/(KEY|PATH|PLACE|ADDRESS)$/, ""));
+const KIND_TEMPLATES = Object.keys(PROBLEMS);
+const KIND_PREFIXES = KIND_TEMPLATES.map((template) => template.replace(/(KEY|PATH|PLACE|ADDRESS)$/, ""));
 
 /** Returns the key of the configured directory that a problem concerns, or null if it concerns no directory. */
 export function directoryOfProblem(about: string): string | null {
-  for (const row of ROWS) {
-    const kind = row.replace(/(KEY|PATH)$/, "");
-    if (kind === row || !about.startsWith(kind)) continue;
+  for (const template of KIND_TEMPLATES) {
+    const kind = template.replace(/(KEY|PATH)$/, "");
+    if (kind === template || !about.startsWith(kind)) continue;
     const name = about.slice(kind.length);
-    return row.endsWith("KEY") ? name : keyOf(name as VPath);
+    return template.endsWith("KEY") ? name : keyOf(name as VPath);
   }
   return null;
 }
@@ -158,10 +161,10 @@ export function directoryOfProblem(about: string): string | null {
  * A map keyed by problem subject that counts its entries per kind, so that a flood of one kind cannot crowd out the
  * others.
  */
-export class ByAbout<Value> extends Map<About, Value> {
+export class ProblemMap<Value> extends Map<ProblemSubject, Value> {
   readonly #taken = new Map<string, number>();
 
-  hasCapacityFor(about: About, max: number): boolean {
+  hasCapacityFor(about: ProblemSubject, max: number): boolean {
     return this.has(about) || this.countOf(kindOf(about)) < max;
   }
 
@@ -170,30 +173,32 @@ export class ByAbout<Value> extends Map<About, Value> {
     return this.#taken.get(kind) ?? 0;
   }
 
-  override set(about: About, value: Value): this {
+  override set(about: ProblemSubject, value: Value): this {
     if (!this.has(about)) this.#count(about, 1);
     return super.set(about, value);
   }
 
-  override delete(about: About): boolean {
-    const wasThere = super.delete(about);
-    if (wasThere) this.#count(about, -1);
-    return wasThere;
+  override delete(about: ProblemSubject): boolean {
+    const existed = super.delete(about);
+    if (existed) this.#count(about, -1);
+    return existed;
   }
 
-  #count(about: About, more: 1 | -1): void {
+  #count(about: ProblemSubject, delta: 1 | -1): void {
     const kind = kindOf(about);
-    this.#taken.set(kind, this.countOf(kind) + more);
+    this.#taken.set(kind, this.countOf(kind) + delta);
   }
 }
 
-function kindOf(about: About): string {
-  return KINDS.find((each) => about.startsWith(each)) ?? about;
+function kindOf(about: ProblemSubject): string {
+  return KIND_PREFIXES.find((each) => about.startsWith(each)) ?? about;
 }
 
 /** Returns the number of problems of each kind, under short names such as `keep_list` and `damage`. */
-export function countByKind(problems: ByAbout<unknown>): readonly (readonly [kind: string, count: number])[] {
-  return KINDS.map((kind) => [
+export function countByKind(
+  problems: ProblemMap<unknown>,
+): readonly (readonly [kind: string, count: number])[] {
+  return KIND_PREFIXES.map((kind) => [
     kind.replace(/(:| of| in)? $/, "").replaceAll(/[ -]/g, "_"),
     problems.countOf(kind),
   ]);

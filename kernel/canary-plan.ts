@@ -10,13 +10,13 @@ export type CanaryPlan = {
   /**
    * The pre-signed rollback to the previous image, or null if the path was empty. The wire format calls it `retreat`.
    */
-  readonly retreat: Retreat | null;
+  readonly retreat: PresignedRollback | null;
 };
 /**
  * The previous image, signed in advance with a timestamp just after that of the canary version so that it supersedes
  * it.
  */
-export type Retreat = {
+export type PresignedRollback = {
   readonly image: ImageId;
   /** Signing time, in milliseconds since the Unix epoch. */
   readonly timestamp: number;

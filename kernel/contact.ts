@@ -1,7 +1,7 @@
 /** Connectivity errors and their messages. Problems, logs, the dashboard and all commands share this wording. */
 
 /** The ways in which connectivity to a server can fail. */
-export type Contact =
+export type ConnectivityError =
   /** We receive neither UDP datagrams nor TCP responses from the server. */
   | "unreachable"
   /** The server responds to some requests, but others time out. */
@@ -11,9 +11,9 @@ export type Contact =
   /** The server's datagrams arrive, but it does not respond over TCP. */
   | "udp_only";
 
-type Words = { readonly symptom: string; readonly remedy: (port: string) => string };
+type ErrorText = { readonly symptom: string; readonly remedy: (port: string) => string };
 
-const WORDS: Readonly<Record<Contact, Words>> = {
+const ERROR_TEXTS: Readonly<Record<ConnectivityError, ErrorText>> = {
   unreachable: {
     symptom: "is not responding",
     remedy: (port) =>
@@ -34,23 +34,27 @@ const WORDS: Readonly<Record<Contact, Words>> = {
   },
 };
 
-export function isContact(value: unknown): value is Contact {
-  return typeof value === "string" && Object.hasOwn(WORDS, value);
+export function isConnectivityError(value: unknown): value is ConnectivityError {
+  return typeof value === "string" && Object.hasOwn(ERROR_TEXTS, value);
 }
 
 /**
  * Formats a connectivity error and its remedy, to be printed after the server's name.
  *
  * @param address  `HOST:PORT`, or null if unknown
- * @param heard  text that says when or by whom the server was last seen; empty to omit it
+ * @param lastSeen  text that says when or by whom the server was last seen; empty to omit it
  */
-export function contactWords(contact: Contact, address: string | null, heard = ""): string {
-  const { symptom: what, remedy } = WORDS[contact];
-  return `${what}${heard === "" ? "" : ` (${heard})`}: ${remedy(portOf(address))}`;
+export function formatConnectivityError(
+  error: ConnectivityError,
+  address: string | null,
+  lastSeen = "",
+): string {
+  const { symptom, remedy } = ERROR_TEXTS[error];
+  return `${symptom}${lastSeen === "" ? "" : ` (${lastSeen})`}: ${remedy(portOf(address))}`;
 }
 
 /** Formats the error for a server that receives no datagrams although the other servers can reach each other. */
-export function wordsOfDeaf(name: string, address: string): string {
+export function formatNoInboundUdp(name: string, address: string): string {
   const remedy = `open ${portOf(address)} on ${name} for UDP in both directions, and check that the other servers list it in their peers.txt`;
   return `${name} receives no UDP traffic from any other server: ${remedy}`;
 }

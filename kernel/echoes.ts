@@ -5,13 +5,18 @@
  * peer, and a full disk causes one for each download. Truncated lists show these last, so that they do not hide the
  * cause.
  */
-const ECHO = /^(?:peer|key of|connections of|download|removal of|cleanup of) /;
+const SECONDARY_PROBLEM = /^(?:peer|key of|connections of|download|removal of|cleanup of) /;
 
-export function isEcho(about: string): boolean {
-  return ECHO.test(about);
+export function isSecondaryProblem(about: string): boolean {
+  return SECONDARY_PROBLEM.test(about);
 }
 
 /** Moves secondary problems to the end of the list, preserving the order otherwise. */
-export function causesFirst<Each extends { readonly about: string }>(all: readonly Each[]): readonly Each[] {
-  return [...all.filter(({ about }) => !isEcho(about)), ...all.filter(({ about }) => isEcho(about))];
+export function rootCausesFirst<Each extends { readonly about: string }>(
+  all: readonly Each[],
+): readonly Each[] {
+  return [
+    ...all.filter(({ about }) => !isSecondaryProblem(about)),
+    ...all.filter(({ about }) => isSecondaryProblem(about)),
+  ];
 }

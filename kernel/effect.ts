@@ -6,11 +6,11 @@ import type { Hook } from "./config.ts";
 import type { HookEvent } from "./hook-events.ts";
 import type { Address, ConnId, ImageId, OpId } from "./ids.ts";
 import type { LogLine, TraceFields } from "./log-events.ts";
-import type { Report } from "./report.ts";
+import type { UploaderReport } from "./report.ts";
 import type { Result } from "./result.ts";
 import type { KeyedMode } from "./security.ts";
 import type { SignatureCheck } from "./signature/payload.ts";
-import type { DiskRequest, Place } from "./storage/request.ts";
+import type { DiskRequest, ImageLocation } from "./storage/request.ts";
 
 export type Effect =
   /** Sends a UDP datagram. If `sealed` is set, it is encrypted with the first cluster key. */
@@ -76,7 +76,7 @@ export type Effect =
       readonly payloads: readonly Uint8Array[];
     }
   /** Reports upload progress to the user. */
-  | { readonly kind: "report"; readonly report: Report }
+  | { readonly kind: "report"; readonly report: UploaderReport }
   /**
    * Signals that a server has scanned its disks and accepts connections, or that a reader has its index and accepts
    * block requests.
@@ -90,7 +90,7 @@ export type Effect =
   | {
       readonly kind: "block";
       readonly block: number;
-      readonly given: Result<Uint8Array, BlockCode>;
+      readonly given: Result<Uint8Array, BlockErrorCode>;
     }
   /** Reports a fatal start-up error. No further effects follow. */
   | { readonly kind: "failed"; readonly code: string; readonly detail: string }
@@ -98,19 +98,19 @@ export type Effect =
   | { readonly kind: "stopped" };
 
 /** The reason why a long-lived reader, such as a mount, failed to fetch a block. */
-export type BlockCode =
+export type BlockErrorCode =
   | "gone" // every server refused the request
   | "may_not_read" // every server refused, at least one because the user is not authorised
   | "forged" // no server supplied the block, and at least one sent wrong data
   | "deadline"
   | "stopped";
 
-export type Mark = Extract<Effect, { kind: "trace" }>["mark"];
+export type TraceEventName = Extract<Effect, { kind: "trace" }>["mark"];
 
 export type HookRun = {
   readonly event: HookEvent;
   readonly hook: Hook;
-  readonly place: Place;
+  readonly place: ImageLocation;
   /** Tag of the stage that holds the uncommitted tree, or null to run the hook on the committed tree. */
   readonly stage: string | null;
   readonly image: ImageId;

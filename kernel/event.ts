@@ -4,17 +4,22 @@
  */
 import type { DirectoryConfig, KeyRing, ServerSettings } from "./config.ts";
 import type { Address, ConnId, Digest, OpId, UnixMs } from "./ids.ts";
-import type { KeepFile, ListPlace } from "./keep-list.ts";
-import type { HookEnd } from "./hook-report.ts";
+import type { KeepFile, KeepListDirectory } from "./keep-list.ts";
+import type { HookOutcome } from "./hook-report.ts";
 import type { ResponseInfo } from "./relay.ts";
 import type { FsCode, RootName } from "./storage/call.ts";
 import type { DiskResult } from "./storage/request.ts";
-import type { Proof, Seal, Security } from "./security.ts";
+import type { AuthProof, DatagramSeal, Security } from "./security.ts";
 import type { ByteString } from "./text.ts";
 
 export type Event =
   /** A UDP datagram arrived. If `seal` is set, it was encrypted with a cluster key and `bytes` is the plaintext. */
-  | { readonly kind: "datagram"; readonly from: Address; readonly bytes: Uint8Array; readonly seal?: Seal }
+  | {
+      readonly kind: "datagram";
+      readonly from: Address;
+      readonly bytes: Uint8Array;
+      readonly seal?: DatagramSeal;
+    }
   /** An encrypted datagram arrived that none of our keys can decrypt. Reported at most once a second per address. */
   | { readonly kind: "datagram_unopened"; readonly from: Address }
   /** An outgoing or incoming connection has completed its handshake and is ready for frames. */
@@ -26,7 +31,7 @@ export type Event =
       /** The raw `ciruela-features` header that the remote side sent, if any. */
       readonly offer?: string | undefined;
       /** How the remote side authenticated. Absent if it did not, or if the connection is unencrypted. */
-      readonly proof?: Proof;
+      readonly proof?: AuthProof;
     }
   /** A complete binary message arrived. The kernel takes ownership of `bytes`. */
   | { readonly kind: "frame"; readonly conn: ConnId; readonly bytes: Uint8Array }
@@ -62,7 +67,7 @@ export type Event =
        */
       readonly date?: UnixMs;
     })
-  | { readonly kind: "hook_done"; readonly op: OpId; readonly end: HookEnd }
+  | { readonly kind: "hook_done"; readonly op: OpId; readonly end: HookOutcome }
   | { readonly kind: "keys_changed"; readonly keys: KeyRing }
   /** This server's cluster keys or security mode have changed. */
   | { readonly kind: "security_changed"; readonly security: Security }
@@ -79,18 +84,18 @@ export type Event =
    */
   | { readonly kind: "files_kept"; readonly files: OperatorFiles; readonly why: string | null }
   /** A keep list was read. It names the images of a directory that must be retained regardless of their age. */
-  | { readonly kind: "keep_list"; readonly place: ListPlace; readonly file: KeepFile }
+  | { readonly kind: "keep_list"; readonly place: KeepListDirectory; readonly file: KeepFile }
   /** The peer list was read and its names were resolved. Replaces the previous list. */
   | {
       readonly kind: "peers_resolved";
       readonly peers: readonly ListedPeer[];
       /** Host names that resolve to no address or to too many addresses. */
-      readonly troubles?: readonly NameTrouble[];
+      readonly troubles?: readonly NameResolutionError[];
       /** Set if at least one host name has not been resolved yet. */
       readonly isPartial?: true;
     }
   /** Reports the free space and writability of each directory that the server stores data in. */
-  | { readonly kind: "space"; readonly places: readonly Space[] }
+  | { readonly kind: "space"; readonly places: readonly DiskSpace[] }
   /** Requests blocks from a long-lived reader. `isAhead` marks read-ahead, which has lower priority. */
   | {
       readonly kind: "want_blocks";
@@ -102,7 +107,7 @@ export type Event =
   | { readonly kind: "wake" };
 
 /** Disk usage of one storage location. `root` identifies an image directory, or is null for the database. */
-export type Space = {
+export type DiskSpace = {
   readonly root: RootName | null;
   readonly totalBytes: number;
   readonly freeBytes: number;
@@ -125,7 +130,7 @@ export type OperatorFiles =
 export type ConnSide = "dialled" | "accepted";
 /** An entry of the peer list. `left` is set during the grace period after the address was removed from the list. */
 export type ListedPeer = { readonly address: Address; readonly name: string; readonly left?: true };
-export type NameTrouble = { readonly name: string; readonly what: string };
+export type NameResolutionError = { readonly name: string; readonly what: string };
 
 export type CloseReason =
   | "refused" // nothing is listening, or the listener is not a Ciruela server

@@ -22,9 +22,9 @@ export function readiness({ runtime: { phase } }: NodeState): Health {
 }
 
 /** Formats a one-line summary of the server's state for `systemctl status`. */
-export function healthWords({ runtime: { phase }, catalog, downloads, problems }: NodeState): string {
+export function formatHealthSummary({ runtime: { phase }, catalog, downloads, problems }: NodeState): string {
   if (phase !== "running") return REASONS[phase].replace(/^the server is /, "");
-  const fetching = downloads.running.size === 0 ? "" : `, downloading ${downloads.running.size}`;
-  const wrong = problems.list.size === 0 ? "" : `; problems: ${problems.list.size}, see /status/`;
-  return `${catalog.committed} ${catalog.committed === 1 ? "path" : "paths"}${fetching}${wrong}`;
+  const downloadsText = downloads.running.size === 0 ? "" : `, downloading ${downloads.running.size}`;
+  const problemsText = problems.list.size === 0 ? "" : `; problems: ${problems.list.size}, see /status/`;
+  return `${catalog.committed} ${catalog.committed === 1 ? "path" : "paths"}${downloadsText}${problemsText}`;
 }

@@ -16,14 +16,14 @@ export type HookEvent = keyof typeof EVENTS;
 export const HOOK_EVENTS = Object.keys(EVENTS) as readonly HookEvent[];
 
 /** A hook event's labels: `succeeded` and `failed` name its outcomes in reports, and `--check-config` prints `when`. */
-export type EventWords<Event extends HookEvent> = (typeof EVENTS)[Event];
+export type HookEventLabels<Event extends HookEvent> = (typeof EVENTS)[Event];
 
-export function wordsOfEvent<Event extends HookEvent>(event: Event): EventWords<Event> {
+export function hookEventLabels<Event extends HookEvent>(event: Event): HookEventLabels<Event> {
   return EVENTS[event];
 }
 
-export type ByEvent<T> = { readonly [Event in HookEvent]: T };
+export type ByHookEvent<T> = { readonly [Event in HookEvent]: T };
 
-export function byEvent<T>(valueOf: (event: HookEvent) => T): ByEvent<T> {
-  return Object.fromEntries(HOOK_EVENTS.map((event) => [event, valueOf(event)])) as ByEvent<T>;
+export function byHookEvent<T>(valueOf: (event: HookEvent) => T): ByHookEvent<T> {
+  return Object.fromEntries(HOOK_EVENTS.map((event) => [event, valueOf(event)])) as ByHookEvent<T>;
 }

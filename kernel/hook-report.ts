@@ -2,11 +2,17 @@
  * The results of a server's hooks for one version, which are sent as part of its receipt. A server without hooks sends
  * none.
  */
-import { byEvent, type EventWords, HOOK_EVENTS, type HookEvent, wordsOfEvent } from "./hook-events.ts";
+import {
+  byHookEvent,
+  type HookEventLabels,
+  HOOK_EVENTS,
+  type HookEvent,
+  hookEventLabels,
+} from "./hook-events.ts";
 
 /** The outcome of each hook event, or null if the server has no hook for that event. */
 export type HookReport = {
-  readonly [Event in HookEvent]: EventWords<Event>["succeeded" | "failed"] | null;
+  readonly [Event in HookEvent]: HookEventLabels<Event>["succeeded" | "failed"] | null;
 } & {
   /** How the failing hook ended, such as `exit code 1`. Empty if all hooks succeeded. */
   readonly how: string;
@@ -14,15 +20,15 @@ export type HookReport = {
   readonly output: string;
 };
 
-export const NO_REPORT: HookReport = { ...byEvent(() => null), how: "", output: "" };
+export const EMPTY_HOOK_REPORT: HookReport = { ...byHookEvent(() => null), how: "", output: "" };
 
 /** Returns the event whose hook failed, or null if all hooks succeeded. */
 export function failedEvent(report: HookReport): HookEvent | null {
-  return HOOK_EVENTS.find((event) => report[event] === wordsOfEvent(event).failed) ?? null;
+  return HOOK_EVENTS.find((event) => report[event] === hookEventLabels(event).failed) ?? null;
 }
 
 /** The result of running one hook command. */
-export type HookEnd = {
+export type HookOutcome = {
   /**
    * `refused` means a non-zero exit status. `failed` means that the command could not start or did not exit by itself.
    */

@@ -81,24 +81,24 @@ export const VPATH_PARTS_MAX = 17;
 export function parseVPath(text: string): VPath | null {
   if (text.length < 2 || text.length > VPATH_LENGTH_MAX || !text.startsWith("/")) return null;
   let parts = 1;
-  let plain = true;
+  let isAscii = true;
   for (let at = 1, begin = 1; at <= text.length; at++) {
     const unit = at < text.length ? text.charCodeAt(at) : SLASH;
     if (unit === 0) return null;
-    if (unit > 0x7f) plain = false;
+    if (unit > 0x7f) isAscii = false;
     if (unit !== SLASH) continue;
-    if (isSpecial(text, begin, at) || parts > VPATH_PARTS_MAX) return null;
+    if (isEmptyOrDots(text, begin, at) || parts > VPATH_PARTS_MAX) return null;
     begin = at + 1;
     parts += 1;
   }
-  return plain || !LONE_SURROGATE.test(text) ? (text as VPath) : null;
+  return isAscii || !LONE_SURROGATE.test(text) ? (text as VPath) : null;
 }
 
 const SLASH = 0x2f;
 const DOT = 0x2e;
 
 /** Returns true if the path component between `begin` and `end` is empty, `.` or `..`. */
-function isSpecial(text: string, begin: number, end: number): boolean {
+function isEmptyOrDots(text: string, begin: number, end: number): boolean {
   if (end - begin > 2) return false;
   for (let at = begin; at < end; at++) if (text.charCodeAt(at) !== DOT) return false;
   return true;

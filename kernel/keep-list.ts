@@ -16,7 +16,7 @@ import { type VPath, parentOf, parseVPath } from "./ids.ts";
 import { linesOf } from "./text.ts";
 
 /** The configured directory that a keep list applies to. */
-export type ListPlace = {
+export type KeepListDirectory = {
   readonly key: string;
   readonly numLevels: number;
   /** The directory's absolute paths on disk: as configured, and with symbolic links resolved. */
@@ -58,7 +58,7 @@ export type KeepList = {
   readonly unterminated: KeepLine | null;
 };
 
-export type Images = {
+export type ImageLookup = {
   /** Returns true if an image is stored or being downloaded at `path`. */
   has(path: VPath): boolean;
   /** Returns the paths of all images in a base directory. */
@@ -66,7 +66,7 @@ export type Images = {
 };
 
 /** The paths that a keep list protects, and the lines that could not be interpreted. */
-export type Meaning = { readonly paths: ReadonlySet<VPath>; readonly unread: readonly KeepLine[] };
+export type ResolvedKeepList = { readonly paths: ReadonlySet<VPath>; readonly unread: readonly KeepLine[] };
 
 /** Maximum line length. A longer line cannot be a path and is treated as unparsable. */
 const LINE_LENGTH_MAX = 4_096;
@@ -79,7 +79,7 @@ const BRACKETS = /^[[\](){},;]+$/;
 const ESCAPES = /\p{Cc}(?:\[[0-9;:?]*[ -/]*[@-~]|\][^\p{Cc}]*\p{Cc}\\?|[()][A-Z0-9])|\p{Cf}/gu;
 
 /** Functions that each strip one kind of decoration, such as quotes or a comment. They are applied repeatedly. */
-const PEELS: readonly ((text: string) => string)[] = [
+const STRIPPERS: readonly ((text: string) => string)[] = [
   (text) => text.replace(ESCAPES, ""),
   (text) => text.replace(/\s#.*$/u, ""),
   (text) => text.replace(/#[^#]*$/u, ""),
@@ -91,40 +91,46 @@ const PEELS: readonly ((text: string) => string)[] = [
 
 export function parseKeepList(
   { text, forms = [] }: Extract<KeepFile, { kind: "text" }>,
-  place: ListPlace,
+  directory: KeepListDirectory,
 ): KeepList {
   const plain = new Set<VPath>();
-  const others: KeepLine[] = [];
+  const ambiguous: KeepLine[] = [];
   const lines = linesOf(text);
-  const alike = forms.map(linesOf);
+  const normalisedLines = forms.map(linesOf);
   let last: KeepLine | null = null;
   for (const [index, whole] of lines.entries()) {
     const line = whole.trim();
     const bare = line.replace(ESCAPES, "").trim();
     last = null;
     if (bare === "" || bare.startsWith("#") || BRACKETS.test(bare)) continue;
-    const path = PLAIN.test(line) ? pathOf(line, place) : null;
+    const path = PLAIN.test(line) ? pathOf(line, directory) : null;
     if (path === null)
-      others.push((last = readLine(index + 1, [line, ...alike.flatMap((all) => all[index] ?? [])], place)));
+      ambiguous.push(
+        (last = readLine(
+          index + 1,
+          [line, ...normalisedLines.flatMap((all) => all[index] ?? [])],
+          directory,
+        )),
+      );
     else {
       plain.add(path);
       last = { line: index + 1, text: line, candidates: [path], isWellFormed: true, parts: [] };
     }
   }
-  return { plain, ambiguous: others, unterminated: last };
+  return { plain, ambiguous, unterminated: last };
 }
 
 /** Returns true if the list names nothing, which may also mean that it has not been written yet. */
-export function isEmptyList({ plain, ambiguous: others }: KeepList): boolean {
-  return plain.size === 0 && others.length === 0;
+export function isEmptyKeepList({ plain, ambiguous }: KeepList): boolean {
+  return plain.size === 0 && ambiguous.length === 0;
 }
 
-export function meaningOf({ plain, ambiguous: others }: KeepList, images: Images): Meaning {
+export function resolveKeepList({ plain, ambiguous }: KeepList, images: ImageLookup): ResolvedKeepList {
   const paths = new Set(plain);
   const unread: KeepLine[] = [];
-  for (const each of others) {
-    const here = each.candidates.find((path) => images.has(path));
-    if (here !== undefined) paths.add(here);
+  for (const each of ambiguous) {
+    const existing = each.candidates.find((path) => images.has(path));
+    if (existing !== undefined) paths.add(existing);
     else if (!each.isWellFormed || each.parts.some((path) => images.has(path))) unread.push(each);
     // Protect every candidate, as any of them may be uploaded later.
     else for (const path of each.candidates) paths.add(path);
@@ -136,45 +142,45 @@ export function meaningOf({ plain, ambiguous: others }: KeepList, images: Images
  * Detects a truncated last line: returns an image whose name starts with that line, if the line has no trailing newline
  * and no other line names the image.
  *
- * @param named  the paths that the previous version of the list named
+ * @param previouslyNamed  the paths that the previous version of the list named
  */
-export function cutName(
-  { unterminated: unended }: KeepList,
-  { paths }: Meaning,
-  images: Images,
-  named: { has(path: VPath): boolean },
+export function findTruncatedName(
+  { unterminated }: KeepList,
+  { paths }: ResolvedKeepList,
+  images: ImageLookup,
+  previouslyNamed: { has(path: VPath): boolean },
 ): VPath | null {
-  for (const path of unended?.candidates ?? []) {
-    const isHere = images.has(path);
+  for (const path of unterminated?.candidates ?? []) {
+    const exists = images.has(path);
     for (const other of images.in(parentOf(path) ?? path)) {
       if (other === path || !other.startsWith(path) || paths.has(other)) continue;
-      if (!isHere || named.has(other)) return other;
+      if (!exists || previouslyNamed.has(other)) return other;
     }
   }
   return null;
 }
 
 /** Describes the expected format of a line, for use in error messages. */
-export function formOf(numLevels: number): string {
+export function describeLineFormat(numLevels: number): string {
   return numLevels === 1 ? "one name" : `${numLevels} names separated by /`;
 }
 
-/** Finds all interpretations of a line. `written` holds the line and its Unicode-normalised variants. */
-function readLine(line: number, written: readonly string[], place: ListPlace): KeepLine {
-  const [text = ""] = written;
-  const texts = new Set(written.map((each) => each.trim()));
+/** Finds all interpretations of a line. `variants` holds the line and its Unicode-normalised variants. */
+function readLine(line: number, variants: readonly string[], directory: KeepListDirectory): KeepLine {
+  const [text = ""] = variants;
+  const texts = new Set(variants.map((each) => each.trim()));
   for (const each of text.length > LINE_LENGTH_MAX ? [] : texts) {
-    for (const peel of PEELS) if (texts.size < READINGS_MAX) texts.add(peel(each).trim());
+    for (const strip of STRIPPERS) if (texts.size < READINGS_MAX) texts.add(strip(each).trim());
   }
-  const readings = new Set<VPath>();
+  const candidates = new Set<VPath>();
   const parts = new Set<VPath>();
-  let isSound = false;
+  let isWellFormed = false;
   for (const each of texts) {
-    const path = pathOf(each, place);
+    const path = pathOf(each, directory);
     if (path === null) continue;
-    readings.add(path);
-    if (UNUSUAL.test(each) || isPlace(each, place)) continue;
-    isSound = true;
+    candidates.add(path);
+    if (UNUSUAL.test(each) || isIncompleteDiskPath(each, directory)) continue;
+    isWellFormed = true;
     const base = path.slice(0, path.lastIndexOf("/") + 1);
     const names = path.slice(base.length).split(/[:=]/);
     for (const name of names.length > 1 ? names : []) {
@@ -182,27 +188,27 @@ function readLine(line: number, written: readonly string[], place: ListPlace): K
       if (part !== null) parts.add(part);
     }
   }
-  return { line, text, candidates: [...readings], isWellFormed: isSound, parts: [...parts] };
+  return { line, text, candidates: [...candidates], isWellFormed, parts: [...parts] };
 }
 
 /**
  * Converts text to a virtual path. The text may be relative to the directory, or start with its key or its path on
  * disk.
  */
-function pathOf(text: string, { key, numLevels, roots }: ListPlace): VPath | null {
+function pathOf(text: string, { key, numLevels, roots }: KeepListDirectory): VPath | null {
   const parts = partsOf(text);
-  const front = parts.slice(0, Math.max(parts.length - numLevels, 0)).join("/");
-  const isOwn = text.startsWith("/")
-    ? front === key || roots.includes(`/${front}`)
-    : front === key || roots.some((root) => root.endsWith(`/${front}`));
-  if (parts.length < numLevels || (front !== "" && !isOwn)) return null;
+  const prefix = parts.slice(0, Math.max(parts.length - numLevels, 0)).join("/");
+  const isThisDirectory = text.startsWith("/")
+    ? prefix === key || roots.includes(`/${prefix}`)
+    : prefix === key || roots.some((root) => root.endsWith(`/${prefix}`));
+  if (parts.length < numLevels || (prefix !== "" && !isThisDirectory)) return null;
   return parseVPath(`/${[key, ...parts.slice(-numLevels)].join("/")}`);
 }
 
 /**
  * Returns true for an incomplete absolute path, to or inside the directory, that could be mistaken for an image name.
  */
-function isPlace(text: string, { key, numLevels, roots }: ListPlace): boolean {
+function isIncompleteDiskPath(text: string, { key, numLevels, roots }: KeepListDirectory): boolean {
   if (!text.startsWith("/") || partsOf(text).length !== numLevels) return false;
   return [`/${key}`, ...roots].some((root) => `${root}/`.startsWith(text) || text.startsWith(`${root}/`));
 }

@@ -9,7 +9,7 @@
 export type TraceFields = Readonly<Record<string, string | number | boolean>>;
 
 type Level = "debug" | "info" | "warn" | "error";
-type Row = {
+type LogEventSpec = {
   readonly level: Level;
   readonly members: readonly string[];
   /** Fields that only some lines of this event have. */
@@ -97,7 +97,7 @@ export const LOG_EVENTS = {
   page_failed: { level: "warn", members: ["path", "error"] },
   // Events about the log itself, such as rate limiting.
   lines_held_back: { level: "warn", members: ["of", "held", "window_ms"] },
-} as const satisfies Readonly<Record<string, Row>>;
+} as const satisfies Readonly<Record<string, LogEventSpec>>;
 
 export type LogEvent = keyof typeof LOG_EVENTS;
 
@@ -107,17 +107,17 @@ type OptionalNames<Event extends LogEvent> = (typeof LOG_EVENTS)[Event] extends 
 }
   ? Name
   : never;
-export type FieldsOf<Event extends LogEvent> = { readonly [Name in Names<Event>]: TraceFields[string] } & {
+export type LogFieldsOf<Event extends LogEvent> = { readonly [Name in Names<Event>]: TraceFields[string] } & {
   readonly [Name in OptionalNames<Event>]?: TraceFields[string];
 };
 
 export type LogLine = { readonly kind: "trace"; readonly mark: LogEvent; readonly fields: TraceFields };
 
-export function logLine<Event extends LogEvent>(mark: Event, fields: FieldsOf<Event>): LogLine {
-  return { kind: "trace", mark, fields };
+export function logLine<Event extends LogEvent>(eventName: Event, fields: LogFieldsOf<Event>): LogLine {
+  return { kind: "trace", mark: eventName, fields };
 }
 
 /** Returns the definition of a log event, or null if `mark` is a trace event that servers do not log. */
-export function rowOf(mark: string): Row | null {
-  return Object.hasOwn(LOG_EVENTS, mark) ? LOG_EVENTS[mark as LogEvent] : null;
+export function logEventSpecOf(eventName: string): LogEventSpec | null {
+  return Object.hasOwn(LOG_EVENTS, eventName) ? LOG_EVENTS[eventName as LogEvent] : null;
 }

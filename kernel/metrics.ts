@@ -8,37 +8,37 @@
  * https://prometheus.io/docs/instrumenting/exposition_formats/ (text format 0.0.4).
  */
 import { countByKind } from "./about.ts";
-import { pathsBehind } from "./behind.ts";
+import { outdatedPaths } from "./behind.ts";
 import type { Catalog } from "./catalog/catalog.ts";
-import { countOf } from "./fetch/slots.ts";
+import { countSlots } from "./fetch/slots.ts";
 import { countServers } from "./gossip/view.ts";
 import { keyOf } from "./ids.ts";
-import { silentPlaces } from "./peers/silence.ts";
+import { silentPeerEntries } from "./peers/silence.ts";
 import type { NodeState } from "./node/state.ts";
 import { isStalled } from "./standstill/paths.ts";
 
-export type Sample = { readonly labels: Readonly<Record<string, string>>; readonly value: number };
+export type MetricSample = { readonly labels: Readonly<Record<string, string>>; readonly value: number };
 export type Metric = {
   readonly name: string;
   readonly type: "counter" | "gauge";
   readonly help: string;
-  readonly samples: readonly Sample[];
+  readonly samples: readonly MetricSample[];
 };
 
 export function metricsOf(node: NodeState): readonly Metric[] {
-  const { catalog, receipts: watch } = node;
+  const { catalog, receipts } = node;
   const { view } = node.gossip;
   const { transfer, transferAtStart: before } = node.gc;
   const downloads = [...node.downloads.running.values()];
   const missing = downloads.reduce(
-    (sum, { slots }) => sum + (slots === null ? 0 : slots.count - countOf(slots, "stored")),
+    (sum, { slots }) => sum + (slots === null ? 0 : slots.count - countSlots(slots, "stored")),
     0,
   );
   /**
    * Counts from process start. The persisted total can drop after a crash, which Prometheus would misread as a huge
    * increase.
    */
-  const moved = (kind: keyof typeof transfer): number => transfer[kind].bytes - before[kind].bytes;
+  const bytesSinceStart = (kind: keyof typeof transfer): number => transfer[kind].bytes - before[kind].bytes;
   return [
     gauge("ciruela_images", "Complete versions on this server, one per path.", catalog.committed),
     gauge("ciruela_downloads", "Versions that this server is downloading.", downloads.length),
@@ -48,19 +48,31 @@ export function metricsOf(node: NodeState): readonly Metric[] {
       downloads.filter((download) => isStalled(node, download)).length,
     ),
     gauge("ciruela_missing_blocks", "Blocks that running downloads are still missing.", missing),
-    gauge("ciruela_uploads", "Paths that connected clients are uploading to.", watch.paths.size),
+    gauge("ciruela_uploads", "Paths that connected clients are uploading to.", receipts.paths.size),
     gauge("ciruela_connections", "Open connections with clients and peers.", node.connections.conns.size),
-    counter("ciruela_fetched_bytes_total", "Bytes received from peers and clients.", moved("fetched")),
-    counter("ciruela_reused_bytes_total", "Bytes copied from files on this server.", moved("reused")),
-    counter("ciruela_linked_bytes_total", "Bytes in files hard-linked from other versions.", moved("linked")),
-    counter("ciruela_served_bytes_total", "Bytes sent to peers and clients.", moved("served")),
+    counter(
+      "ciruela_fetched_bytes_total",
+      "Bytes received from peers and clients.",
+      bytesSinceStart("fetched"),
+    ),
+    counter(
+      "ciruela_reused_bytes_total",
+      "Bytes copied from files on this server.",
+      bytesSinceStart("reused"),
+    ),
+    counter(
+      "ciruela_linked_bytes_total",
+      "Bytes in files hard-linked from other versions.",
+      bytesSinceStart("linked"),
+    ),
+    counter("ciruela_served_bytes_total", "Bytes sent to peers and clients.", bytesSinceStart("served")),
     gauge("ciruela_listed_peers", "Addresses in the peer list.", view.listed.size),
     gauge(
       "ciruela_known_peers",
       "Other servers that this server has received gossip from.",
       countServers(view),
     ),
-    gauge("ciruela_silent_peers", "Listed servers that are not responding.", silentPlaces(node).length),
+    gauge("ciruela_silent_peers", "Listed servers that are not responding.", silentPeerEntries(node).length),
     {
       ...counter("ciruela_refused_datagrams_total", "Dropped datagrams, by reason.", 0),
       samples: [
@@ -83,7 +95,7 @@ export function metricsOf(node: NodeState): readonly Metric[] {
         "Signing time of the newest complete version in the base directory, or 0 if there is none.",
         0,
       ),
-      samples: lastChanges(node),
+      samples: lastChangeSamples(node),
     },
     {
       ...gauge(
@@ -91,7 +103,7 @@ export function metricsOf(node: NodeState): readonly Metric[] {
         "Paths for which this server knows of a newer version than the one it serves.",
         0,
       ),
-      samples: behind(node),
+      samples: outdatedPathSamples(node),
     },
   ];
 }
@@ -107,7 +119,7 @@ function counter(name: string, help: string, value: number): Metric {
 /**
  * Returns each directory's newest signing time in seconds. Servers that have the same images report the same values.
  */
-function lastChanges({ config, catalog }: NodeState): readonly Sample[] {
+function lastChangeSamples({ config, catalog }: NodeState): readonly MetricSample[] {
   const newest = newestByKey(catalog);
   return config.directories.map(({ key }) => ({
     labels: { directory: `/${key}` },
@@ -115,9 +127,9 @@ function lastChanges({ config, catalog }: NodeState): readonly Sample[] {
   }));
 }
 
-function behind(node: NodeState): readonly Sample[] {
+function outdatedPathSamples(node: NodeState): readonly MetricSample[] {
   const counts = new Map<string, number>();
-  for (const path of pathsBehind(node)) counts.set(keyOf(path), (counts.get(keyOf(path)) ?? 0) + 1);
+  for (const path of outdatedPaths(node)) counts.set(keyOf(path), (counts.get(keyOf(path)) ?? 0) + 1);
   return node.config.directories.map(({ key }) => ({
     labels: { directory: `/${key}` },
     value: counts.get(key) ?? 0,
@@ -147,7 +159,7 @@ export function printMetrics(metrics: readonly Metric[]): string {
     .join("");
 }
 
-function printLabels(labels: Sample["labels"]): string {
+function printLabels(labels: MetricSample["labels"]): string {
   const all = Object.entries(labels).map(([name, value]) => `${name}="${escape(value)}"`);
   return all.length === 0 ? "" : `{${all.join(",")}}`;
 }

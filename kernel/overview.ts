@@ -4,17 +4,17 @@
  * The dashboard polls every few seconds, so responses are kept small. Field names match those of `/status/` and
  * `/downloading/`.
  */
-import { refusedAt } from "./behind.ts";
+import { newerRejectedVersionAt } from "./behind.ts";
 import { basesOf, entriesOf, getEntry } from "./catalog/catalog.ts";
-import { rareAt } from "./catalog/rare.ts";
-import type { Contact } from "./contact.ts";
-import { causesFirst } from "./echoes.ts";
-import { countServers, heardThere } from "./gossip/view.ts";
+import { sparseMetadataAt } from "./catalog/rare.ts";
+import type { ConnectivityError } from "./contact.ts";
+import { rootCausesFirst } from "./echoes.ts";
+import { countServers, lastSeenAtAddress } from "./gossip/view.ts";
 import { type Address, compareVPath, joinVPath, nameOf, parentOf, parseVPath } from "./ids.ts";
 import type { NodeState } from "./node/state.ts";
-import { isOwnPlace } from "./peers/silence.ts";
+import { isOwnPeerEntry } from "./peers/silence.ts";
 import { rfc3339 } from "./rfc3339.ts";
-import { holdOf, type Json, problemRows, progressOf } from "./status.ts";
+import { commitDelayFieldsOf, type Json, problemRows, progressOf } from "./status.ts";
 import { compareText } from "./text.ts";
 
 const RUNNING_MAX = 20;
@@ -27,15 +27,15 @@ export const PATHS_MAX = 10_000;
 
 /** Returns this server's summary, including the version at each of `paths` (null for unknown or invalid paths). */
 export function overviewOf(node: NodeState, paths: readonly string[]): { readonly [key: string]: Json } {
-  const { config, catalog, gossip, runtime: life, membership: peers } = node;
+  const { config, catalog, gossip, runtime, membership } = node;
   const downloads = node.downloads.running;
   const running = [...downloads.values()].toSorted((a, b) => compareVPath(a.path, b.path));
   return {
     machine_id: config.machine,
     hostname: config.hostname,
     addresses: ownAddresses(node).slice(0, ADDRESSES_MAX),
-    run: peers.incarnationId,
-    state: life.phase,
+    run: membership.incarnationId,
+    state: runtime.phase,
     zone: config.settings.zone,
     mode: config.security.mode,
     images: catalog.committed,
@@ -46,16 +46,21 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
     peers: {
       listed: gossip.view.listed.size,
       known: countServers(gossip.view),
-      contacts: Object.fromEntries(contactsOf(node).slice(0, PROBLEMS_MAX)),
+      contacts: Object.fromEntries(connectivityErrorsOf(node).slice(0, PROBLEMS_MAX)),
     },
     directories: config.directories.slice(0, DIRECTORIES_MAX).map(({ key }) => key),
     running: running.slice(0, RUNNING_MAX).map((each) => {
       const progress = { ...progressOf(node, each), timestamp: rfc3339(each.pending.timestamp) };
-      return { path: each.path, ...progress, has_source: each.sourceLostSince === null, ...holdOf(node, each) };
+      return {
+        path: each.path,
+        ...progress,
+        has_source: each.sourceLostSince === null,
+        ...commitDelayFieldsOf(node, each),
+      };
     }),
-    problems: causesFirst(problemRows(node)).slice(0, PROBLEMS_MAX),
+    problems: rootCausesFirst(problemRows(node)).slice(0, PROBLEMS_MAX),
     paths: Object.fromEntries(paths.map((path) => [path, versionAt(node, path)])),
-    refused: Object.fromEntries(paths.flatMap((path) => refusalsAt(node, path))),
+    refused: Object.fromEntries(paths.flatMap((path) => rejectedVersionFields(node, path))),
   };
 }
 
@@ -63,8 +68,8 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
  * Free space on the fullest disk of the base directories, or null before the first measurement. It is rounded, because every change of
  * an overview is sent to the browsers again.
  */
-function leastFreeBytes({ gc: chores }: NodeState): number | null {
-  const disks = [...chores.space.volumes.values()].filter(
+function leastFreeBytes({ gc }: NodeState): number | null {
+  const disks = [...gc.space.volumes.values()].filter(
     ({ root, totalBytes }) => root !== null && totalBytes > 0,
   );
   if (disks.length === 0) return null;
@@ -74,34 +79,39 @@ function leastFreeBytes({ gc: chores }: NodeState): number | null {
 /**
  * Returns when the server at a listed address last sent us a packet (Unix time in ms), or null if not since start-up.
  */
-export function lastHeard({ gossip: { view }, runtime: { clock } }: NodeState, address: Address): number | null {
-  const place = view.listed.get(address);
-  const at = place === undefined ? null : heardThere(view, place);
+export function lastSeenWallTime(
+  { gossip: { view }, runtime: { clock } }: NodeState,
+  address: Address,
+): number | null {
+  const entry = view.listed.get(address);
+  const at = entry === undefined ? null : lastSeenAtAddress(view, entry);
   return at === null ? null : Math.round(clock.wall - (clock.mono - at));
 }
 
-function refusalsAt(node: NodeState, text: string): readonly (readonly [string, Json])[] {
+function rejectedVersionFields(node: NodeState, text: string): readonly (readonly [string, Json])[] {
   const path = parseVPath(text);
-  const refused = path === null ? null : refusedAt(node, path);
-  return refused === null ? [] : [[text, { image: refused.image, timestamp: rfc3339(refused.timestamp) }]];
+  const rejected = path === null ? null : newerRejectedVersionAt(node, path);
+  return rejected === null ? [] : [[text, { image: rejected.image, timestamp: rfc3339(rejected.timestamp) }]];
 }
 
 /** Returns the addresses in the peer list that belong to this server itself. */
 function ownAddresses(node: NodeState): readonly Address[] {
-  const own = [...node.gossip.view.listed.values()].filter((place) => isOwnPlace(node, place));
+  const own = [...node.gossip.view.listed.values()].filter((entry) => isOwnPeerEntry(node, entry));
   return own.map(({ address }) => address).toSorted(compareText);
 }
 
 /** Returns the reported connectivity error of each listed server that has one, sorted by address. */
-function contactsOf({ gossip: { view } }: NodeState): readonly (readonly [Address, Contact])[] {
+function connectivityErrorsOf({
+  gossip: { view },
+}: NodeState): readonly (readonly [Address, ConnectivityError])[] {
   return [...view.listed.values()]
-    .flatMap(({ address, probes: silence }) => (silence?.reported == null ? [] : [[address, silence.reported] as const]))
+    .flatMap(({ address, probes }) => (probes?.reported == null ? [] : [[address, probes.reported] as const]))
     .toSorted(([a], [b]) => compareText(a, b));
 }
 
 function versionAt(node: NodeState, text: string): Json {
   const path = parseVPath(text);
-  if (path === null || rareAt(node.catalog.sparse, path).isMissing) return null;
+  if (path === null || sparseMetadataAt(node.catalog.sparse, path).isMissing) return null;
   const { committed } = getEntry(node.catalog, path);
   return committed === null ? null : { image: committed.image, timestamp: rfc3339(committed.timestamp) };
 }
@@ -115,7 +125,8 @@ export function pathsAfter(node: NodeState, after: string): { readonly [path: st
     if (lastBase !== null && compareVPath(base, lastBase) < 0) continue;
     for (const [name, { committed }] of entriesOf(node.catalog, base)) {
       const path = joinVPath(base, name);
-      if (path === null || committed === null || rareAt(node.catalog.sparse, path).isMissing) continue;
+      if (path === null || committed === null || sparseMetadataAt(node.catalog.sparse, path).isMissing)
+        continue;
       if (last !== null && base === lastBase && compareText(nameOf(path), nameOf(last)) <= 0) continue;
       page.push([path, { image: committed.image, timestamp: rfc3339(committed.timestamp) }]);
       if (page.length === PATHS_MAX) return Object.fromEntries(page);

@@ -12,13 +12,13 @@ export const BASES_PAGE_BYTES_MAX = BASES_MAX * 400;
 /** Size limit for the page of one base directory. A listing in JSON is less than twice its size on the wire. */
 export const LIST_PAGE_BYTES_MAX = 2 * LISTING_BYTES_MAX;
 
-export type Page = Readonly<Record<string, unknown>>;
+export type JsonPage = Readonly<Record<string, unknown>>;
 
-export function pageOf(body: Uint8Array | null): Page | null {
+export function parseJsonPage(body: Uint8Array | null): JsonPage | null {
   const text = body === null ? null : utf8Decode(body);
   try {
     const value: unknown = text === null ? null : JSON.parse(text);
-    return isPage(value) ? value : null;
+    return isJsonObject(value) ? value : null;
   } catch {
     return null;
   }
@@ -28,29 +28,29 @@ export function pageOf(body: Uint8Array | null): Page | null {
  * Streams the fields of a page whose values are flat objects, stopping at the first value that is not. Parsing a large
  * untrusted page in one go would take many times its size in memory.
  */
-export function* membersOf(body: Uint8Array): Generator<readonly [name: string, member: Page]> {
+export function* streamPageFields(body: Uint8Array): Generator<readonly [name: string, member: JsonPage]> {
   const text = utf8Decode(body) ?? "";
-  const member = new RegExp(MEMBER, "y");
-  for (let found = member.exec(text); found !== null; found = member.exec(text)) {
-    const [one] = Object.entries(pageOf(utf8Encode(`{${found[1]}}`)) ?? {});
-    if (one === undefined || !isPage(one[1])) return;
-    yield [one[0], one[1]];
+  const fieldPattern = new RegExp(FIELD_PATTERN, "y");
+  for (let found = fieldPattern.exec(text); found !== null; found = fieldPattern.exec(text)) {
+    const [field] = Object.entries(parseJsonPage(utf8Encode(`{${found[1]}}`)) ?? {});
+    if (field === undefined || !isJsonObject(field[1])) return;
+    yield [field[0], field[1]];
   }
 }
 
 /** Matches one `"path": {...}` field after `{` or a comma. Every repetition is bounded, so no input makes it slow. */
-const MEMBER = /\s{0,9}[{,]\s{0,9}("(?:[^"\\]|\\.){0,6144}"\s{0,9}:\s{0,9}\{[^{}]{0,999}\})/;
+const FIELD_PATTERN = /\s{0,9}[{,]\s{0,9}("(?:[^"\\]|\\.){0,6144}"\s{0,9}:\s{0,9}\{[^{}]{0,999}\})/;
 
-export function isPage(value: unknown): value is Page {
+export function isJsonObject(value: unknown): value is JsonPage {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 /** Returns the machine ID from a status page. Every release includes this field. */
-export function machineIn(page: Page): MachineId | null {
-  return parseMachineId((textIn(page, "machine_id") ?? "").toLowerCase());
+export function machineIdFieldOf(page: JsonPage): MachineId | null {
+  return parseMachineId((stringFieldOf(page, "machine_id") ?? "").toLowerCase());
 }
 
-export function textIn(page: Page, name: string): string | null {
+export function stringFieldOf(page: JsonPage, name: string): string | null {
   const value = page[name];
   return typeof value === "string" ? value : null;
 }
@@ -59,26 +59,26 @@ export function textIn(page: Page, name: string): string | null {
  * Returns true if a `/status/` page is from this implementation. Ciruela 0.6.12 has no `run` field (the incarnation
  * ID).
  */
-export function isOfOurs(status: Page): boolean {
-  return textIn(status, "run") !== null;
+export function isNonLegacyStatus(status: JsonPage): boolean {
+  return stringFieldOf(status, "run") !== null;
 }
 
 /**
  * Characters that cannot appear in an HTTP path. Other paths are sent unescaped, because ciruela 0.6.12 does not decode
  * them.
  */
-const ODD = /[^!-~]|[#?]/u;
+const UNSAFE_URL_CHARACTER = /[^!-~]|[#?]/u;
 
 /** Returns the URL path of the page that lists the images in a base directory. */
 export function listPagePath(base: VPath): string {
-  return `/list-dir${written(base)}`;
+  return `/list-dir${encodeUrlPath(base)}`;
 }
 
 /** Returns the URL path of a path's version history. Older releases respond to it with 404. */
 export function historyPagePath(path: VPath): string {
-  return `${HISTORY}${written(path).slice(1)}/`;
+  return `${HISTORY_ROUTE}${encodeUrlPath(path).slice(1)}/`;
 }
-export const HISTORY = "/history/";
+export const HISTORY_ROUTE = "/history/";
 
 /**
  * Returns URLs that query the newest versions of `paths`, in as few batches as fit. Older releases respond with 404 or
@@ -87,27 +87,27 @@ export const HISTORY = "/history/";
 export function newestPagePaths(paths: readonly VPath[]): readonly string[] {
   const queries: string[] = [];
   for (const path of paths) {
-    const word = `path=${encodeURIComponent(path).replaceAll("%2F", "/")}`;
+    const parameter = `path=${encodeURIComponent(path).replaceAll("%2F", "/")}`;
     const last = queries.at(-1);
-    if (last === undefined || last.length + word.length > QUERY_LENGTH_MAX) queries.push(word);
-    else queries[queries.length - 1] = `${last}&${word}`;
+    if (last === undefined || last.length + parameter.length > QUERY_LENGTH_MAX) queries.push(parameter);
+    else queries[queries.length - 1] = `${last}&${parameter}`;
   }
-  return queries.map((query) => `${NEWEST}?${query}`);
+  return queries.map((query) => `${NEWEST_ROUTE}?${query}`);
 }
-export const NEWEST = "/newest/";
+export const NEWEST_ROUTE = "/newest/";
 /** A server accepts 8 KiB of request headers, which must also hold the proof of the user's keys. */
 const QUERY_LENGTH_MAX = 4_000;
 
 /** Returns the valid virtual paths in the `path` query parameters of a request URL. */
-export function pathsAsked(target: string): readonly VPath[] {
-  const words = target.slice(target.indexOf("?") + 1).split("&");
-  return words.flatMap((word) =>
-    word.startsWith("path=") ? (parseVPath(percentDecode(word.slice(5))) ?? []) : [],
+export function parsePathParameters(target: string): readonly VPath[] {
+  const parameters = target.slice(target.indexOf("?") + 1).split("&");
+  return parameters.flatMap((parameter) =>
+    parameter.startsWith("path=") ? (parseVPath(percentDecode(parameter.slice(5))) ?? []) : [],
   );
 }
 
-function written(path: VPath): string {
-  return ODD.test(path) ? path.replace(/[^!-~]|[#?%]/gu, encodeURIComponent) : path;
+function encodeUrlPath(path: VPath): string {
+  return UNSAFE_URL_CHARACTER.test(path) ? path.replace(/[^!-~]|[#?%]/gu, encodeURIComponent) : path;
 }
 
 /** Decodes percent-encoding (RFC 3986). Returns malformed input unchanged. */

@@ -12,32 +12,32 @@ import { assert } from "./assert.ts";
 export type Prng = { a: number; b: number; c: number; d: number };
 
 const TWO_32 = 2 ** 32;
-const FEW = 16; // Sample without copying the list if it has more than this many items per sampled item.
+const SPARSE_SAMPLE_RATIO = 16; // Sample without copying the list if it has more than this many items per sampled item.
 const LANES = [0x9e3779b9, 0x243f6a88, 0xb7e15162, 0x6a09e667] as const;
 
 /** A seed and an identity prefix, hashed once so that many streams can be derived from them cheaply. */
-export type Key = Readonly<Prng>;
+export type PrngKey = Readonly<Prng>;
 
 /**
  * Creates the stream for a seed and an identity. Equal arguments give equal streams, and `("ab", "c")` differs from
  * `("a", "bc")`.
  */
-export function keyed(seed: number | string, ...identity: readonly string[]): Prng {
-  return awake(absorbed(seed, identity));
+export function keyedPrng(seed: number | string, ...identity: readonly string[]): Prng {
+  return avoidZeroState(hashIdentity(seed, identity));
 }
 
-export function keyOf(seed: number | string, ...identity: readonly string[]): Key {
-  return absorbed(seed, identity);
+export function prngKeyOf(seed: number | string, ...identity: readonly string[]): PrngKey {
+  return hashIdentity(seed, identity);
 }
 
-/** Derives a stream from a key. Equivalent to calling `keyed` with the key's seed and identity, followed by `last`. */
-export function streamOf(key: Key, last: string): Prng {
+/** Derives a stream from a key. Equivalent to calling `keyedPrng` with the key's seed and identity, followed by `last`. */
+export function derivePrng(key: PrngKey, last: string): Prng {
   const words = { a: key.a, b: key.b, c: key.c, d: key.d };
   absorb(words, last);
-  return awake(words);
+  return avoidZeroState(words);
 }
 
-function absorbed(seed: number | string, identity: readonly string[]): Prng {
+function hashIdentity(seed: number | string, identity: readonly string[]): Prng {
   const [a, b, c, d] = LANES;
   const words = { a: a | 0, b: b | 0, c: c | 0, d: d | 0 };
   absorb(words, String(seed));
@@ -46,13 +46,13 @@ function absorbed(seed: number | string, identity: readonly string[]): Prng {
 }
 
 /** Avoids the all-zero state, from which xoshiro would only ever produce zeros. */
-function awake(words: Prng): Prng {
+function avoidZeroState(words: Prng): Prng {
   if ((words.a | words.b | words.c | words.d) === 0) words.a = 1;
   return words;
 }
 
 /** Returns a uniformly distributed integer from 0 to 2^32 - 1. */
-export function next(prng: Prng): number {
+export function nextUint32(prng: Prng): number {
   const result = Math.imul(rotate(Math.imul(prng.b, 5), 7), 9) >>> 0;
   const shifted = prng.b << 9;
   prng.c ^= prng.a;
@@ -65,18 +65,18 @@ export function next(prng: Prng): number {
 }
 
 /** Returns a uniformly distributed integer in `[0, bound)`. Uses rejection sampling to avoid modulo bias. */
-export function below(prng: Prng, bound: number): number {
+export function randomBelow(prng: Prng, bound: number): number {
   assert(Number.isInteger(bound) && bound >= 1 && bound <= TWO_32, "the bound is an integer from 1 to 2^32");
-  const even = TWO_32 - (TWO_32 % bound);
+  const unbiasedLimit = TWO_32 - (TWO_32 % bound);
   for (;;) {
-    const drawn = next(prng);
-    if (drawn < even) return drawn % bound;
+    const drawn = nextUint32(prng);
+    if (drawn < unbiasedLimit) return drawn % bound;
   }
 }
 
 /** Returns true with probability `hits / outOf`. */
 export function chance(prng: Prng, hits: number, outOf: number): boolean {
-  return below(prng, outOf) < hits;
+  return randomBelow(prng, outOf) < hits;
 }
 
 /** Returns a uniformly shuffled copy of `items`. */
@@ -86,24 +86,24 @@ export function shuffle<T>(prng: Prng, items: readonly T[]): T[] {
 
 /** Samples `count` items without replacement, in random order. Returns all items if there are fewer. */
 export function sample<T>(prng: Prng, items: readonly T[], count: number): T[] {
-  const taken = Math.min(count, items.length);
-  if (items.length > taken * FEW) return fewOf(prng, items, taken);
+  const sampleSize = Math.min(count, items.length);
+  if (items.length > sampleSize * SPARSE_SAMPLE_RATIO) return sampleSparse(prng, items, sampleSize);
   const out = [...items];
-  for (let at = 0; at < taken; at++) {
-    const other = at + below(prng, out.length - at);
+  for (let at = 0; at < sampleSize; at++) {
+    const other = at + randomBelow(prng, out.length - at);
     const moved = out[at] as T;
     out[at] = out[other] as T;
     out[other] = moved;
   }
-  return out.slice(0, taken);
+  return out.slice(0, sampleSize);
 }
 
 /** Same result as `sample`, but tracks the swapped positions in a map instead of copying the whole list. */
-function fewOf<T>(prng: Prng, items: readonly T[], taken: number): T[] {
+function sampleSparse<T>(prng: Prng, items: readonly T[], sampleSize: number): T[] {
   const moved = new Map<number, T>();
   const itemAt = (at: number): T => (moved.has(at) ? moved.get(at) : items[at]) as T;
-  return Array.from({ length: taken }, (_, at) => {
-    const other = at + below(prng, items.length - at);
+  return Array.from({ length: sampleSize }, (_, at) => {
+    const other = at + randomBelow(prng, items.length - at);
     const chosen = itemAt(other);
     moved.set(other, itemAt(at));
     return chosen;
@@ -111,19 +111,24 @@ function fewOf<T>(prng: Prng, items: readonly T[], taken: number): T[] {
 }
 
 /**
- * Samples up to `count` of the items that satisfy `fits`. Examines only a few items of a long list if most of them
+ * Samples up to `count` of the items that satisfy `matches`. Examines only a few items of a long list if most of them
  * match.
  */
-export function sampleOf<T>(prng: Prng, items: readonly T[], count: number, fits: (item: T) => boolean): T[] {
-  if (items.length <= count * FEW) return sample(prng, items.filter(fits), count);
+export function sampleMatching<T>(
+  prng: Prng,
+  items: readonly T[],
+  count: number,
+  matches: (item: T) => boolean,
+): T[] {
+  if (items.length <= count * SPARSE_SAMPLE_RATIO) return sample(prng, items.filter(matches), count);
   const chosen: T[] = [];
   const moved = new Map<number, T>();
   const itemAt = (at: number): T => (moved.has(at) ? moved.get(at) : items[at]) as T;
   for (let at = 0; at < items.length && chosen.length < count; at++) {
-    const other = at + below(prng, items.length - at);
+    const other = at + randomBelow(prng, items.length - at);
     const item = itemAt(other);
     moved.set(other, itemAt(at));
-    if (fits(item)) chosen.push(item);
+    if (matches(item)) chosen.push(item);
   }
   return chosen;
 }

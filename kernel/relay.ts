@@ -9,16 +9,16 @@
  * Only the pages in `isRelayable` can be requested. Neither route is among them, so requests cannot be chained.
  */
 import { type Address, type MachineId, parseMachineId, parseVPath, type UnixMs, type VPath } from "./ids.ts";
-import { HISTORY, isPage, type Page, percentDecode, textIn } from "./page.ts";
+import { HISTORY_ROUTE, isJsonObject, type JsonPage, percentDecode, stringFieldOf } from "./page.ts";
 import type { PublicKey } from "./signature/public-key.ts";
 
 /** Response header that carries the responder's machine ID. Every server that sends it also supports relaying. */
 export const MACHINE_HEADER = "ciruela-machine";
 
-const RELAY = "/relay/?";
-const AS_USER = "/as-user/?";
+const RELAY_ROUTE = "/relay/?";
+const AS_USER_ROUTE = "/as-user/?";
 /** Route of the page on which a server reports which image it would confirm for a path. */
-export const CONFIRMATION = "/confirmation/";
+export const CONFIRMATION_ROUTE = "/confirmation/";
 
 const PAGES_PER_REQUEST_MAX = 16;
 /** A server accepts 8 KiB of request headers, including the proof of the user's keys. */
@@ -38,7 +38,7 @@ const RELAYABLE_PAGES = [
   "/downloading/",
   "/base-dirs/",
 ];
-const RELAYABLE_PREFIXES = ["/list-dir/", HISTORY, CONFIRMATION];
+const RELAYABLE_PREFIXES = ["/list-dir/", HISTORY_ROUTE, CONFIRMATION_ROUTE];
 
 /** The server to relay to. The relay uses `address` if its peer list has it, and otherwise looks `machine` up. */
 export type RelayTarget = { readonly address: Address | null; readonly machine: MachineId | null };
@@ -58,7 +58,7 @@ export type ResponseInfo = {
 };
 
 /** The outcome of a request for one page, direct or relayed. `page` is null unless the status is 200. */
-export type PageResponse = ResponseInfo & { readonly page: Page | null; readonly date?: UnixMs };
+export type PageResponse = ResponseInfo & { readonly page: JsonPage | null; readonly date?: UnixMs };
 
 function isRelayable(page: string): boolean {
   if (RELAYABLE_PAGES.includes(page)) return true;
@@ -69,7 +69,7 @@ function isRelayable(page: string): boolean {
 }
 
 export function confirmationPagePath(path: VPath): string {
-  return `${CONFIRMATION}${encodeValue(path).slice(1)}/`;
+  return `${CONFIRMATION_ROUTE}${encodeValue(path).slice(1)}/`;
 }
 
 /** Returns as many leading pages as fit into one relay request, and always at least one. */
@@ -88,11 +88,11 @@ export function printRelayRequest({ address, machine, pages, isRetry }: RelayReq
     ...(isRetry ? ["retry=1"] : []),
     ...pages.map((page) => `page=${encodeValue(page)}`),
   ];
-  return RELAY + parameters.join("&");
+  return RELAY_ROUTE + parameters.join("&");
 }
 
 export function isRelayRequest(url: string): boolean {
-  return url.startsWith(RELAY);
+  return url.startsWith(RELAY_ROUTE);
 }
 
 /** Parses a relay URL. Returns null unless it names from 1 to `PAGES_PER_REQUEST_MAX` pages that may all be relayed. */
@@ -115,18 +115,18 @@ export function relayTimeoutMs({ isRetry }: RelayRequest): number {
 export type DelegatedRequest = { readonly keys: readonly PublicKey[]; readonly page: string };
 
 export function printDelegatedRequest({ keys, page }: DelegatedRequest): string {
-  return AS_USER + [...keys.map((key) => `key=${key}`), `page=${encodeValue(page)}`].join("&");
+  return AS_USER_ROUTE + [...keys.map((key) => `key=${key}`), `page=${encodeValue(page)}`].join("&");
 }
 
 export function parseDelegatedRequest(url: string): DelegatedRequest | null {
-  const [page] = url.startsWith(AS_USER) ? valuesOf(url, "page") : [];
+  const [page] = url.startsWith(AS_USER_ROUTE) ? valuesOf(url, "page") : [];
   if (page === undefined || !isRelayable(page)) return null;
   const keys = valuesOf(url, "key").filter((key) => /^[0-9a-f]{64}$/.test(key));
   return { keys: keys as PublicKey[], page };
 }
 
 /** Builds the body of the relay's response, with one entry for each requested page, in order. */
-export function printRelayResponse(responses: readonly PageResponse[]): Page {
+export function printRelayResponse(responses: readonly PageResponse[]): JsonPage {
   return {
     responses: responses.map(({ status, machine, date, timedOut, page }) => ({
       status: status ?? null,
@@ -139,14 +139,14 @@ export function printRelayResponse(responses: readonly PageResponse[]): Page {
 }
 
 /** Parses the body of a relay's response. Returns null unless it has exactly `count` entries. */
-export function parseRelayResponse(body: Page | null, count: number): readonly PageResponse[] | null {
+export function parseRelayResponse(body: JsonPage | null, count: number): readonly PageResponse[] | null {
   const entries: unknown = body?.["responses"];
-  if (!Array.isArray(entries) || entries.length !== count || !entries.every(isPage)) return null;
+  if (!Array.isArray(entries) || entries.length !== count || !entries.every(isJsonObject)) return null;
   return entries.map((entry) => {
     const { status, date, page, timed_out } = entry;
-    const machine = parseMachineId(textIn(entry, "machine_id") ?? "");
+    const machine = parseMachineId(stringFieldOf(entry, "machine_id") ?? "");
     return {
-      page: isPage(page) ? page : null,
+      page: isJsonObject(page) ? page : null,
       ...(typeof status === "number" ? { status } : {}),
       ...(typeof date === "number" ? { date: date as UnixMs } : {}),
       ...(machine === null ? {} : { machine }),

@@ -4,10 +4,10 @@
  */
 import type { Address, ImageId, MachineId, UnixMs, VPath } from "./ids.ts";
 import type { HookReport } from "./hook-report.ts";
-import type { Problem, Silence } from "./client/server-page.ts";
+import type { ReportedProblem, SilenceReport } from "./client/server-page.ts";
 
 /** An event reported by the uploader. An upload is one source directory sent to one virtual path in one cluster. */
-export type Report =
+export type UploaderReport =
   | {
       readonly type: "scan";
       readonly source: string;
@@ -45,16 +45,16 @@ export type Report =
     }
   /** Download progress of a client that is reading a directory. */
   | { readonly type: "fetching"; readonly path: VPath; readonly bytes: number; readonly bytesTotal: number }
-  | ({ readonly type: "progress" } & Subject & Progress)
+  | ({ readonly type: "progress" } & UploadSubject & UploadProgress)
   /** The reason why the upload is waiting for some servers has become known or has changed. */
   | ({
       readonly type: "waiting";
-      readonly servers: readonly Missing[];
+      readonly servers: readonly OutstandingServer[];
       /** The subset of `servers` whose cause has not been reported yet. */
-      readonly changed: readonly Missing[];
+      readonly changed: readonly OutstandingServer[];
       /** Set once when every known server has confirmed, and `--confirm` requires more. */
       readonly shortfall: { readonly required: number; readonly confirmed: number } | null;
-    } & Subject)
+    } & UploadSubject)
   /** The set of servers that the uploads to a cluster wait for has changed. */
   | {
       readonly type: "membership";
@@ -62,13 +62,13 @@ export type Report =
       readonly change: "joined" | "left";
       readonly server: ServerName;
     }
-  | ({ readonly type: "accepted"; readonly host: Address } & Subject)
+  | ({ readonly type: "accepted"; readonly host: Address } & UploadSubject)
   | ({
       readonly type: "rejected";
       readonly host: Address;
       readonly reason: string;
       readonly fatal: boolean;
-    } & Subject)
+    } & UploadSubject)
   | ({
       readonly type: "received";
       readonly host: string;
@@ -79,7 +79,7 @@ export type Report =
       readonly waitingFor: readonly string[];
       /** The results of the server's hooks, or null if it ran none. */
       readonly hooks?: HookReport | null;
-    } & Subject)
+    } & UploadSubject)
   | ({
       readonly type: "aborted";
       readonly host: string;
@@ -92,23 +92,23 @@ export type Report =
       readonly file?: string;
       /** The server's own explanation. */
       readonly detail?: string;
-    } & Subject)
+    } & UploadSubject)
   /** A server's hook results arrived after its receipt, which another server had forwarded without them. */
-  | ({ readonly type: "hooks"; readonly machine: MachineId; readonly hooks: HookReport } & Subject)
+  | ({ readonly type: "hooks"; readonly machine: MachineId; readonly hooks: HookReport } & UploadSubject)
   /** At least one server has the whole image, so the uploader may safely exit. Repeated as more servers get it. */
-  | ({ readonly type: "safe"; readonly servers: number } & Subject)
+  | ({ readonly type: "safe"; readonly servers: number } & UploadSubject)
   /**
    * A server has all blocks but has not committed the version yet, because it is waiting for other servers or for a
    * hook.
    */
-  | ({ readonly type: "whole"; readonly address: Address } & Subject)
+  | ({ readonly type: "whole"; readonly address: Address } & UploadSubject)
   /** A server has directly confirmed that it has the image. `servers` is the number of confirmations so far. */
   | ({
       readonly type: "confirmed";
       readonly host: Address;
       readonly relayedBy?: Address;
       readonly servers: number;
-    } & Subject)
+    } & UploadSubject)
   /** A server rejected our signature as being in the future, because its clock differs from ours. */
   | ({
       readonly type: "clocks";
@@ -121,7 +121,7 @@ export type Report =
       readonly wrong: "server" | "client" | null;
       /** Number of other servers whose clocks agree with the correct side. */
       readonly agreeing: number;
-    } & Subject)
+    } & UploadSubject)
   /**
    * An existing version is dated after our clock, so we post-date this upload. `isDoubted`: we did not, as no trusted
    * key signed it.
@@ -131,15 +131,15 @@ export type Report =
   | ({
       readonly type: "finished";
       readonly ok: boolean;
-      readonly why: Why;
+      readonly why: UploadEndReason;
       readonly servers: readonly string[];
       readonly known: number;
       readonly elapsedMs: number;
-    } & Subject &
-      Progress)
+    } & UploadSubject &
+      UploadProgress)
   | { readonly type: "error"; readonly code: string; readonly detail: string; readonly source: string };
 
-export type Subject = { readonly cluster: string; readonly path: VPath; readonly image: ImageId };
+export type UploadSubject = { readonly cluster: string; readonly path: VPath; readonly image: ImageId };
 
 export type ServerName = {
   readonly machine: string | null;
@@ -164,15 +164,15 @@ export const WAIT_CAUSES = [
 export type WaitCause = (typeof WAIT_CAUSES)[number];
 
 /** A server that does not have the image yet, with everything we know about the reason. */
-export type Missing = ServerName & {
+export type OutstandingServer = ServerName & {
   /** The reason why the server rejected or abandoned the upload, if it did. */
   readonly refusal: string | null;
   /** Problems on the server's status page that may prevent it from getting the image. */
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ReportedProblem[];
   /** Set if we could not read the server's status page, so its problems are unknown. */
   readonly isUnread?: true;
   /** For an unresponsive server, how long it has been silent according to the other servers. */
-  readonly silence: Silence | null;
+  readonly silence: SilenceReport | null;
   /** The fraction of the new data that the server has, from 0 to 1. Absent if unknown. */
   readonly share?: number;
   /** Why we are still waiting for the server. Absent if it has rejected the upload. */
@@ -184,7 +184,7 @@ export type Missing = ServerName & {
 /** The conditions, set by the `--early-*` options, for succeeding before all servers have the image. */
 export type EarlyRule = "hosts" | "fraction" | "timeout";
 
-export type Progress = {
+export type UploadProgress = {
   /** Bytes of block data that servers have fetched from us. */
   readonly bytes: number;
   readonly bytesTotal: number;
@@ -193,9 +193,9 @@ export type Progress = {
   readonly waitingFor: readonly string[];
   /** The servers that have the image, and those that do not. Each server keeps the same name throughout a command. */
   readonly holders?: readonly ServerName[];
-  readonly missing?: readonly Missing[];
+  readonly missing?: readonly OutstandingServer[];
   /** The servers that have the image but have not yet confirmed it for `--confirm`. */
-  readonly unconfirmed?: readonly Missing[];
+  readonly unconfirmed?: readonly OutstandingServer[];
   /** The `--early-*` conditions that the servers that currently have the image do not yet satisfy. */
   readonly unmet?: readonly EarlyRule[];
   /** Percentage of the new data that the servers collectively have, or null while that is unknown. */
@@ -206,7 +206,7 @@ export type Progress = {
   readonly remainingMs: number | null;
 };
 
-export type Why =
+export type UploadEndReason =
   | "received" // all known servers have the image, or enough after the early timeout
   | "rejected"
   | "deadline"
@@ -216,4 +216,4 @@ export type Why =
   | "canary_left" // the release is waiting for a canary server that has left the cluster
   | "source"; // the source no longer has all blocks, and no server has the missing ones
 
-export type Verdict = "ok" | "failed";
+export type UploadVerdict = "ok" | "failed";

@@ -5,7 +5,7 @@ const DAY_MS = 86_400_000;
 /** Formats Unix milliseconds as UTC. Uses Howard Hinnant's civil date algorithm, which is exact for any year. */
 export function rfc3339(ms: number): string {
   const days = Math.floor(ms / DAY_MS);
-  const rest = ms - days * DAY_MS;
+  const msOfDay = ms - days * DAY_MS;
   const shifted = days + 719_468; // days since 0000-03-01
   const era = Math.floor(shifted / 146_097);
   const dayOfEra = shifted - era * 146_097;
@@ -21,20 +21,22 @@ export function rfc3339(ms: number): string {
   const day = dayOfYear - Math.floor((153 * shiftedMonth + 2) / 5) + 1;
   const month = shiftedMonth < 10 ? shiftedMonth + 3 : shiftedMonth - 9;
   const year = yearOfEra + era * 400 + (month <= 2 ? 1 : 0);
-  const hours = Math.floor(rest / 3_600_000);
-  const minutes = Math.floor(rest / 60_000) % 60;
-  const seconds = Math.floor(rest / 1000) % 60;
-  const date = `${String(year).padStart(4, "0")}-${TWO[month]}-${TWO[day]}`;
-  return `${date}T${TWO[hours]}:${TWO[minutes]}:${TWO[seconds]}.${String(rest % 1000).padStart(3, "0")}Z`;
+  const hours = Math.floor(msOfDay / 3_600_000);
+  const minutes = Math.floor(msOfDay / 60_000) % 60;
+  const seconds = Math.floor(msOfDay / 1000) % 60;
+  const date = `${String(year).padStart(4, "0")}-${TWO_DIGITS[month]}-${TWO_DIGITS[day]}`;
+  return `${date}T${TWO_DIGITS[hours]}:${TWO_DIGITS[minutes]}:${TWO_DIGITS[seconds]}.${String(msOfDay % 1000).padStart(3, "0")}Z`;
 }
 
-const TWO: readonly string[] = Array.from({ length: 60 }, (_, value) => String(value).padStart(2, "0"));
+const TWO_DIGITS: readonly string[] = Array.from({ length: 60 }, (_, value) =>
+  String(value).padStart(2, "0"),
+);
 
-const WRITTEN = /^(\d{4})-(\d\d)-(\d\d)T(\d\d):(\d\d):(\d\d)(?:\.(\d{1,9}))?(?:Z|\+00:00)$/;
+const RFC3339_PATTERN = /^(\d{4})-(\d\d)-(\d\d)T(\d\d):(\d\d):(\d\d)(?:\.(\d{1,9}))?(?:Z|\+00:00)$/;
 
 /** Parses a UTC timestamp into Unix milliseconds. Returns null if it is malformed or before 1970. */
 export function parseRfc3339(text: string): number | null {
-  const parts = WRITTEN.exec(text);
+  const parts = RFC3339_PATTERN.exec(text);
   if (parts === null) return null;
   const [year = 0, month = 0, day = 0, hours = 0, minutes = 0, seconds = 0] = parts.slice(1, 7).map(Number);
   const shiftedMonth = month > 2 ? month - 3 : month + 9;

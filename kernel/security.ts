@@ -32,10 +32,10 @@ export type Security = {
 /** The modes that require a cluster key. */
 export type KeyedMode = Exclude<SecurityMode, "open">;
 
-export const OPEN: Security = { mode: "open", keys: [] };
+export const OPEN_SECURITY: Security = { mode: "open", keys: [] };
 
 /** Metadata of an encrypted (sealed) datagram: the key, the sender's incarnation and a sequence number. */
-export type Seal = {
+export type DatagramSeal = {
   readonly key: KeyId;
   /** The sender's incarnation: a random salt of 32 hex digits that it chose at start-up. */
   readonly run: string;
@@ -44,7 +44,7 @@ export type Seal = {
 };
 
 /** The identity that the remote side of a connection has proved within its TLS session. */
-export type Proof =
+export type AuthProof =
   /** The remote side has this cluster key, so it is a server of the cluster. */
   | { readonly by: "cluster"; readonly key: KeyId }
   /** The remote side is a user who holds the private keys for these public keys. */

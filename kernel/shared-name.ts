@@ -6,7 +6,7 @@
  */
 
 /** An address, the host name that resolved to it, and the server seen there. */
-export type Named = {
+export type NamedAddress = {
   /** The address as `HOST:PORT`, with IPv6 addresses in brackets. */
   readonly address: string;
   /** The host name as the operator wrote it. */
@@ -21,26 +21,25 @@ export type Named = {
  *
  * @param all  the addresses, in order of preference
  */
-export function unmetServers<Each extends Named>(all: readonly Each[]): ReadonlySet<Each> {
+export function unseenServers<Each extends NamedAddress>(all: readonly Each[]): ReadonlySet<Each> {
   const names = new Map<string, Each[]>();
   for (const { name, server } of all) if (server === null) names.set(name, []);
   if (names.size === 0) return new Set();
   for (const each of all) names.get(each.name)?.push(each);
-  return new Set([...names.values()].flatMap(unmetOf));
+  return new Set([...names.values()].flatMap(unseenForName));
 }
 
-function unmetOf<Each extends Named>(all: readonly Each[]): readonly Each[] {
-  const ofVersion6 = all.filter(isVersion6);
-  const ofVersion4 = all.filter((each) => !isVersion6(each));
-  const [some, others] =
-    ofVersion4.length >= ofVersion6.length ? [ofVersion4, ofVersion6] : [ofVersion6, ofVersion4];
-  const met = new Set(some.map(({ server }) => server));
+function unseenForName<Each extends NamedAddress>(all: readonly Each[]): readonly Each[] {
+  const ipv6 = all.filter(isIpv6);
+  const ipv4 = all.filter((each) => !isIpv6(each));
+  const [largerFamily, smallerFamily] = ipv4.length >= ipv6.length ? [ipv4, ipv6] : [ipv6, ipv4];
+  const seen = new Set(largerFamily.map(({ server }) => server));
   // A server seen only in the other address family accounts for one of the unseen addresses in this family.
-  const elsewhere = new Set(others.flatMap(({ server }) => (met.has(server) ? [] : [server])));
-  elsewhere.delete(null);
-  return some.filter(({ server }) => server === null).slice(elsewhere.size);
+  const seenOnlyInOther = new Set(smallerFamily.flatMap(({ server }) => (seen.has(server) ? [] : [server])));
+  seenOnlyInOther.delete(null);
+  return largerFamily.filter(({ server }) => server === null).slice(seenOnlyInOther.size);
 }
 
-function isVersion6({ address }: Named): boolean {
+function isIpv6({ address }: NamedAddress): boolean {
   return address.startsWith("[");
 }

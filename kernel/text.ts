@@ -24,11 +24,11 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 export function utf8Encode(text: string): Uint8Array<ArrayBuffer> {
-  if (text.length > SHORT || !isAscii(text)) return encoder.encode(text);
+  if (text.length > SHORT_TEXT_LENGTH_MAX || !isAscii(text)) return encoder.encode(text);
   return bytesOf(text as ByteString);
 }
 
-const SHORT = 64; // up to this length, a loop is faster than calling `TextEncoder`
+const SHORT_TEXT_LENGTH_MAX = 64; // up to this length, a loop is faster than calling `TextEncoder`
 
 /** Returns true for ASCII text, which is identical to its UTF-8 byte string. */
 function isAscii(text: string): boolean {
@@ -50,14 +50,14 @@ export function linesOf(text: string): readonly string[] {
   return text.split(/\r\n|\r|\n/);
 }
 
-const CHARACTERS_AT_ONCE = 8192; // `fromCharCode` takes one argument per character, and arguments are limited
+const CHARACTERS_PER_CHUNK = 8192; // `fromCharCode` takes one argument per character, and arguments are limited
 
 export function byteString(bytes: Uint8Array): ByteString {
   let text = "";
-  for (let at = 0; at < bytes.length; at += CHARACTERS_AT_ONCE) {
-    const some: ArrayLike<number> = bytes.subarray(at, at + CHARACTERS_AT_ONCE);
+  for (let at = 0; at < bytes.length; at += CHARACTERS_PER_CHUNK) {
+    const chunk: ArrayLike<number> = bytes.subarray(at, at + CHARACTERS_PER_CHUNK);
     // `apply` is faster than spreading, which would use an iterator.
-    text += String.fromCharCode.apply(null, some as number[]);
+    text += String.fromCharCode.apply(null, chunk as number[]);
   }
   return text as ByteString;
 }
@@ -85,7 +85,7 @@ export function textOfByteString(bytes: ByteString): string | null {
 
 /** Encodes bytes as lowercase hex. Builds the string in one call, which is four times faster than appending to it. */
 export function toHex(bytes: Uint8Array): string {
-  if (bytes.length > HEX_AT_ONCE) {
+  if (bytes.length > HEX_CHUNK_BYTES) {
     const half = bytes.length >> 1;
     return toHex(bytes.subarray(0, half)) + toHex(bytes.subarray(half));
   }
@@ -98,14 +98,14 @@ export function toHex(bytes: Uint8Array): string {
   return String.fromCharCode.apply(null, digits);
 }
 
-const HEX_AT_ONCE = 64; // input bytes encoded per `fromCharCode` call
-const ZEROS: readonly number[] = Array.from({ length: 2 * HEX_AT_ONCE }, () => 0);
+const HEX_CHUNK_BYTES = 64; // input bytes encoded per `fromCharCode` call
+const ZEROS: readonly number[] = Array.from({ length: 2 * HEX_CHUNK_BYTES }, () => 0);
 const DIGITS = Uint8Array.from("0123456789abcdef", (digit) => digit.charCodeAt(0));
 
 /** Encodes bytes as Base64 (RFC 4648, section 4). Like `toHex`, it builds the string in one call. */
 export function toBase64(bytes: Uint8Array): string {
-  if (bytes.length > BASE64_AT_ONCE)
-    return toBase64(bytes.subarray(0, BASE64_AT_ONCE)) + toBase64(bytes.subarray(BASE64_AT_ONCE));
+  if (bytes.length > BASE64_CHUNK_BYTES)
+    return toBase64(bytes.subarray(0, BASE64_CHUNK_BYTES)) + toBase64(bytes.subarray(BASE64_CHUNK_BYTES));
   const digits = PADDING.slice(0, Math.ceil(bytes.length / 3) * 4);
   for (let at = 0, digit = 0; at < bytes.length; at += 3, digit += 4) {
     const left = bytes.length - at;
@@ -135,9 +135,9 @@ export function fromBase64(text: string): Uint8Array | null {
   return bytes;
 }
 
-const BASE64_AT_ONCE = 66; // input bytes per call: a 64-byte signature, rounded up to a multiple of three
+const BASE64_CHUNK_BYTES = 66; // input bytes per call: a 64-byte signature, rounded up to a multiple of three
 /** 0x3d is the padding character "=" */
-const PADDING: readonly number[] = Array.from({ length: (BASE64_AT_ONCE / 3) * 4 }, () => 0x3d);
+const PADDING: readonly number[] = Array.from({ length: (BASE64_CHUNK_BYTES / 3) * 4 }, () => 0x3d);
 const BASE64 = Uint8Array.from("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/", (digit) =>
   digit.charCodeAt(0),
 );
@@ -158,7 +158,7 @@ function nibble(digit: number): number {
 /**
  * Copies bytes so that they do not keep a large message alive. `slice` on a Node.js `Buffer` would only return a view.
  */
-export function ownBytes(bytes: Uint8Array): Uint8Array {
+export function copyOfBytes(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes);
 }
 
@@ -185,13 +185,13 @@ export function compareText(a: string, b: string): number {
   for (let at = 0; at < length; at++) {
     const left = a.charCodeAt(at);
     const right = b.charCodeAt(at);
-    if (left !== right) return rank(left) - rank(right);
+    if (left !== right) return codeUnitRank(left) - codeUnitRank(right);
   }
   return a.length - b.length;
 }
 
 /** Sorts UTF-16 surrogates after all other code units, so that strings compare in code point order. */
-function rank(unit: number): number {
+function codeUnitRank(unit: number): number {
   return unit >= 0xd800 && unit <= 0xdfff ? unit + 0x1_0000 : unit;
 }
 

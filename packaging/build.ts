@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import { build, type Plugin } from "esbuild";
-import { billOf, licencesOf, packageAt, packagesIn } from "./contents.ts";
+import { buildSbom, licencesOf, readPackageInfo, packagesIn } from "./contents.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const DIST = join(ROOT, "dist");
@@ -20,14 +20,14 @@ const ENTRIES = {
 const NATIVE = ["koffi"];
 
 /** Banner of each bundle. It defines the base URL that replaces `import.meta.url`. */
-const HEAD = `"use strict";
+const BUNDLE_BANNER = `"use strict";
 const DIST = require("node:url").pathToFileURL(require("node:path").dirname(__dirname)).href + "/";`;
 
 /** Rewrites `import.meta.url`, so that each module behaves as if `dist/` mirrored the source tree. */
-const places: Plugin = {
+const rewriteImportMeta: Plugin = {
   name: "places",
-  setup(plan) {
-    plan.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
+  setup(builder) {
+    builder.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
       const own = JSON.stringify(relative(ROOT, path).replace(/\.ts$/, ".js"));
       const text = await readFile(path, "utf8");
       return { contents: text.replace(/\bimport\.meta\.url\b/g, `(DIST + ${own})`), loader: "ts" };
@@ -41,8 +41,8 @@ const places: Plugin = {
  */
 const noEval: Plugin = {
   name: "no-eval",
-  setup(plan) {
-    plan.onLoad({ filter: /cbor-x\/dist\/index-no-eval\.cjs$/ }, async ({ path }) => {
+  setup(builder) {
+    builder.onLoad({ filter: /cbor-x\/dist\/index-no-eval\.cjs$/ }, async ({ path }) => {
       const text = await readFile(path, "utf8");
       const contents = text.replace("new BlockedFunction ('')", "throw null");
       return contents === text ? { errors: [{ text: `${path} is another one` }] } : { contents };
@@ -54,13 +54,13 @@ const noEval: Plugin = {
  * Builds the dashboard as one HTML file. Its CSP allows only the hashed inline script and style, and requests to its
  * own server.
  */
-async function peoplePage(): Promise<string> {
-  const folder = join(ROOT, "adapters/page/browser");
+async function buildDashboard(): Promise<string> {
+  const directory = join(ROOT, "adapters/page/browser");
   const { outputFiles } = await build({
-    entryPoints: [join(folder, "page.ts"), join(folder, "page.css")],
+    entryPoints: [join(directory, "page.ts"), join(directory, "page.css")],
     bundle: true,
     write: false,
-    outdir: folder,
+    outdir: directory,
     format: "iife",
     platform: "browser",
     target: ["chrome123", "firefox120", "safari17.5"], // The first versions that support light-dark().
@@ -97,8 +97,8 @@ async function peoplePage(): Promise<string> {
 `;
 }
 
-const young = `${DIST}.new`;
-await rm(young, { recursive: true, force: true });
+const staging = `${DIST}.new`;
+await rm(staging, { recursive: true, force: true });
 const shared = {
   bundle: true,
   format: "cjs",
@@ -111,38 +111,42 @@ const shared = {
 const { metafile } = await build({
   ...shared,
   entryPoints: Object.entries(ENTRIES).map(([entry, code]) => ({ in: join(ROOT, `${entry}.ts`), out: code })),
-  outdir: join(young, "code"),
+  outdir: join(staging, "code"),
   sourcemap: true,
   sourcesContent: false,
   external: NATIVE,
   alias: { bufferutil: join(ROOT, "adapters/net/mask.ts"), "hash-wasm": "hash-wasm/dist/blake2b.umd.min.js" },
   metafile: true,
-  banner: { js: HEAD },
-  plugins: [places, noEval],
+  banner: { js: BUNDLE_BANNER },
+  plugins: [rewriteImportMeta, noEval],
 });
-await build({ ...shared, entryPoints: [join(ROOT, "adapters/start.ts")], outfile: join(young, "start.js") });
+await build({
+  ...shared,
+  entryPoints: [join(ROOT, "adapters/start.ts")],
+  outfile: join(staging, "start.js"),
+});
 for (const [entry, code] of Object.entries(ENTRIES)) {
-  const isProgram = entry.endsWith("/main");
-  const folder = join(young, dirname(entry));
-  const start = `${relative(folder, young)}/start.js`;
-  const file = `require.resolve("${relative(folder, young)}/code/${code}.js")`;
-  await mkdir(folder, { recursive: true });
-  const text = isProgram
+  const isExecutable = entry.endsWith("/main");
+  const directory = join(staging, dirname(entry));
+  const start = `${relative(directory, staging)}/start.js`;
+  const file = `require.resolve("${relative(directory, staging)}/code/${code}.js")`;
+  await mkdir(directory, { recursive: true });
+  const text = isExecutable
     ? `#!/usr/bin/env node\nrequire("${start}").start(${file});\n`
     : `module.exports = require("${start}").load(${file});\n`;
-  await writeFile(join(young, `${entry}.js`), text, { mode: isProgram ? 0o755 : 0o644 });
+  await writeFile(join(staging, `${entry}.js`), text, { mode: isExecutable ? 0o755 : 0o644 });
 }
-const own = await packageAt(ROOT);
+const own = await readPackageInfo(ROOT);
 const { version } = own;
-await writeFile(join(young, "package.json"), `${JSON.stringify({ version, type: "commonjs" })}\n`);
-await mkdir(join(young, "adapters/page"), { recursive: true });
-await writeFile(join(young, "adapters/page/page.html"), await peoplePage());
-const inside = await packagesIn(ROOT, Object.keys(metafile.inputs));
-const beside = await packagesIn(
+await writeFile(join(staging, "package.json"), `${JSON.stringify({ version, type: "commonjs" })}\n`);
+await mkdir(join(staging, "adapters/page"), { recursive: true });
+await writeFile(join(staging, "adapters/page/page.html"), await buildDashboard());
+const bundled = await packagesIn(ROOT, Object.keys(metafile.inputs));
+const external = await packagesIn(
   ROOT,
   NATIVE.map((name) => `node_modules/${name}`),
 );
-await writeFile(join(young, "LICENCES"), await licencesOf(inside));
-await writeFile(join(young, "sbom.cdx.json"), billOf(own, [...inside, ...beside]));
+await writeFile(join(staging, "LICENCES"), await licencesOf(bundled));
+await writeFile(join(staging, "sbom.cdx.json"), buildSbom(own, [...bundled, ...external]));
 await rm(DIST, { recursive: true, force: true });
-await rename(young, DIST);
+await rename(staging, DIST);

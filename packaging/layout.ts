@@ -9,9 +9,9 @@
 import { execFileSync } from "node:child_process";
 import { chmodSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, extname, join } from "node:path";
-import { withNode } from "./contents.ts";
+import { addNodeToSbom } from "./contents.ts";
 
-export const HOME = "/usr/lib/ciruela";
+export const INSTALL_DIRECTORY = "/usr/lib/ciruela";
 const PROGRAMS = { ciruela: "dist/adapters/cli/main.js", "ciruela-server": "dist/adapters/daemon/main.js" };
 /** The files of the native package that are needed at run time, as opposed to its sources for all platforms. */
 const NEEDED = new Set(["", ".js", ".cjs", ".json", ".txt", ".node"]);
@@ -49,18 +49,18 @@ export function librariesOf(program: string): readonly string[] {
  * Installs everything under `root`. `node` is the binary to bundle, and must be for this machine's CPU architecture.
  */
 export function layOut(root: string, node: string): void {
-  const home = join(root, HOME);
+  const home = join(root, INSTALL_DIRECTORY);
   const bin = join(root, "usr/bin");
-  for (const folder of [home, bin]) mkdirSync(folder, { recursive: true });
+  for (const directory of [home, bin]) mkdirSync(directory, { recursive: true });
   cpSync(node, join(home, "node"), { dereference: true });
   chmodSync(join(home, "node"), 0o755);
   cpSync("dist", join(home, "dist"), {
     recursive: true,
     filter: (file) => file !== "dist/cache" && !file.endsWith(".map"),
   });
-  const bill = join(home, "dist/sbom.cdx.json");
+  const sbomFile = join(home, "dist/sbom.cdx.json");
   const version = execFileSync(node, ["--print", "process.versions.node"], { encoding: "utf8" }).trim();
-  writeFileSync(bill, withNode(readFileSync(bill, "utf8"), version));
+  writeFileSync(sbomFile, addNodeToSbom(readFileSync(sbomFile, "utf8"), version));
   for (const each of ["koffi", `@koromix/koffi-linux-${process.arch}`])
     cpSync(join("node_modules", each), join(home, "node_modules", each), {
       recursive: true,
@@ -68,7 +68,7 @@ export function layOut(root: string, node: string): void {
     });
   for (const [name, file] of Object.entries(PROGRAMS)) {
     const program = join(home, file);
-    writeFileSync(program, readFileSync(program, "utf8").replace(/^#!.*/, `#!${HOME}/node`));
+    writeFileSync(program, readFileSync(program, "utf8").replace(/^#!.*/, `#!${INSTALL_DIRECTORY}/node`));
     symlinkSync(join("../lib/ciruela", file), join(bin, name));
   }
 }
@@ -82,23 +82,23 @@ export function licences(node: string): string {
     ["Node.js", licenceOf(node)],
   ] as const;
   return files
-    .map(([of, file]) => `${of}\n\n${readFileSync(file, "utf8").trim()}\n`)
+    .map(([component, file]) => `${component}\n\n${readFileSync(file, "utf8").trim()}\n`)
     .join(`\n${"-".repeat(80)}\n\n`);
 }
 
 /** Finds the licence of Node.js, either in an unpacked release or where Debian's package installs it. */
 function licenceOf(node: string): string {
-  const places = [
+  const candidates = [
     join(dirname(node), "../LICENSE"),
     "/usr/share/doc/nodejs/LICENSE",
     "/usr/share/doc/nodejs/copyright",
   ];
-  for (const place of places) {
+  for (const candidate of candidates) {
     try {
-      if (/Node\.js/.test(readFileSync(place, "utf8"))) return place;
+      if (/Node\.js/.test(readFileSync(candidate, "utf8"))) return candidate;
     } catch {
       // Try the next candidate path.
     }
   }
-  throw new Error(`cannot find Node's licence at ${places.join(" or ")}`);
+  throw new Error(`cannot find Node's licence at ${candidates.join(" or ")}`);
 }

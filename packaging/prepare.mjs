@@ -24,11 +24,11 @@ const INSTALL = ["install", "--include=dev", "--ignore-scripts", "--no-audit", "
 /** Linters and test tools, which make up most of the dependencies by both count and size. */
 const NOT_FOR_BUILDING = /^(@biomejs|@types|cborg|fast-check|oxlint|playwright|typescript|vitest)/;
 /** Overrides the options that the parent `npm` passes to its children through the environment. */
-const HERE = { npm_config_global: "false", npm_config_location: "project", npm_config_dry_run: "false" };
+const LOCAL_NPM_OPTIONS = { npm_config_global: "false", npm_config_location: "project", npm_config_dry_run: "false" };
 
 /** Runs npm, and returns true if it succeeded. */
-function npm(words, cwd = ".") {
-  const { status } = spawnSync("npm", words, { cwd, stdio: ["ignore", 2, 2], env: { ...env, ...HERE } });
+function npm(args, cwd = ".") {
+  const { status } = spawnSync("npm", args, { cwd, stdio: ["ignore", 2, 2], env: { ...env, ...LOCAL_NPM_OPTIONS } });
   return status === 0;
 }
 
@@ -36,24 +36,24 @@ const build = () => npm(["run", "--silent", "build"]);
 
 /** Builds with temporarily installed tools, at the versions in the lock file. */
 function buildInClone() {
-  const folder = mkdtempSync(".build-");
+  const directory = mkdtempSync(".build-");
   try {
     const { dependencies, devDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
     const needed = Object.entries(devDependencies).filter(([name]) => !NOT_FOR_BUILDING.test(name));
     const own = { dependencies, devDependencies: Object.fromEntries(needed) };
-    writeFileSync(join(folder, "package.json"), JSON.stringify(own));
-    copyFileSync("package-lock.json", join(folder, "package-lock.json"));
-    if (!npm(INSTALL, folder)) return false;
-    const aside = join(folder, "aside"); // Holds an existing production-only `node_modules` meanwhile.
+    writeFileSync(join(directory, "package.json"), JSON.stringify(own));
+    copyFileSync("package-lock.json", join(directory, "package-lock.json"));
+    if (!npm(INSTALL, directory)) return false;
+    const aside = join(directory, "aside"); // Holds an existing production-only `node_modules` meanwhile.
     const hasSome = existsSync("node_modules");
     if (hasSome) renameSync("node_modules", aside);
-    renameSync(join(folder, "node_modules"), "node_modules");
+    renameSync(join(directory, "node_modules"), "node_modules");
     const isBuilt = build();
     rmSync("node_modules", { recursive: true });
     if (hasSome) renameSync(aside, "node_modules");
     return isBuilt;
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 
@@ -64,13 +64,13 @@ function buildInClone() {
  * directory.
  */
 function undoLink() {
-  const place = join(env.npm_config_global_prefix ?? "", "lib/node_modules", env.npm_package_name ?? "");
-  if (!lstatSync(place, { throwIfNoEntry: false })?.isSymbolicLink()) return;
-  if (resolve(dirname(place), readlinkSync(place)) !== process.cwd()) return;
-  const aside = readdirSync(dirname(place)).filter((name) => name.startsWith(`.${basename(place)}-`));
+  const installPath = join(env.npm_config_global_prefix ?? "", "lib/node_modules", env.npm_package_name ?? "");
+  if (!lstatSync(installPath, { throwIfNoEntry: false })?.isSymbolicLink()) return;
+  if (resolve(dirname(installPath), readlinkSync(installPath)) !== process.cwd()) return;
+  const aside = readdirSync(dirname(installPath)).filter((name) => name.startsWith(`.${basename(installPath)}-`));
   if (aside.length !== 1) return;
-  rmSync(place);
-  renameSync(join(dirname(place), aside[0]), place);
+  rmSync(installPath);
+  renameSync(join(dirname(installPath), aside[0]), installPath);
 }
 
 if ("_PACOTE_NO_PREPARE_" in env) {

@@ -1,7 +1,7 @@
 /** Entry point of `npm run sim`: bundles the simulator, then runs the bundle in this process. */
 import { exitOnClosedPipe } from "./cli/closed-pipe.ts";
 import { EXIT } from "./cli/command.ts";
-import { pack } from "./cli/pack.ts";
+import { createBundle } from "./cli/pack.ts";
 
 const removePipeHandler = exitOnClosedPipe();
 if (process.argv.length === 2) {
@@ -16,7 +16,7 @@ This demo plants a bug in a copy of the code, then finds, reduces and explains i
   );
 }
 
-const { program } = await pack(new URL("./main.ts", import.meta.url), null);
+const { program } = await createBundle(new URL("./main.ts", import.meta.url), null);
 process.once("SIGINT", () => process.exit(EXIT.interrupted));
 // npm runs scripts in the project root. Return to the user's directory, so that relative paths work as typed.
 const { INIT_CWD, npm_lifecycle_event: script } = process.env;

@@ -11,7 +11,7 @@ import { expect, test } from "vitest";
  * Returns the paths that a page refers to, either as relative links or as inline code such as `docs/NAME.md` or
  * `NAME.md` (a sibling page).
  */
-function namedIn(page: string, text: string): readonly string[] {
+function findReferencedPaths(page: string, text: string): readonly string[] {
   const links = Array.from(text.matchAll(/\]\((?!\w+:|#)([^)#\s]+)/g), ([, to = ""]) =>
     join(dirname(page), to),
   );
@@ -23,21 +23,21 @@ function namedIn(page: string, text: string): readonly string[] {
 }
 
 test("the npm package contains every file that its documentation refers to", () => {
-  const listed = execFileSync("npm", ["pack", "--dry-run", "--json", "--ignore-scripts"], {
+  const packOutput = execFileSync("npm", ["pack", "--dry-run", "--json", "--ignore-scripts"], {
     encoding: "utf8",
   });
-  const [{ files }] = JSON.parse(listed) as [{ files: readonly { readonly path: string }[] }];
+  const [{ files }] = JSON.parse(packOutput) as [{ files: readonly { readonly path: string }[] }];
   const isPacked = (name: string) =>
     files.some(({ path }) => `${path}/`.startsWith(`${name.replace(/\/$/, "")}/`));
   const pages = files.map(({ path }) => path).filter((path) => path.endsWith(".md"));
   expect(pages).toContain("docs/reference/server.md");
   const missing = pages.flatMap((page) =>
-    namedIn(page, readFileSync(page, "utf8")).flatMap((named) =>
-      isPacked(named) ? [] : `${page}: ${named}`,
+    findReferencedPaths(page, readFileSync(page, "utf8")).flatMap((reference) =>
+      isPacked(reference) ? [] : `${page}: ${reference}`,
     ),
   );
   expect(missing).toEqual([]);
-  expect(namedIn("docs/a.md", "[b](b.md#c) `docs/d.md` `e.md` [f](https://g)")).toEqual([
+  expect(findReferencedPaths("docs/a.md", "[b](b.md#c) `docs/d.md` `e.md` [f](https://g)")).toEqual([
     "docs/b.md",
     "docs/d.md",
     "docs/e.md",

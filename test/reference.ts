@@ -24,6 +24,6 @@ export function tableBelow(page: string, heading: string): readonly TableRow[] {
 }
 
 /** Returns the contents of the inline code spans in a table cell. */
-export function codeIn(cell: string | undefined): readonly string[] {
+export function codeSpansOf(cell: string | undefined): readonly string[] {
   return Array.from((cell ?? "").matchAll(/`([^`]+)`/g), ([, code]) => code ?? "");
 }

@@ -7,8 +7,8 @@ export const EXIT_USAGE = 64;
  * Prints a usage error and returns the exit status for it.
  * @param command The name of the npm script.
  */
-export function wrongUsage(command: string, what: string): number {
-  process.stderr.write(`${command}: ${what}\nnpm run ${command} -- --help tells more\n`);
+export function reportUsageError(command: string, message: string): number {
+  process.stderr.write(`${command}: ${message}\nnpm run ${command} -- --help tells more\n`);
   return EXIT_USAGE;
 }
 
@@ -16,11 +16,11 @@ export function wrongUsage(command: string, what: string): number {
  * Handles the arguments of a script that takes none. Returns the exit status after `--help` or an unexpected argument,
  * or null if the script should run.
  */
-export function withoutArguments(command: string, about: string): number | null {
+export function expectNoArguments(command: string, description: string): number | null {
   const [first] = process.argv.slice(2);
   if (first === undefined) return null;
-  if (first !== "--help") return wrongUsage(command, `${first}: it takes no argument`);
-  process.stdout.write(`Usage: npm run ${command}\n\n${about}\n`);
+  if (first !== "--help") return reportUsageError(command, `${first}: it takes no argument`);
+  process.stdout.write(`Usage: npm run ${command}\n\n${description}\n`);
   return 0;
 }
 
@@ -28,7 +28,11 @@ export function withoutArguments(command: string, about: string): number | null 
  * Parses this process's arguments. Exits after printing the help for `--help`, and with a usage error if `parse`
  * throws.
  */
-export function optionsOf<T>(command: string, help: string, parse: (args: readonly string[]) => T): T {
+export function parseScriptOptions<T>(
+  command: string,
+  help: string,
+  parse: (args: readonly string[]) => T,
+): T {
   const args = process.argv.slice(2);
   if (args.includes("--help") || args.includes("-h")) {
     writeSync(process.stdout.fd, help);
@@ -37,20 +41,20 @@ export function optionsOf<T>(command: string, help: string, parse: (args: readon
   try {
     return parse(args);
   } catch (error) {
-    return process.exit(wrongUsage(command, error instanceof Error ? error.message : String(error)));
+    return process.exit(reportUsageError(command, error instanceof Error ? error.message : String(error)));
   }
 }
 
-export function refuse(what: string): never {
-  throw new RangeError(what);
+export function throwUsageError(message: string): never {
+  throw new RangeError(message);
 }
 
-export function wholeNumber(text: string, least = 0, most = 10 ** 12): number | null {
-  return /^\d+$/.test(text) && Number(text) >= least && Number(text) <= most ? Number(text) : null;
+export function parseWholeNumber(text: string, min = 0, max = 10 ** 12): number | null {
+  return /^\d+$/.test(text) && Number(text) >= min && Number(text) <= max ? Number(text) : null;
 }
 
 /** Parses an option whose value is a positive integer. Returns null if the option is absent. */
-export function countOf(option: string, text: string | undefined): number | null {
+export function parseCountOption(option: string, text: string | undefined): number | null {
   if (text === undefined) return null;
-  return wholeNumber(text, 1) ?? refuse(`${option} ${text}: write a whole number from 1`);
+  return parseWholeNumber(text, 1) ?? throwUsageError(`${option} ${text}: write a whole number from 1`);
 }

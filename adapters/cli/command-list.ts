@@ -4,9 +4,9 @@
  */
 import type { ClientCommand } from "./command.ts";
 
-type Listed = readonly [about: string, load: () => Promise<{ readonly default: unknown }>];
+type CommandEntry = readonly [about: string, load: () => Promise<{ readonly default: unknown }>];
 
-export const COMMANDS: Readonly<Record<string, Listed>> = {
+export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
   sync: ["Deploy local directories to a cluster.", () => import("./commands/sync.ts")],
   status: ["Show which version each server has.", () => import("./commands/status.ts")],
   history: ["List the current and earlier versions of a path.", () => import("./commands/history.ts")],
@@ -27,8 +27,8 @@ export const COMMANDS: Readonly<Record<string, Listed>> = {
 };
 
 /** Returns the first argument that is a command name. This works even if the command line cannot be parsed. */
-export function commandIn(words: readonly string[]): string | undefined {
-  return words.find((word) => Object.hasOwn(COMMANDS, word));
+export function findCommandName(args: readonly string[]): string | undefined {
+  return args.find((arg) => Object.hasOwn(COMMANDS, arg));
 }
 
 export async function loadCommand(name: string): Promise<ClientCommand> {

@@ -4,21 +4,21 @@
  */
 import type { Argument } from "commander";
 import type { Result } from "../../kernel/result.ts";
-import type { Exits, Trouble } from "./exit.ts";
-import type { Voice } from "./output/voice.ts";
-import type { Help } from "./words/help.ts";
-import type { Table } from "./words/option-table.ts";
-import type { Globals, Options, Values } from "./words/options.ts";
+import type { ExitStatusMap, ErrorClass } from "./exit.ts";
+import type { Reporter } from "./output/voice.ts";
+import type { CommandHelp } from "./words/help.ts";
+import type { CommandModel } from "./words/option-table.ts";
+import type { GlobalOptions, OptionSpecs, OptionValues } from "./words/options.ts";
 
-export type ClientCommand<Own extends Options = Options, Parsed = object> = Help & {
+export type ClientCommand<OwnOptions extends OptionSpecs = OptionSpecs, Parsed = object> = CommandHelp & {
   /** The text after the command name in the usage line of `--help`. The default shows options and hosts. */
   readonly usage?: string;
   /** The command's positional argument. The default is a list of hosts. */
   readonly argument?: Argument;
   /** The command's options, in `--help` order. Each parsed value is stored under the same key as its option. */
-  readonly options: Own;
+  readonly options: OwnOptions;
   /** Maps each class of error to an exit status. The default uses the statuses of sysexits(3). */
-  readonly exits?: Exits;
+  readonly exits?: ExitStatusMap;
   /**
    * Set if the command uploads. The final `--json` object then lists the uploads, and a signal prints their progress.
    */
@@ -28,23 +28,26 @@ export type ClientCommand<Own extends Options = Options, Parsed = object> = Help
    *
    * @param words the positional arguments, including the first `--` and everything after it
    */
-  parse(values: Values<Own>, words: readonly string[]): Result<Parsed, Trouble | "see_help">;
+  parse(values: OptionValues<OwnOptions>, words: readonly string[]): Result<Parsed, ErrorClass | "see_help">;
   /** Runs the command and returns its exit status. */
-  run(command: Merged<Values<Own>, Parsed>, run: Run): Promise<number>;
+  run(command: CommandInput<OptionValues<OwnOptions>, Parsed>, context: CommandContext): Promise<number>;
 };
 
-type Merged<Given, Parsed> = Omit<Given, keyof Parsed> & Parsed & Globals;
+type CommandInput<GivenValues, Parsed> = Omit<GivenValues, keyof Parsed> & Parsed & GlobalOptions;
 
 /** The input of a command's run method: the option values, overlaid with the result of its parse method. */
-export type Decided<Own extends Options, Parse extends (...all: never) => unknown> = Merged<
-  Values<Own>,
+export type ParsedCommand<
+  OwnOptions extends OptionSpecs,
+  Parse extends (...all: never) => unknown,
+> = CommandInput<
+  OptionValues<OwnOptions>,
   Extract<ReturnType<Parse>, { readonly ok: true; readonly value: unknown }>["value"]
 >;
 
 /** The services that the client gives to a running command. */
-export type Run = {
-  readonly reporter: Voice;
-  readonly exits: Exits;
+export type CommandContext = {
+  readonly reporter: Reporter;
+  readonly exits: ExitStatusMap;
   /**
    * Aborted when the process receives a signal. If no listener is registered, the signal terminates the process
    * immediately.
@@ -63,14 +66,14 @@ export type Run = {
   };
   readonly version: string;
   /** Loads the description of all commands and their options, from which shell completions are generated. */
-  readonly loadHelpModel: () => Promise<Table>;
+  readonly loadHelpModel: () => Promise<CommandModel>;
 };
 
 /**
  * Defines a command. This identity function exists so that TypeScript infers the method signatures from the options.
  */
-export function command<Own extends Options, Parsed extends object>(
-  described: ClientCommand<Own, Parsed>,
-): ClientCommand<Own, Parsed> {
-  return described;
+export function defineCommand<OwnOptions extends OptionSpecs, Parsed extends object>(
+  definition: ClientCommand<OwnOptions, Parsed>,
+): ClientCommand<OwnOptions, Parsed> {
+  return definition;
 }

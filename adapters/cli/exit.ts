@@ -1,5 +1,5 @@
 /** Exit statuses of the client. Scripts rely on them, so they must not change. */
-import type { ReadingCode } from "../../kernel/client/reader.ts";
+import type { ReadErrorCode } from "../../kernel/client/reader.ts";
 
 /** Exit statuses that are compatible with ciruela 0.6.12. */
 export const EXIT = {
@@ -18,7 +18,7 @@ export const EXIT = {
 } as const;
 
 /** The classes of error that can end a command. Each command maps them to exit statuses. */
-export type Trouble = "source" | "destination" | "usage" | "host" | "keys" | "remote" | "bug";
+export type ErrorClass = "source" | "destination" | "usage" | "host" | "keys" | "remote" | "bug";
 
 /** Exit statuses for commands added after 0.6.12: those of sysexits(3), plus 2 when a comparison finds differences. */
 export const SYSEXIT = {
@@ -37,9 +37,9 @@ export const SYSEXIT = {
   config: 78,
 } as const;
 
-export type Exits = Readonly<Record<Trouble, number>>;
+export type ExitStatusMap = Readonly<Record<ErrorClass, number>>;
 
-export const SYSEXIT_OF: Exits = {
+export const SYSEXIT_BY_ERROR: ExitStatusMap = {
   source: SYSEXIT.noInput,
   destination: SYSEXIT.usage,
   usage: SYSEXIT.usage,
@@ -49,7 +49,7 @@ export const SYSEXIT_OF: Exits = {
   bug: SYSEXIT.bug,
 };
 
-export const EXIT_OF: Exits = {
+export const EXIT_BY_ERROR: ExitStatusMap = {
   source: EXIT.destination,
   destination: EXIT.destination,
   usage: EXIT.usage,
@@ -59,7 +59,7 @@ export const EXIT_OF: Exits = {
   bug: EXIT.bug,
 };
 
-export const EXIT_OF_READING: Readonly<Record<ReadingCode, number>> = {
+export const EXIT_BY_READ_ERROR: Readonly<Record<ReadErrorCode, number>> = {
   unreachable: SYSEXIT.unreachable,
   may_not_read: SYSEXIT.refused,
   nothing_there: SYSEXIT.noInput,
@@ -79,35 +79,37 @@ export const EXIT_OF_READING: Readonly<Record<ReadingCode, number>> = {
 };
 
 /** The help text for each exit status. The entry for SIGHUP covers all signals. */
-export type Statuses = Readonly<Record<number, string>>;
+export type StatusDescriptions = Readonly<Record<number, string>>;
 
-const SIGNALS = [EXIT.hungUp, EXIT.interrupted, EXIT.terminated];
-const BUG = "internal error: please report it";
-const OF_ALL: Statuses = {
+const SIGNAL_STATUSES = [EXIT.hungUp, EXIT.interrupted, EXIT.terminated];
+const BUG_DESCRIPTION = "internal error: please report it";
+const COMMON_STATUSES: StatusDescriptions = {
   [SYSEXIT.local]: "the command succeeded, but stdout could not be written",
   [EXIT.hungUp]: "interrupted by SIGHUP, SIGINT or SIGTERM",
 };
 /** Default exit status descriptions for commands that contact servers. */
-export const STATUSES: Statuses = {
-  ...OF_ALL,
+export const DEFAULT_STATUSES: StatusDescriptions = {
+  ...COMMON_STATUSES,
   [SYSEXIT.local]: "stdout could not be written, or a local system call failed",
   [SYSEXIT.usage]: "an option, host or path is invalid",
   [SYSEXIT.unreachable]: "no server responded",
-  [SYSEXIT.bug]: BUG,
+  [SYSEXIT.bug]: BUG_DESCRIPTION,
   [SYSEXIT.refused]: "the cluster is closed and none of your keys has read access",
   [SYSEXIT.config]: "a key or key file is invalid",
 };
 /** Default exit status descriptions for commands that use the exit statuses of 0.6.12. */
-export const OLD_STATUSES: Statuses = {
-  ...OF_ALL,
+export const LEGACY_STATUSES: StatusDescriptions = {
+  ...COMMON_STATUSES,
   [EXIT.usage]: "an option, host or key is invalid; nothing was uploaded",
-  [EXIT.bug]: BUG,
+  [EXIT.bug]: BUG_DESCRIPTION,
 };
 
 /** Returns the rows of the "Exit status" section of `--help`, in numeric order. */
-export function statusRows(statuses: Statuses): readonly (readonly [status: string, means: string])[] {
-  return Object.entries(statuses).map(([status, means]) => [
-    Number(status) === EXIT.hungUp ? SIGNALS.join(", ") : status,
-    means,
+export function statusRows(
+  statuses: StatusDescriptions,
+): readonly (readonly [status: string, means: string])[] {
+  return Object.entries(statuses).map(([status, description]) => [
+    Number(status) === EXIT.hungUp ? SIGNAL_STATUSES.join(", ") : status,
+    description,
   ]);
 }

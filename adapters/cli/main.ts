@@ -1,4 +1,4 @@
 /** Entry point of the `ciruela` executable. */
-import { run } from "./run.ts";
+import { runCli } from "./run.ts";
 
-void run(process.argv.slice(2)).then((status) => process.exit(status));
+void runCli(process.argv.slice(2)).then((status) => process.exit(status));

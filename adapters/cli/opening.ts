@@ -6,39 +6,39 @@ import type { VPath } from "../../kernel/ids.ts";
 import { readPipes } from "../keys/piped.ts";
 import type { SigningKey } from "../keys/private.ts";
 import type { AgentWarning } from "../keys/sign.ts";
-import type { Run } from "./command.ts";
+import type { CommandContext } from "./command.ts";
 import { SYSEXIT } from "./exit.ts";
 import { jsonObject } from "./output/objects.ts";
-import type { TrustLine } from "./output/trust-news.ts";
-import type { Voice } from "./output/voice.ts";
+import type { TlsNoticeMessage } from "./output/trust-news.ts";
+import type { Reporter } from "./output/voice.ts";
 import type { AccessOptions, ClusterOptions, ReadOptions } from "./words/options.ts";
-import type { Trust } from "./steps/trust.ts";
+import type { TrustPolicy } from "./steps/trust.ts";
 
-type Keys = readonly SigningKey[];
-type Runner<Command> = (command: Command, run: Run) => Promise<number>;
+type SigningKeys = readonly SigningKey[];
+type CommandRunner<Command> = (command: Command, context: CommandContext) => Promise<number>;
 
 /** Wraps a command that uploads: loads the signing keys, sets up TLS, and passes the keys to `perform`. */
-export function signing<Command extends ClusterOptions>(
-  perform: (command: Command, voice: Voice, keys: Keys) => Promise<number>,
-): Runner<Command> {
-  return async (command, run) => {
-    const { keys, problems } = await signingKeys(command, run.reporter);
-    for (const problem of problems) run.reporter.error("keys", problem);
-    if (problems.length > 0) return run.exits.keys;
-    return (await openToUpload(command, run, keys)) ?? perform(command, run.reporter, keys);
+export function withSigningKeys<Command extends ClusterOptions>(
+  perform: (command: Command, reporter: Reporter, keys: SigningKeys) => Promise<number>,
+): CommandRunner<Command> {
+  return async (command, context) => {
+    const { keys, problems } = await loadSigningKeys(command, context.reporter);
+    for (const problem of problems) context.reporter.error("keys", problem);
+    if (problems.length > 0) return context.exits.keys;
+    return (await setUpUploadAccess(command, context, keys)) ?? perform(command, context.reporter, keys);
   };
 }
 
 /** Wraps a read-only command: sets up TLS, loads the trusted keys, and passes them to `perform`. */
-export function reading<Command extends ReadOptions & { readonly path: VPath | null }>(
-  perform: (command: Command, voice: Voice, trust: Trust, stop: AbortSignal) => Promise<number>,
+export function withTrustedKeys<Command extends ReadOptions & { readonly path: VPath | null }>(
+  perform: (command: Command, reporter: Reporter, trust: TrustPolicy, stop: AbortSignal) => Promise<number>,
   isOneCluster: (command: Command) => boolean = () => true,
-): Runner<Command> {
-  return (command, run) =>
-    withAccess(command, run, isOneCluster(command), async () => {
-      const trust = await (await import("./steps/trust.ts")).trustOf(command, command.path);
-      if (!trust.ok) return run.reporter.fail("keys", trust.detail, run.exits.keys);
-      return perform(command, run.reporter, trust.value, run.stop);
+): CommandRunner<Command> {
+  return (command, context) =>
+    withClusterAccess(command, context, isOneCluster(command), async () => {
+      const trust = await (await import("./steps/trust.ts")).loadTrustPolicy(command, command.path);
+      if (!trust.ok) return context.reporter.fail("keys", trust.detail, context.exits.keys);
+      return perform(command, context.reporter, trust.value, context.stop);
     });
 }
 
@@ -46,41 +46,46 @@ export function reading<Command extends ReadOptions & { readonly path: VPath | n
  * Sets up TLS and runs `perform`. If servers were unreachable because they rejected the user's keys, returns the
  * "refused" exit status.
  */
-export async function withAccess(
+export async function withClusterAccess(
   options: AccessOptions,
-  run: Run,
+  context: CommandContext,
   isOneCluster: boolean,
   perform: () => Promise<number>,
 ): Promise<number> {
-  const status = (await openToRead(options, run, null, isOneCluster)) ?? (await perform());
+  const status = (await setUpReadAccess(options, context, null, isOneCluster)) ?? (await perform());
   if (status !== SYSEXIT.unreachable) return status;
-  const { accessOfRun } = await import("./access.ts");
-  return accessOfRun()?.isKeyRefused() === true ? SYSEXIT.refused : status;
+  const { currentClusterAccess } = await import("./access.ts");
+  return currentClusterAccess()?.isKeyRefused() === true ? SYSEXIT.refused : status;
 }
 
 /** Loads the signing keys and, if there were no errors, prints their public keys. */
-export async function signingKeys(
+export async function loadSigningKeys(
   { identityFiles: files, identityVariables: variables }: AccessOptions,
-  voice: Voice,
-): Promise<{ readonly keys: Keys; readonly problems: readonly string[] }> {
+  reporter: Reporter,
+): Promise<{ readonly keys: SigningKeys; readonly problems: readonly string[] }> {
   await readPipes(files);
-  const { gatherKeys } = await import("../keys/gather.ts");
+  const { discoverSigningKeys } = await import("../keys/gather.ts");
   const { printPublicKey } = await import("../keys/public.ts");
-  const { keys, problems, warnings } = await gatherKeys({ files, variables }, process.env);
-  const printed = keys.map(({ publicKey }) => printPublicKey(publicKey));
-  if (problems.length === 0) voice.keys(printed, warnings, keys);
+  const { keys, problems, warnings } = await discoverSigningKeys({ files, variables }, process.env);
+  const publicKeys = keys.map(({ publicKey }) => printPublicKey(publicKey));
+  if (problems.length === 0) reporter.keys(publicKeys, warnings, keys);
   return { keys, problems };
 }
 
 /**
- * Sets up TLS for a command that uploads. This differs from `openToRead` only in its JSON objects, which scripts rely
+ * Sets up TLS for a command that uploads. This differs from `setUpReadAccess` only in its JSON objects, which scripts rely
  * on.
  */
-export function openToUpload(options: ClusterOptions, run: Run, keys: Keys | null): Promise<number | null> {
-  return open(options, run, keys, options.clusters.length === 1, ({ reason, message, host }) => {
+export function setUpUploadAccess(
+  options: ClusterOptions,
+  context: CommandContext,
+  keys: SigningKeys | null,
+): Promise<number | null> {
+  return setUpAccess(options, context, keys, options.clusters.length === 1, ({ reason, message, host }) => {
     const line = `warning: ${message}`;
-    if (reason === "new_cluster") run.reporter.note(line, jsonObject("warning", { reason, message: line }));
-    else run.reporter.error(reason, message, { host });
+    if (reason === "new_cluster")
+      context.reporter.note(line, jsonObject("warning", { reason, message: line }));
+    else context.reporter.error(reason, message, { host });
   });
 }
 
@@ -89,31 +94,34 @@ export function openToUpload(options: ClusterOptions, run: Run, keys: Keys | nul
  *
  * @param keys the user's keys if they are already loaded, or null to load them when a server requires authentication
  */
-export async function openToRead(
+export async function setUpReadAccess(
   options: AccessOptions,
-  run: Run,
-  keys: Keys | null,
+  context: CommandContext,
+  keys: SigningKeys | null,
   isOneCluster = true,
 ): Promise<number | null> {
   await readPipes(options.identityFiles);
-  return open(options, run, keys, isOneCluster, ({ reason, message, host }) => {
-    if (reason !== "new_cluster") run.reporter.error(reason, message);
-    else run.reporter.note(`warning: ${message}`, jsonObject("warning", { reason, message, host }));
+  return setUpAccess(options, context, keys, isOneCluster, ({ reason, message, host }) => {
+    if (reason !== "new_cluster") context.reporter.error(reason, message);
+    else context.reporter.note(`warning: ${message}`, jsonObject("warning", { reason, message, host }));
   });
 }
 
-async function open(
+async function setUpAccess(
   { cluster, identityFiles: files, identityVariables: variables }: AccessOptions,
-  { reporter: voice, exits }: Run,
-  keys: Keys | null,
+  { reporter, exits }: CommandContext,
+  keys: SigningKeys | null,
   isOneCluster: boolean,
-  tell: (line: TrustLine) => void,
+  notify: (line: TlsNoticeMessage) => void,
 ): Promise<number | null> {
-  const { openAccess } = await import("./access.ts");
-  const { trustLine } = await import("./output/trust-news.ts");
+  const { openClusterAccess } = await import("./access.ts");
+  const { formatTlsNotice } = await import("./output/trust-news.ts");
   const warn = (warning: AgentWarning): void =>
-    voice.note(`warning: ${warning.message}`, jsonObject("warning", warning));
+    reporter.note(`warning: ${warning.message}`, jsonObject("warning", warning));
   const options = { files, variables, cluster, isOneCluster, keys, warn };
-  const opened = openAccess({ ...options, notify: (news, file) => tell(trustLine(news, file)) }, process.env);
-  return opened.ok ? null : voice.fail(opened.code, opened.detail, exits[opened.code]);
+  const opened = openClusterAccess(
+    { ...options, notify: (notice, file) => notify(formatTlsNotice(notice, file)) },
+    process.env,
+  );
+  return opened.ok ? null : reporter.fail(opened.code, opened.detail, exits[opened.code]);
 }

@@ -5,13 +5,17 @@ import { isatty } from "node:tty";
 import { closeQuietly } from "../os-error.ts";
 import { EXIT } from "./exit.ts";
 
-const STATUS_OF = { SIGHUP: EXIT.hungUp, SIGINT: EXIT.interrupted, SIGTERM: EXIT.terminated } as const;
+const EXIT_STATUS_BY_SIGNAL = {
+  SIGHUP: EXIT.hungUp,
+  SIGINT: EXIT.interrupted,
+  SIGTERM: EXIT.terminated,
+} as const;
 const STDIO = [0, 1, 2];
 
-export function onSignal(end: (signal: string, status: number) => void): void {
-  for (const [signal, status] of Object.entries(STATUS_OF)) {
+export function onTerminationSignal(handler: (signal: string, status: number) => void): void {
+  for (const [signal, status] of Object.entries(EXIT_STATUS_BY_SIGNAL)) {
     if (signal === "SIGHUP" && isUnderNohup()) process.on(signal, () => {});
-    else process.once(signal, () => end(signal, status));
+    else process.once(signal, () => handler(signal, status));
   }
   // On exit, Node restores the settings of its original terminals, and crashes if one has hung up but is still open.
   // Close those first.

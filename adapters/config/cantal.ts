@@ -9,43 +9,43 @@ import { isIP } from "node:net";
 import type { ListedPeer } from "../../kernel/event.ts";
 import { type Address, parseMachineId } from "../../kernel/ids.ts";
 import { utf8Decode } from "../../kernel/text.ts";
-import { splitAddress, writtenAddress } from "../net/address.ts";
+import { splitAddress, normaliseAddress } from "../net/address.ts";
 import { PEER_ENTRIES_MAX } from "./peers-file.ts";
 
 /** Returns null if the response is malformed, in which case the caller keeps its previous peer list. */
 export function parseCantalPeers(body: Uint8Array, port: number): readonly ListedPeer[] | null {
   const text = utf8Decode(body);
-  let page: unknown = null;
+  let response: unknown = null;
   try {
-    page = text === null ? null : JSON.parse(text);
+    response = text === null ? null : JSON.parse(text);
   } catch {
     return null;
   }
-  const peers = memberOf(page, "peers");
+  const peers = fieldOf(response, "peers");
   if (!Array.isArray(peers)) return null;
   const found = new Map<Address, ListedPeer>();
   for (const each of peers.slice(0, PEER_ENTRIES_MAX) as readonly unknown[]) {
-    const id = memberOf(each, "id");
-    const address = memberOf(each, "primary_addr");
+    const id = fieldOf(each, "id");
+    const address = fieldOf(each, "primary_addr");
     if (typeof id !== "string" || parseMachineId(id) === null || typeof address !== "string") continue;
     const { host } = splitAddress(address as Address);
     if (isIP(host) === 0 || !/:\d{1,5}$/.test(address)) continue;
-    const at = writtenAddress(host, port);
-    found.set(at, { address: at, name: nameOf(each) ?? host });
+    const peerAddress = normaliseAddress(host, port);
+    found.set(peerAddress, { address: peerAddress, name: hostNameOf(each) ?? host });
   }
   return [...found.values()];
 }
 
 /** Returns the host name that we give to clients so that they can connect to this peer. */
-function nameOf(peer: unknown): string | null {
-  for (const member of ["name", "hostname"]) {
-    const name = memberOf(peer, member);
+function hostNameOf(peer: unknown): string | null {
+  for (const field of ["name", "hostname"]) {
+    const name = fieldOf(peer, field);
     if (typeof name === "string" && /^[A-Za-z0-9._-]{1,253}$/.test(name)) return name;
   }
   return null;
 }
 
-function memberOf(value: unknown, name: string): unknown {
+function fieldOf(value: unknown, name: string): unknown {
   return typeof value === "object" && value !== null && Object.hasOwn(value, name)
     ? (value as Record<string, unknown>)[name]
     : null;

@@ -4,45 +4,51 @@
  */
 import type { X509Certificate } from "node:crypto";
 
-export type Chain = {
+export type CertificateChain = {
   /** The certificate followed by all its issuers. We send them all because a client may trust any of them. */
   readonly sent: readonly X509Certificate[];
   /** One path from the certificate to a root CA. If there are several, this is the path that expires last. */
   readonly validationPath: readonly X509Certificate[];
 };
 
-/** Builds the chain of `own` from `others`, which may be in any order and may include `own`. */
-export function chainOf(own: X509Certificate, others: readonly X509Certificate[]): Chain {
-  const rest = new Map(others.map((each) => [each.fingerprint256, each]));
-  rest.delete(own.fingerprint256);
-  const sent = [own];
+/** Builds the chain of `leaf` from `others`, which may be in any order and may include `leaf`. */
+export function buildCertificateChain(
+  leaf: X509Certificate,
+  others: readonly X509Certificate[],
+): CertificateChain {
+  const remaining = new Map(others.map((each) => [each.fingerprint256, each]));
+  remaining.delete(leaf.fingerprint256);
+  const sent = [leaf];
   for (const each of sent) {
-    for (const [name, other] of rest) {
+    for (const [name, other] of remaining) {
       if (!isIssuer(other, each)) continue;
-      rest.delete(name);
+      remaining.delete(name);
       sent.push(other); // The outer loop will also visit this issuer.
     }
   }
-  return { sent, validationPath: longestWay(own, sent) };
+  return { sent, validationPath: longestValidPath(leaf, sent) };
 }
 
-function longestWay(own: X509Certificate, all: readonly X509Certificate[]): readonly X509Certificate[] {
-  const ways = new Map<X509Certificate, readonly X509Certificate[]>();
-  const wayFrom = (each: X509Certificate): readonly X509Certificate[] => {
-    const known = ways.get(each);
-    if (known !== undefined) return known;
-    ways.set(each, [each]); // Guards against a cycle of cross-signed CAs.
+function longestValidPath(
+  leaf: X509Certificate,
+  all: readonly X509Certificate[],
+): readonly X509Certificate[] {
+  const paths = new Map<X509Certificate, readonly X509Certificate[]>();
+  const pathFrom = (each: X509Certificate): readonly X509Certificate[] => {
+    const cached = paths.get(each);
+    if (cached !== undefined) return cached;
+    paths.set(each, [each]); // Guards against a cycle of cross-signed CAs.
     const issuers = isIssuer(each, each) ? [] : all.filter((other) => isIssuer(other, each));
-    const [longest = []] = issuers.map(wayFrom).toSorted((a, b) => endOf(b) - endOf(a));
-    const way = [each, ...longest];
-    ways.set(each, way);
-    return way;
+    const [longest = []] = issuers.map(pathFrom).toSorted((a, b) => expiryOf(b) - expiryOf(a));
+    const path = [each, ...longest];
+    paths.set(each, path);
+    return path;
   };
-  return wayFrom(own);
+  return pathFrom(leaf);
 }
 
-function endOf(way: readonly X509Certificate[]): number {
-  return Math.min(...way.map(({ validTo }) => Date.parse(validTo)));
+function expiryOf(path: readonly X509Certificate[]): number {
+  return Math.min(...path.map(({ validTo }) => Date.parse(validTo)));
 }
 
 function isIssuer(issuer: X509Certificate, each: X509Certificate): boolean {

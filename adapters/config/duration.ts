@@ -2,9 +2,9 @@
  * Parses durations in the grammar of humantime 1.1.1: one or more NUMBER UNIT pairs, with optional spaces. The whole
  * text must match. Existing libraries read "2 days 10 parsecs" as two days, and a wrong retention time deletes data.
  */
-import { type Result, accepted, refused } from "../../kernel/result.ts";
+import { type Result, okResult, errorResult } from "../../kernel/result.ts";
 
-const NANOSECONDS: ReadonlyMap<string, bigint> = new Map(
+const NANOSECONDS_PER_UNIT: ReadonlyMap<string, bigint> = new Map(
   (
     [
       ["nanos nsec ns", 1n],
@@ -22,33 +22,33 @@ const NANOSECONDS: ReadonlyMap<string, bigint> = new Map(
 );
 
 const DIGITS_MAX = 20; // No 64-bit count of nanoseconds has more digits.
-const EXAMPLE = 'use a number and a unit, such as "2 days" or "1h 30min"';
+const FORMAT_HINT = 'use a number and a unit, such as "2 days" or "1h 30min"';
 
-export type DurationRefusal = "bad_duration";
+export type DurationError = "bad_duration";
 
 /** Returns the duration, rounded down to milliseconds. On failure, `detail` tells the user how to fix the value. */
-export function parseDuration(text: string): Result<number, DurationRefusal> {
+export function parseDuration(text: string): Result<number, DurationError> {
   const pair = /\s*([0-9]+)\s*([A-Za-z]+)\s*/y;
   let sum = 0n;
   let at = 0;
   while (at < text.length) {
     pair.lastIndex = at;
     const match = pair.exec(text);
-    if (match === null) return refused("bad_duration", EXAMPLE);
+    if (match === null) return errorResult("bad_duration", FORMAT_HINT);
     const [all, digits = "", unit = ""] = match;
-    const size = NANOSECONDS.get(unit);
+    const size = NANOSECONDS_PER_UNIT.get(unit);
     if (size === undefined) {
-      return refused(
+      return errorResult(
         "bad_duration",
         `"${unit.slice(0, 20)}" is not a unit; use ms, s, min, h, days or weeks`,
       );
     }
-    if (digits.length > DIGITS_MAX) return refused("bad_duration", "use a smaller number");
+    if (digits.length > DIGITS_MAX) return errorResult("bad_duration", "use a smaller number");
     sum += BigInt(digits) * size;
     at += all.length;
   }
-  if (at === 0) return refused("bad_duration", EXAMPLE);
+  if (at === 0) return errorResult("bad_duration", FORMAT_HINT);
   const ms = sum / 1_000_000n;
-  if (ms > BigInt(Number.MAX_SAFE_INTEGER)) return refused("bad_duration", "use a smaller number");
-  return accepted(Number(ms));
+  if (ms > BigInt(Number.MAX_SAFE_INTEGER)) return errorResult("bad_duration", "use a smaller number");
+  return okResult(Number(ms));
 }

@@ -8,13 +8,13 @@
  * the file system's clock being correct.
  */
 import { ErrnoError } from "../disk/libc.ts";
-import { last, lookThrough } from "../disk/stat.ts";
-import { STAMP_WORDS } from "../../kernel/storage/call.ts";
+import { lastStat, loadStatFollowingLinks } from "../disk/stat.ts";
+import { FINGERPRINT_WORDS } from "../../kernel/storage/call.ts";
 
 /** The coarsest timestamp resolution of any file system. */
-const TICK_MS = 2_000;
+const TIMESTAMP_RESOLUTION_MS = 2_000;
 
-export type Stamps = {
+export type ChangeDetector = {
   /** Call before reading `path`. If the read fails, call `readFailed` so that the next poll retries it. */
   beforeRead(path: string): void;
   readFailed(path: string): void;
@@ -27,56 +27,62 @@ export type Stamps = {
 };
 
 /** The last fingerprint of a path. `name` is the NUL-terminated path for system calls. */
-type Seen = {
+type TrackedPath = {
   readonly name: Buffer;
   readonly fingerprint: Uint32Array;
   readonly since: number;
   isSettled: boolean;
 };
 
-export function createStamps(mono: () => number = () => performance.now()): Stamps {
-  const seen = new Map<string, Seen | null>();
+export function createChangeDetector(mono: () => number = () => performance.now()): ChangeDetector {
+  const tracked = new Map<string, TrackedPath | null>();
   return {
     beforeRead(path) {
-      const known = seen.get(path) ?? null;
-      const name = known?.name ?? Buffer.from(`${path}\0`);
-      if (!look(name)) seen.set(path, null);
-      else if (known !== null && isNow(known.fingerprint)) known.isSettled = mono() - known.since >= TICK_MS;
-      else seen.set(path, { name, fingerprint: now.slice(), since: mono(), isSettled: false });
+      const entry = tracked.get(path) ?? null;
+      const name = entry?.name ?? Buffer.from(`${path}\0`);
+      if (!statFingerprint(name)) tracked.set(path, null);
+      else if (entry !== null && matchesLastFingerprint(entry.fingerprint))
+        entry.isSettled = mono() - entry.since >= TIMESTAMP_RESOLUTION_MS;
+      else tracked.set(path, { name, fingerprint: lastFingerprint.slice(), since: mono(), isSettled: false });
     },
-    readFailed: (path) => void seen.set(path, null),
-    isUnchanged: (path) => holds(seen.get(path) ?? null),
-    allUnchanged: () => [...seen.values()].every(holds),
+    readFailed: (path) => void tracked.set(path, null),
+    isUnchanged: (path) => isUnchanged(tracked.get(path) ?? null),
+    allUnchanged: () => [...tracked.values()].every(isUnchanged),
     retainOnly(paths) {
-      for (const path of seen.keys()) if (!paths.has(path)) seen.delete(path);
+      for (const path of tracked.keys()) if (!paths.has(path)) tracked.delete(path);
     },
   };
 }
 
-function holds(known: Seen | null): boolean {
-  return known !== null && known.isSettled && look(known.name) && isNow(known.fingerprint);
+function isUnchanged(entry: TrackedPath | null): boolean {
+  return (
+    entry !== null &&
+    entry.isSettled &&
+    statFingerprint(entry.name) &&
+    matchesLastFingerprint(entry.fingerprint)
+  );
 }
 
 /**
  * Result of the last `stat`, or zeros for a missing file. Node's own `stat` would double the cost of polling a thousand
  * files.
  */
-const now = new Uint32Array(STAMP_WORDS);
+const lastFingerprint = new Uint32Array(FINGERPRINT_WORDS);
 
-/** Stores the file's fingerprint in `now`. Returns false if `stat` fails for any reason other than a missing file. */
-function look(name: Buffer): boolean {
+/** Stores the file's fingerprint in `lastFingerprint`. Returns false if `stat` fails for any reason other than a missing file. */
+function statFingerprint(name: Buffer): boolean {
   try {
-    lookThrough(name);
-    last.putStamp(now, 0);
+    loadStatFollowingLinks(name);
+    lastStat.putStamp(lastFingerprint, 0);
     return true;
   } catch (error) {
     if (!(error instanceof ErrnoError)) throw error;
-    now.fill(0);
+    lastFingerprint.fill(0);
     return error.errno === "ENOENT";
   }
 }
 
-function isNow(stamp: Uint32Array): boolean {
-  for (let at = 0; at < STAMP_WORDS; at++) if (stamp[at] !== now[at]) return false;
+function matchesLastFingerprint(fingerprint: Uint32Array): boolean {
+  for (let at = 0; at < FINGERPRINT_WORDS; at++) if (fingerprint[at] !== lastFingerprint[at]) return false;
   return true;
 }

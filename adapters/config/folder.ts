@@ -12,55 +12,64 @@ import {
 } from "../../kernel/config.ts";
 import { parseVPath } from "../../kernel/ids.ts";
 import { compareText, linesOf } from "../../kernel/text.ts";
-import { type KeyName, parseDirectoryFile } from "./directory-file.ts";
-import { RETIRED, readKeyFiles, ringOf } from "./key-files.ts";
-import { placedInConfigs, placedInServerFile } from "./misplaced.ts";
-import type { Locate, OptionPath } from "./options-file.ts";
-import { overlapOf, truePath } from "./overlap.ts";
+import { type KeyReference, parseDirectoryFile } from "./directory-file.ts";
+import { RETIRED_KEYS_DIRECTORY, readKeyFiles, buildKeyRing } from "./key-files.ts";
+import { hintMisplacedServerOptions, hintMisplacedDirectoryOptions } from "./misplaced.ts";
+import type { OptionLocator, OptionPath } from "./options-file.ts";
+import { overlapOf, resolveRealPath } from "./overlap.ts";
 import { type PeerEntry, parsePeers } from "./peers-file.ts";
-import { type Problem, shown, wholeFile } from "./problem.ts";
-import { NO_SECURITY, parseServerFile, type SecurityOptions, type ServerFile } from "./server-file.ts";
-import { foreignEncoding, namesIn, readTextFile } from "./text-file.ts";
-import { unreadFiles, unreadKeys } from "./unread-files.ts";
+import { type ConfigProblem, quoteForMessage, fileProblem } from "./problem.ts";
+import {
+  DEFAULT_SECURITY_OPTIONS,
+  parseServerFile,
+  type SecurityOptions,
+  type ParsedServerFile,
+} from "./server-file.ts";
+import { nonTextProblem, listSortedNames, readTextFile } from "./text-file.ts";
+import { misnamedFileWarnings, misnamedKeyWarnings } from "./unread-files.ts";
 
-export type Folder = {
+export type LoadedConfig = {
   /** Base directories, sorted by key. */
   readonly directories: readonly DirectoryConfig[];
   readonly keys: KeyRing;
   readonly peers: readonly PeerEntry[];
   readonly settings: ServerSettings;
   /** Warnings about suspicious options, which we interpret as 0.6.12 and our earlier releases do. */
-  readonly optionWarnings: readonly Problem[];
+  readonly optionWarnings: readonly ConfigProblem[];
   /** Finds the line and column of an option in `server.yaml` or a file in `configs/`. Keyed by file path. */
-  readonly locators: ReadonlyMap<string, Locate>;
+  readonly locators: ReadonlyMap<string, OptionLocator>;
 };
-export type ReadFolder = {
+export type ConfigLoadResult = {
   /** Security options from `server.yaml`, available even if other files are invalid. */
   readonly security: SecurityOptions;
 } & (
   | {
       readonly ok: true;
-      readonly config: Folder;
-      readonly warnings: readonly Problem[];
+      readonly config: LoadedConfig;
+      readonly warnings: readonly ConfigProblem[];
       /**
        * Errors that do not prevent start-up, as in 0.6.12: missing or unreadable keys, suspicious options and ignored
        * files.
        */
-      readonly toleratedProblems: readonly Problem[];
+      readonly toleratedProblems: readonly ConfigProblem[];
     }
-  | { readonly ok: false; readonly problems: readonly Problem[]; readonly warnings: readonly Problem[] }
+  | {
+      readonly ok: false;
+      readonly problems: readonly ConfigProblem[];
+      readonly warnings: readonly ConfigProblem[];
+    }
 );
 
-type Log = { readonly problems: Problem[]; readonly warnings: Problem[] };
+type ProblemCollector = { readonly problems: ConfigProblem[]; readonly warnings: ConfigProblem[] };
 
 /** Returns the position of the first option in `paths` that `file` sets, or line 1 if it sets none. */
-export function placeIn(
-  places: Folder["locators"],
+export function locateOption(
+  locators: LoadedConfig["locators"],
   file: string,
   ...paths: readonly OptionPath[]
-): Pick<Problem, "file" | "line" | "col"> {
-  const [place = { line: 1, col: 1 }] = paths.flatMap((path) => places.get(file)?.(...path) ?? []);
-  return { file, ...place };
+): Pick<ConfigProblem, "file" | "line" | "col"> {
+  const [position = { line: 1, col: 1 }] = paths.flatMap((path) => locators.get(file)?.(...path) ?? []);
+  return { file, ...position };
 }
 
 /**
@@ -68,40 +77,56 @@ export function placeIn(
  *
  * @param db  the database directory. Neither it nor the configuration directory may overlap a base directory.
  */
-export function readFolder(path: string, db: string): ReadFolder {
-  const log: Log = { problems: [], warnings: [] };
-  const places = new Map<string, Locate>();
-  const { directories, invalidKeys: wrong, keyNames, optionWarnings: ofDirectories } = readDirectories(path, db, log, places);
+export function loadConfigDirectory(path: string, db: string): ConfigLoadResult {
+  const collector: ProblemCollector = { problems: [], warnings: [] };
+  const locators = new Map<string, OptionLocator>();
+  const {
+    directories,
+    invalidKeys,
+    keyNames,
+    optionWarnings: directoryWarnings,
+  } = readDirectories(path, db, collector, locators);
   const ring = readKeyFiles(path);
-  const keys = ringOf(ring.files);
-  log.warnings.push(...ring.warnings);
-  const { peers } = peersIn(path, log, log.warnings);
-  const { settings, security, warnings: ofServer, locate } = readServerFile(path, log);
-  places.set(join(path, "server.yaml"), locate);
-  const odd = [...ofDirectories, ...ofServer];
-  log.warnings.push(...readerGaps(path, { settings, directories, keys, locators: places }, wrong));
-  const gaps = keyNames.flatMap(({ file, name, line, col }): readonly Problem[] => {
-    const mend = keyAdvice(path, name);
-    const isThere = keys.named.has(name) || keys.ending.some((each) => each.name === name);
-    return isThere ? [] : [{ file, line, col, what: `key ${shown(name)} not found`, remedy: mend }];
+  const keys = buildKeyRing(ring.files);
+  collector.warnings.push(...ring.warnings);
+  const { peers } = readPeersFile(path, collector, collector.warnings);
+  const { settings, security, warnings: serverWarnings, locate } = readServerFile(path, collector);
+  locators.set(join(path, "server.yaml"), locate);
+  const optionWarnings = [...directoryWarnings, ...serverWarnings];
+  collector.warnings.push(
+    ...downloadKeyWarnings(path, { settings, directories, keys, locators }, invalidKeys),
+  );
+  const missingKeys = keyNames.flatMap(({ file, name, line, col }): readonly ConfigProblem[] => {
+    const remedy = missingKeyRemedy(path, name);
+    const exists = keys.named.has(name) || keys.ending.some((each) => each.name === name);
+    return exists ? [] : [{ file, line, col, what: `key ${quoteForMessage(name)} not found`, remedy }];
   });
-  const { problems, warnings } = log;
+  const { problems, warnings } = collector;
   // Errors in retired keys can be fatal without breaking compatibility, because 0.6.12 has no retired keys.
-  const isRetired = ({ file }: Problem): boolean => file.startsWith(join(path, RETIRED));
+  const isRetired = ({ file }: ConfigProblem): boolean => file.startsWith(join(path, RETIRED_KEYS_DIRECTORY));
   problems.push(...ring.problems.filter(isRetired));
   // If a directory's file is invalid we do not know which keys it uses, so we cannot report unused keys.
-  const unread = [
-    ...unreadFiles(path, directories),
-    ...(wrong.size > 0 ? [] : unreadKeys(path, directories)),
+  const ignoredFiles = [
+    ...misnamedFileWarnings(path, directories),
+    ...(invalidKeys.size > 0 ? [] : misnamedKeyWarnings(path, directories)),
   ];
-  const doubts = [...odd, ...ring.problems.filter((each) => !isRetired(each)), ...gaps];
+  const toleratedProblems = [
+    ...optionWarnings,
+    ...ring.problems.filter((each) => !isRetired(each)),
+    ...missingKeys,
+  ];
   if (problems.length > 0)
-    return { ok: false, problems: [...problems, ...doubts], warnings: [...unread, ...warnings], security };
+    return {
+      ok: false,
+      problems: [...problems, ...toleratedProblems],
+      warnings: [...ignoredFiles, ...warnings],
+      security,
+    };
   return {
     ok: true,
-    config: { directories, keys, peers, settings, optionWarnings: odd, locators: places },
+    config: { directories, keys, peers, settings, optionWarnings, locators },
     warnings,
-    toleratedProblems: [...unread, ...doubts],
+    toleratedProblems: [...ignoredFiles, ...toleratedProblems],
     security,
   };
 }
@@ -110,21 +135,21 @@ export function readFolder(path: string, db: string): ReadFolder {
  * Reloads only `peers.txt`. A file with no valid line is an error here, so that a running server keeps its last good
  * list.
  */
-export function readPeers(path: string): Log & FoundPeers {
-  const log: Log = { problems: [], warnings: [] };
-  return { ...peersIn(path, log, log.problems), ...log };
+export function readPeers(path: string): ProblemCollector & PeersFileContent {
+  const collector: ProblemCollector = { problems: [], warnings: [] };
+  return { ...readPeersFile(path, collector, collector.problems), ...collector };
 }
 
-type FoundPeers = {
+type PeersFileContent = {
   readonly peers: readonly PeerEntry[];
   /** Lines that were skipped because they are not valid hosts. They also appear in the warnings. */
-  readonly skipped: readonly Problem[];
+  readonly skipped: readonly ConfigProblem[];
 };
 
-function keyAdvice(path: string, name: string): string {
+function missingKeyRemedy(path: string, name: string): string {
   const bare = name.replace(/(\.key|\.pub)+$/i, "");
   const put = `put the public key in ${join(path, "keys", `${bare}.key`)}`;
-  return bare === name ? put : `write ${shown(bare)}, without the extension, and ${put}`;
+  return bare === name ? put : `write ${quoteForMessage(bare)}, without the extension, and ${put}`;
 }
 
 /**
@@ -132,58 +157,63 @@ function keyAdvice(path: string, name: string): string {
  * A misspelt name can leave a directory unprotected. These are only warnings because several servers may share one
  * `server.yaml`.
  *
- * @param wrong  directories whose files are invalid; their errors are reported separately
+ * @param invalidKeys  directories whose files are invalid; their errors are reported separately
  */
-function readerGaps(
+function downloadKeyWarnings(
   path: string,
-  { settings, directories, keys: { named, ending }, locators: places }: Omit<Folder, "peers" | "optionWarnings">,
-  wrong: ReadonlySet<string>,
-): readonly Problem[] {
-  const { enforceDownloadKeys, directories: own } = settings;
-  const noDirectory = (option: string, key: string): Problem => ({
-    ...placeIn(places, join(path, "server.yaml"), [option, key]),
-    what: `${option} lists ${shown(key)}, which is not a base directory on this server`,
+  {
+    settings,
+    directories,
+    keys: { named, ending },
+    locators,
+  }: Omit<LoadedConfig, "peers" | "optionWarnings">,
+  invalidKeys: ReadonlySet<string>,
+): readonly ConfigProblem[] {
+  const { enforceDownloadKeys, directories: perDirectory } = settings;
+  const noDirectory = (option: string, key: string): ConfigProblem => ({
+    ...locateOption(locators, join(path, "server.yaml"), [option, key]),
+    what: `${option} lists ${quoteForMessage(key)}, which is not a base directory on this server`,
     remedy: "use the name of a file in configs/ without the .yaml extension",
   });
-  const strange = [...own.keys()].filter(
-    (key) => !wrong.has(key) && !directories.some((each) => each.key === key),
+  const unknownKeys = [...perDirectory.keys()].filter(
+    (key) => !invalidKeys.has(key) && !directories.some((each) => each.key === key),
   );
-  const unknown = strange.map((key) => noDirectory("directories", key));
-  const gaps = enforceDownloadKeys.flatMap((key): readonly Problem[] => {
+  const unknown = unknownKeys.map((key) => noDirectory("directories", key));
+  const missingKeys = enforceDownloadKeys.flatMap((key): readonly ConfigProblem[] => {
     const directory = directories.find((each) => each.key === key);
-    if (wrong.has(key)) return [];
+    if (invalidKeys.has(key)) return [];
     if (directory === undefined) return [noDirectory("enforce-download-keys", key)];
-    const isThere = (name: string): boolean => named.has(name) || ending.some((each) => each.name === name);
+    const exists = (name: string): boolean => named.has(name) || ending.some((each) => each.name === name);
     return (directory.downloadKeys ?? [])
-      .filter((name) => !isThere(name))
+      .filter((name) => !exists(name))
       .map((name) => ({
-        ...placeIn(places, join(path, "configs", `${key}.yaml`), ["download-keys", name]),
-        what: `key ${shown(name)} in download-keys not found`,
-        remedy: keyAdvice(path, name),
+        ...locateOption(locators, join(path, "configs", `${key}.yaml`), ["download-keys", name]),
+        what: `key ${quoteForMessage(name)} in download-keys not found`,
+        remedy: missingKeyRemedy(path, name),
       }));
   });
-  return [...unknown, ...gaps];
+  return [...unknown, ...missingKeys];
 }
 
-type ServerFileContent = Omit<Extract<ServerFile, { ok: true }>, "ok">;
+type ServerFileContent = Omit<Extract<ParsedServerFile, { ok: true }>, "ok">;
 
-function readServerFile(path: string, log: Log): ServerFileContent {
-  const nothing: ServerFileContent = {
+function readServerFile(path: string, collector: ProblemCollector): ServerFileContent {
+  const empty: ServerFileContent = {
     settings: DEFAULT_SETTINGS,
-    security: NO_SECURITY,
+    security: DEFAULT_SECURITY_OPTIONS,
     warnings: [],
     locate: () => null,
   };
   const file = join(path, "server.yaml");
   const read = readTextFile(file, path);
-  if (read.kind === "missing") return nothing;
+  if (read.kind === "missing") return empty;
   if (read.kind === "wrong") {
-    log.problems.push(wholeFile(file, read.what, read.remedy));
-    return nothing;
+    collector.problems.push(fileProblem(file, read.what, read.remedy));
+    return empty;
   }
   if (read.bytes.length === 0)
-    log.warnings.push(
-      wholeFile(
+    collector.warnings.push(
+      fileProblem(
         file,
         "the file is empty, so all settings have their default values",
         "delete the file if that is what you want",
@@ -191,40 +221,44 @@ function readServerFile(path: string, log: Log): ServerFileContent {
     );
   const parsed = parseServerFile(file, read.bytes);
   if (parsed.ok) return parsed;
-  log.problems.push(...placedInServerFile(parsed.problems));
-  return nothing;
+  collector.problems.push(...hintMisplacedDirectoryOptions(parsed.problems));
+  return empty;
 }
 
-/** Reads `peers.txt`. If it contains no valid host at all, that problem is appended to `rubbish`. */
-function peersIn(path: string, log: Log, rubbish: Problem[]): FoundPeers {
-  const nothing: FoundPeers = { peers: [], skipped: [] };
+/** Reads `peers.txt`. If it contains no valid host at all, that problem is appended to `unusableFileProblems`. */
+function readPeersFile(
+  path: string,
+  collector: ProblemCollector,
+  unusableFileProblems: ConfigProblem[],
+): PeersFileContent {
+  const empty: PeersFileContent = { peers: [], skipped: [] };
   const file = join(path, "peers.txt");
   const read = readTextFile(file, path);
   if (read.kind === "missing") {
-    log.warnings.push(
-      wholeFile(
+    collector.warnings.push(
+      fileProblem(
         file,
         "no such file",
         "this server has no peers; list the other servers in this file, one per line",
       ),
     );
-    return nothing;
+    return empty;
   }
   if (read.kind === "wrong") {
-    log.problems.push(wholeFile(file, read.what, read.remedy));
-    return nothing;
+    collector.problems.push(fileProblem(file, read.what, read.remedy));
+    return empty;
   }
-  const foreign = foreignEncoding(file, read.bytes);
-  if (foreign !== null) {
-    rubbish.push(foreign);
-    return nothing;
+  const encodingProblem = nonTextProblem(file, read.bytes);
+  if (encodingProblem !== null) {
+    unusableFileProblems.push(encodingProblem);
+    return empty;
   }
   const { peers, warnings } = parsePeers(file, linesOf(read.bytes.toString("utf8")).join("\n"));
-  log.warnings.push(...warnings);
+  collector.warnings.push(...warnings);
   const [first] = warnings;
   if (peers.length === 0 && first !== undefined)
-    rubbish.push(
-      wholeFile(
+    unusableFileProblems.push(
+      fileProblem(
         file,
         "no line contains a valid host",
         `fix the lines, or empty the file if there are no other servers (line ${first.line}: ${first.what})`,
@@ -236,80 +270,98 @@ function peersIn(path: string, log: Log, rubbish: Problem[]): FoundPeers {
 function readDirectories(
   path: string,
   db: string,
-  log: Log,
-  located: Map<string, Locate>,
+  collector: ProblemCollector,
+  locators: Map<string, OptionLocator>,
 ): {
   readonly directories: readonly DirectoryConfig[];
   /** Keys of the base directories whose files are invalid. */
   readonly invalidKeys: ReadonlySet<string>;
-  readonly keyNames: readonly (KeyName & { file: string })[];
-  readonly optionWarnings: readonly Problem[];
+  readonly keyNames: readonly (KeyReference & { file: string })[];
+  readonly optionWarnings: readonly ConfigProblem[];
 } {
-  const odd: Problem[] = [];
-  const wrong = new Set<string>();
+  const optionWarnings: ConfigProblem[] = [];
+  const invalidKeys = new Set<string>();
   const directories: DirectoryConfig[] = [];
-  const keyNames: (KeyName & { file: string })[] = [];
-  const places: Place[] = [];
-  const own: readonly OwnFolder[] = [
-    { name: "database directory", realPath: truePath(db) },
-    { name: "configuration directory", realPath: truePath(path) },
+  const keyNames: (KeyReference & { file: string })[] = [];
+  const roots: BaseDirectoryRoot[] = [];
+  const reserved: readonly ReservedDirectory[] = [
+    { name: "database directory", realPath: resolveRealPath(db) },
+    { name: "configuration directory", realPath: resolveRealPath(path) },
   ];
-  const folder = join(path, "configs");
-  const names = namesIn(folder, log.problems);
+  const configsDirectory = join(path, "configs");
+  const names = listSortedNames(configsDirectory, collector.problems);
   if (names === null) {
-    log.warnings.push(
-      wholeFile(
-        folder,
+    collector.warnings.push(
+      fileProblem(
+        configsDirectory,
         "no such directory",
         "the server has nothing to serve; create the directory and add a NAME.yaml file to it",
       ),
     );
   }
   for (const name of names ?? []) {
-    const file = join(folder, name);
+    const file = join(configsDirectory, name);
     // This also skips the editor backups that 0.6.12 skips (*.bak, *~, #*#).
     if (name.startsWith(".") || !name.endsWith(".yaml")) continue;
     const key = name.slice(0, -".yaml".length);
     if (parseVPath(`/${key}`) === null) {
-      log.problems.push(wholeFile(file, `${shown(key)} is not a valid path component`, "rename the file"));
+      collector.problems.push(
+        fileProblem(file, `${quoteForMessage(key)} is not a valid path component`, "rename the file"),
+      );
       continue;
     }
     const read = readTextFile(file, path);
     if (read.kind === "missing") continue; // Deleted since the directory was listed.
     if (read.kind === "wrong") {
-      log.problems.push(wholeFile(file, read.what, read.remedy));
-      wrong.add(key);
+      collector.problems.push(fileProblem(file, read.what, read.remedy));
+      invalidKeys.add(key);
       continue;
     }
     const parsed = parseDirectoryFile(file, key, read.bytes);
     if (!parsed.ok) {
-      log.problems.push(...placedInConfigs(file, read.bytes, parsed.problems));
-      wrong.add(key);
+      collector.problems.push(...hintMisplacedServerOptions(file, read.bytes, parsed.problems));
+      invalidKeys.add(key);
       continue;
     }
-    odd.push(...parsed.warnings);
-    located.set(file, parsed.locate);
-    const atRoot = (problem: Problem): Problem => ({ ...problem, ...parsed.locate("directory") });
-    const place = truePath(parsed.directory.root);
-    log.problems.push(...own.flatMap((each) => clash(file, parsed.directory.root, place, each)).map(atRoot));
-    log.warnings.push(...places.flatMap((other) => mixture(file, place, other)).map(atRoot));
-    places.push({ key, realPath: place });
+    optionWarnings.push(...parsed.warnings);
+    locators.set(file, parsed.locate);
+    const atRoot = (problem: ConfigProblem): ConfigProblem => ({ ...problem, ...parsed.locate("directory") });
+    const realPath = resolveRealPath(parsed.directory.root);
+    collector.problems.push(
+      ...reserved
+        .flatMap((each) => reservedOverlapProblems(file, parsed.directory.root, realPath, each))
+        .map(atRoot),
+    );
+    collector.warnings.push(
+      ...roots.flatMap((other) => baseOverlapWarnings(file, realPath, other)).map(atRoot),
+    );
+    roots.push({ key, realPath });
     directories.push(parsed.directory);
     keyNames.push(...parsed.keyNames.map((keyName) => ({ ...keyName, file })));
   }
-  return { directories: directories.sort((a, b) => compareText(a.key, b.key)), invalidKeys: wrong, keyNames, optionWarnings: odd };
+  return {
+    directories: directories.sort((a, b) => compareText(a.key, b.key)),
+    invalidKeys,
+    keyNames,
+    optionWarnings,
+  };
 }
 
 /** The database or configuration directory, which uploads must never write to. */
-type OwnFolder = { readonly name: string; readonly realPath: string };
+type ReservedDirectory = { readonly name: string; readonly realPath: string };
 
 /** Returns an error if a base directory overlaps the database or configuration directory. */
-function clash(file: string, root: string, place: string, own: OwnFolder): readonly Problem[] {
-  const overlap = overlapOf(place, own.realPath);
+function reservedOverlapProblems(
+  file: string,
+  root: string,
+  realPath: string,
+  reserved: ReservedDirectory,
+): readonly ConfigProblem[] {
+  const overlap = overlapOf(realPath, reserved.realPath);
   if (overlap === null) return [];
-  const what = `directory ${shown(root)} ${overlap} the ${own.name} ${shown(own.realPath)}`;
+  const what = `directory ${quoteForMessage(root)} ${overlap} the ${reserved.name} ${quoteForMessage(reserved.realPath)}`;
   return [
-    wholeFile(
+    fileProblem(
       file,
       what,
       "choose a directory that does not overlap it, or deployments could overwrite its files",
@@ -317,18 +369,22 @@ function clash(file: string, root: string, place: string, own: OwnFolder): reado
   ];
 }
 
-type Place = { readonly key: string; readonly realPath: string };
+type BaseDirectoryRoot = { readonly key: string; readonly realPath: string };
 
 /** Returns a warning if two base directories overlap. */
-function mixture(file: string, place: string, other: Place): readonly Problem[] {
-  const overlap = overlapOf(place, other.realPath);
+function baseOverlapWarnings(
+  file: string,
+  realPath: string,
+  other: BaseDirectoryRoot,
+): readonly ConfigProblem[] {
+  const overlap = overlapOf(realPath, other.realPath);
   if (overlap === null) return [];
   const [what, why] =
     overlap === "is"
-      ? [`uses the same directory as ${shown(other.key)}`, "their versions would be mixed up"]
+      ? [`uses the same directory as ${quoteForMessage(other.key)}`, "their versions would be mixed up"]
       : [
-          `the directory overlaps the directory of ${shown(other.key)}`,
+          `the directory overlaps the directory of ${quoteForMessage(other.key)}`,
           "a deployment to the outer directory could delete the inner one",
         ];
-  return [wholeFile(file, what, `give each its own directory: ${why}`)];
+  return [fileProblem(file, what, `give each its own directory: ${why}`)];
 }

@@ -4,8 +4,8 @@ import { type Command, Help } from "commander";
 export function addExamples(command: Command, examples: readonly string[]): void {
   const section = ["Examples:", ...examples.map((example) => `  ${example}`)].join("\n");
   command.configureHelp({
-    formatHelp(shown: Command, help: Help): string {
-      const [usage, description, ...lists] = Help.prototype.formatHelp.call(help, shown, help).split("\n\n");
+    formatHelp(target: Command, help: Help): string {
+      const [usage, description, ...lists] = Help.prototype.formatHelp.call(help, target, help).split("\n\n");
       return [usage, description, section, ...lists].join("\n\n");
     },
   });

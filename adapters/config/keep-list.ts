@@ -7,83 +7,88 @@ import { join } from "node:path";
 import type { DirectoryConfig } from "../../kernel/config.ts";
 import { suffixOf, type VPath } from "../../kernel/ids.ts";
 import {
-  formOf,
-  type Images,
+  describeLineFormat,
+  type ImageLookup,
   type KeepFile,
-  type ListPlace,
-  meaningOf,
+  type KeepListDirectory,
+  resolveKeepList,
   parseKeepList,
 } from "../../kernel/keep-list.ts";
 import { isMarkdownFence, MARKDOWN_FENCE } from "../../kernel/text.ts";
-import { truePath } from "./overlap.ts";
-import { type Problem, shown, wholeFile } from "./problem.ts";
+import { resolveRealPath } from "./overlap.ts";
+import { type ConfigProblem, quoteForMessage, fileProblem } from "./problem.ts";
 import { decodeText, readTextFile } from "./text-file.ts";
 
 /** Returns the context that is needed to resolve the paths in a directory's keep list. */
-export function listPlace({
+export function keepListContext({
   key,
   numLevels,
   root,
-}: Pick<DirectoryConfig, "key" | "numLevels" | "root">): ListPlace {
-  return { key, numLevels, roots: [...new Set([root, truePath(root)])] };
+}: Pick<DirectoryConfig, "key" | "numLevels" | "root">): KeepListDirectory {
+  return { key, numLevels, roots: [...new Set([root, resolveRealPath(root)])] };
 }
 
 /** Returns the text of a keep list, or the reason why it could not be read. */
 export function readKeepList(file: string): KeepFile {
-  const text = textOf(file);
-  return typeof text === "string" ? keepText(text) : { kind: "unread", why: `${text.what}: ${text.remedy}` };
+  const text = readKeepListText(file);
+  return typeof text === "string"
+    ? withUnicodeForms(text)
+    : { kind: "unread", why: `${text.what}: ${text.remedy}` };
 }
 
 /** Adds the NFC and NFD forms of the text, because macOS and Linux normalise accented file names differently. */
-function keepText(text: string): Extract<KeepFile, { kind: "text" }> {
+function withUnicodeForms(text: string): Extract<KeepFile, { kind: "text" }> {
   const forms = ["NFC", "NFD"].map((form) => text.normalize(form)).filter((form) => form !== text);
   return forms.length === 0 ? { kind: "text", text } : { kind: "text", text, forms };
 }
 
-function textOf(file: string): string | Problem {
+function readKeepListText(file: string): string | ConfigProblem {
   const read = readTextFile(file);
   if (read.kind === "read") return decodeText(file, read.bytes);
-  if (read.kind === "wrong") return wholeFile(file, read.what, read.remedy);
-  return wholeFile(file, "no such file", "create it; to keep nothing, leave it empty");
+  if (read.kind === "wrong") return fileProblem(file, read.what, read.remedy);
+  return fileProblem(file, "no such file", "create it; to keep nothing, leave it empty");
 }
 
 /**
  * Returns the errors in the keep lists of all `auto-clean` directories. Any error suspends clean-up in that directory.
  */
-export function keepListProblems(directories: readonly DirectoryConfig[]): readonly Problem[] {
+export function keepListProblems(directories: readonly DirectoryConfig[]): readonly ConfigProblem[] {
   return directories.flatMap((directory) => {
     const { key, numLevels, root, autoClean, keepListFile: file } = directory;
     if (!autoClean || file === null) return [];
-    const text = textOf(file);
+    const text = readKeepListText(file);
     if (typeof text !== "string")
       return [{ ...text, remedy: `${text.remedy}; nothing is removed from ${key} until you fix this` }];
-    const { unread } = meaningOf(parseKeepList(keepText(text), listPlace(directory)), imagesBelow(root));
-    const mend = `write ${formOf(numLevels)}, or comment out the line with #`;
-    return unread.map((each) => ({
+    const { unread: invalidLines } = resolveKeepList(
+      parseKeepList(withUnicodeForms(text), keepListContext(directory)),
+      imagesOnDisk(root),
+    );
+    const remedy = `write ${describeLineFormat(numLevels)}, or comment out the line with #`;
+    return invalidLines.map((each) => ({
       file,
       line: each.line,
       col: 1,
       what: isMarkdownFence(each.text)
         ? MARKDOWN_FENCE.what
-        : `not a valid path under ${key}: ${shown(each.text)}`,
-      remedy: `${isMarkdownFence(each.text) ? MARKDOWN_FENCE.remedy : mend}; nothing is removed from ${key} until you fix this`,
+        : `not a valid path under ${key}: ${quoteForMessage(each.text)}`,
+      remedy: `${isMarkdownFence(each.text) ? MARKDOWN_FENCE.remedy : remedy}; nothing is removed from ${key} until you fix this`,
     }));
   });
 }
 
-function imagesBelow(root: string): Images {
-  const placeOf = (path: VPath): string => join(root, ...suffixOf(path));
+function imagesOnDisk(root: string): ImageLookup {
+  const diskPathOf = (path: VPath): string => join(root, ...suffixOf(path));
   return {
     has(path) {
       try {
-        return statSync(placeOf(path), { throwIfNoEntry: false })?.isDirectory() === true;
+        return statSync(diskPathOf(path), { throwIfNoEntry: false })?.isDirectory() === true;
       } catch {
         return false;
       }
     },
     in(base) {
       try {
-        return readdirSync(placeOf(base)).map((name) => `${base}/${name}` as VPath);
+        return readdirSync(diskPathOf(base)).map((name) => `${base}/${name}` as VPath);
       } catch {
         return [];
       }

@@ -3,19 +3,19 @@
  * ring.
  */
 import { join } from "node:path";
-import type { EndingKey, KeyRing } from "../../kernel/config.ts";
+import type { ExpiringKey, KeyRing } from "../../kernel/config.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { type PublicKeys, parsePublicKeys } from "../keys/public.ts";
-import { createStamps, type Stamps } from "./file-stamps.ts";
-import { type Problem, wholeFile } from "./problem.ts";
-import { namesIn, type ReadFile, readTextFile } from "./text-file.ts";
+import { createChangeDetector, type ChangeDetector } from "./file-stamps.ts";
+import { type ConfigProblem, fileProblem } from "./problem.ts";
+import { listSortedNames, type TextFileResult, readTextFile } from "./text-file.ts";
 
-export const MASTER = "master.key";
-export const KEY_END = ".key";
+export const MASTER_KEY_FILE = "master.key";
+export const KEY_FILE_SUFFIX = ".key";
 /**
  * Directory for keys with an expiry date. It is separate from `keys/` because 0.6.12 cannot parse options before a key.
  */
-export const RETIRED = "retired-keys";
+export const RETIRED_KEYS_DIRECTORY = "retired-keys";
 
 export type KeyFile = Pick<PublicKeys, "keys" | "ending" | "comments"> & {
   /**
@@ -27,85 +27,91 @@ export type KeyFile = Pick<PublicKeys, "keys" | "ending" | "comments"> & {
 /** Key files by path (the same path that problems report). An invalid file still has the keys from its valid lines. */
 export type KeyFiles = ReadonlyMap<string, KeyFile>;
 
-export type FoundKeyFiles = {
+export type LoadedKeyFiles = {
   readonly files: KeyFiles;
-  readonly problems: readonly Problem[];
-  readonly warnings: readonly Problem[];
+  readonly problems: readonly ConfigProblem[];
+  readonly warnings: readonly ConfigProblem[];
 };
 
 /** File access for loading keys, with or without a cache. `readKeys` returns null if the file does not exist. */
-type Reading = {
-  readonly listDirectory: typeof namesIn;
+type KeyFileReader = {
+  readonly listDirectory: typeof listSortedNames;
   readonly readKeys: (file: string) => PublicKeys | null;
 };
 
 /** Reads all key files once. `path` is the configuration directory. */
-export function readKeyFiles(path: string): FoundKeyFiles {
-  return gather(path, { listDirectory: namesIn, readKeys: (file) => keysOf(file, readTextFile(file, path)) });
+export function readKeyFiles(path: string): LoadedKeyFiles {
+  return collectKeyFiles(path, {
+    listDirectory: listSortedNames,
+    readKeys: (file) => parseKeyFile(file, readTextFile(file, path)),
+  });
 }
 
 /**
  * Returns a polling function that re-reads only changed key files. It returns the same object if nothing has changed.
  */
-export function followKeyFiles(path: string, stamps: Stamps = createStamps()): () => FoundKeyFiles {
-  const known = new Map<string, PublicKeys | null>();
-  let last: FoundKeyFiles | null = null;
-  let met = new Set<string>();
-  const reading: Reading = {
-    listDirectory(folder, problems) {
-      met.add(folder);
-      stamps.beforeRead(folder);
+export function createKeyFilePoller(
+  path: string,
+  changes: ChangeDetector = createChangeDetector(),
+): () => LoadedKeyFiles {
+  const cache = new Map<string, PublicKeys | null>();
+  let last: LoadedKeyFiles | null = null;
+  let visited = new Set<string>();
+  const reader: KeyFileReader = {
+    listDirectory(directory, problems) {
+      visited.add(directory);
+      changes.beforeRead(directory);
       const { length } = problems;
-      const names = namesIn(folder, problems);
-      if (problems.length > length) stamps.readFailed(folder);
+      const names = listSortedNames(directory, problems);
+      if (problems.length > length) changes.readFailed(directory);
       return names;
     },
     readKeys(file) {
-      met.add(file);
-      const before = known.get(file) ?? null;
-      if (before !== null && stamps.isUnchanged(file)) return before;
-      stamps.beforeRead(file);
+      visited.add(file);
+      const cached = cache.get(file) ?? null;
+      if (cached !== null && changes.isUnchanged(file)) return cached;
+      changes.beforeRead(file);
       const read = readTextFile(file, path);
-      if (read.kind === "wrong") stamps.readFailed(file);
-      const keys = keysOf(file, read);
-      known.set(file, keys);
+      if (read.kind === "wrong") changes.readFailed(file);
+      const keys = parseKeyFile(file, read);
+      cache.set(file, keys);
       return keys;
     },
   };
   return () => {
-    if (last !== null && stamps.allUnchanged()) return last;
-    met = new Set([path]);
-    stamps.beforeRead(path); // A dangling symlink has no fingerprint, so watch its directory to notice it.
-    last = gather(path, reading);
-    stamps.retainOnly(met);
-    for (const file of known.keys()) if (!met.has(file)) known.delete(file);
+    if (last !== null && changes.allUnchanged()) return last;
+    visited = new Set([path]);
+    changes.beforeRead(path); // A dangling symlink has no fingerprint, so watch its directory to notice it.
+    last = collectKeyFiles(path, reader);
+    changes.retainOnly(visited);
+    for (const file of cache.keys()) if (!visited.has(file)) cache.delete(file);
     return last;
   };
 }
 
-function gather(path: string, reading: Reading): FoundKeyFiles {
+function collectKeyFiles(path: string, reader: KeyFileReader): LoadedKeyFiles {
   const files = new Map<string, KeyFile>();
-  const problems: Problem[] = [];
-  const warnings: Problem[] = [];
+  const problems: ConfigProblem[] = [];
+  const warnings: ConfigProblem[] = [];
   const add = (file: string, name: string | null, isRetired: boolean): void => {
-    const found = reading.readKeys(file);
+    const found = reader.readKeys(file);
     if (found === null) return;
-    const { keys, ending, comments } = found;
-    files.set(file, { name, isRetired, keys: isRetired ? [] : keys, ending, comments });
+    const { keys, ending: expiring, comments } = found;
+    files.set(file, { name, isRetired, keys: isRetired ? [] : keys, ending: expiring, comments });
     problems.push(...found.problems);
     warnings.push(...found.warnings);
     if (!isRetired || keys.length === 0) return;
     const what = `${keys.length} of its keys have no expiry date`;
-    problems.push(wholeFile(file, what, 'put expiry-time="YYYYMMDDZ" and a space before each key'));
+    problems.push(fileProblem(file, what, 'put expiry-time="YYYYMMDDZ" and a space before each key'));
   };
-  add(join(path, MASTER), null, false);
-  for (const folder of ["keys", RETIRED]) {
-    const isRetired = folder === RETIRED;
-    for (const name of reading.listDirectory(join(path, folder), problems) ?? []) {
-      if (name.startsWith(".") || !name.endsWith(KEY_END)) continue;
+  add(join(path, MASTER_KEY_FILE), null, false);
+  for (const directory of ["keys", RETIRED_KEYS_DIRECTORY]) {
+    const isRetired = directory === RETIRED_KEYS_DIRECTORY;
+    for (const name of reader.listDirectory(join(path, directory), problems) ?? []) {
+      if (name.startsWith(".") || !name.endsWith(KEY_FILE_SUFFIX)) continue;
       add(
-        join(path, folder, name),
-        isRetired && name === MASTER ? null : name.slice(0, -KEY_END.length),
+        join(path, directory, name),
+        isRetired && name === MASTER_KEY_FILE ? null : name.slice(0, -KEY_FILE_SUFFIX.length),
         isRetired,
       );
     }
@@ -113,24 +119,24 @@ function gather(path: string, reading: Reading): FoundKeyFiles {
   return { files, problems, warnings };
 }
 
-export function ringOf(files: KeyFiles): KeyRing {
+export function buildKeyRing(files: KeyFiles): KeyRing {
   let master: readonly PublicKey[] = [];
   const named = new Map<string, readonly PublicKey[]>();
-  const ending: EndingKey[] = [];
+  const expiring: ExpiringKey[] = [];
   const comments = new Map<PublicKey, string>();
   for (const { name, isRetired, ...file } of files.values()) {
     for (const [key, comment] of file.comments) if (!comments.has(key)) comments.set(key, comment);
-    ending.push(...file.ending.map((each) => ({ ...each, name, uploads: !isRetired })));
+    expiring.push(...file.ending.map((each) => ({ ...each, name, uploads: !isRetired })));
     if (isRetired) continue;
     if (name === null) master = file.keys;
     else named.set(name, file.keys);
   }
-  return { master, named, ending, ...(comments.size > 0 ? { comments } : {}) };
+  return { master, named, ending: expiring, ...(comments.size > 0 ? { comments } : {}) };
 }
 
-function keysOf(file: string, read: ReadFile): PublicKeys | null {
+function parseKeyFile(file: string, read: TextFileResult): PublicKeys | null {
   if (read.kind === "missing") return null;
   if (read.kind === "read") return parsePublicKeys(file, read.bytes);
-  const problems = [wholeFile(file, read.what, read.remedy)];
+  const problems = [fileProblem(file, read.what, read.remedy)];
   return { keys: [], ending: [], comments: new Map(), problems, warnings: [] };
 }

@@ -26,10 +26,10 @@ type TokenOptions = { readonly configBaseDir?: string; readonly add?: string; re
  * @param program  the root command, whose options may also precede a subcommand
  * @param text  creates a validator for a path argument
  */
-export function describeKeyCommands(
+export function registerKeyCommands(
   program: Command,
   text: (what: string) => (value: string) => string,
-  chosen: (command: KeyCommand) => void,
+  onCommand: (command: KeyCommand) => void,
 ): void {
   const keygen = program
     .command("keygen")
@@ -39,7 +39,7 @@ export function describeKeyCommands(
     .option("--add", "add a second key to an existing file, to rotate the cluster key", false)
     .helpOption("-h, --help", "print this help")
     .action((file: string, { add }: { readonly add: boolean }) =>
-      chosen({ kind: "keygen", file, isAdded: add }),
+      onCommand({ kind: "keygen", file, isAdded: add }),
     );
   addExamples(keygen, [
     "ciruela-server keygen cluster.key          # generate the first key",
@@ -53,19 +53,19 @@ export function describeKeyCommands(
     .option(
       "--add <name>",
       "create a named token, which you can revoke by removing its line from page-tokens.txt",
-      tokenName,
+      parseTokenName,
     )
     .option("--metrics", "with --add, restrict the token to /metrics", false)
     .helpOption("-h, --help", "print this help")
     .action(({ add: name, metrics: isForMetrics, ...own }: TokenOptions, command: Command) => {
       const configBaseDir =
         own.configBaseDir ?? program.opts<{ readonly configBaseDir: string }>().configBaseDir;
-      if (name !== undefined) return chosen({ kind: "add_token", configBaseDir, name, isForMetrics });
+      if (name !== undefined) return onCommand({ kind: "add_token", configBaseDir, name, isForMetrics });
       if (isForMetrics)
         command.error(
           "--metrics requires --add NAME, because the token derived from the cluster key grants access to all endpoints",
         );
-      chosen({ kind: "token", configBaseDir });
+      onCommand({ kind: "token", configBaseDir });
     });
   addExamples(token, [
     "ciruela-server token                               # print the cluster's token",
@@ -73,7 +73,7 @@ export function describeKeyCommands(
   ]);
 }
 
-function tokenName(text: string): string {
+function parseTokenName(text: string): string {
   if (TOKEN_NAME.test(text)) return text;
   throw new InvalidArgumentError(
     "A name must start with a letter or digit, and contain at most 64 letters, digits and the characters . _ @ -",

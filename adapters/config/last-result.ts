@@ -3,11 +3,11 @@
  * they change.
  */
 
-/** Returns a function that calls `make` only if `input` differs from the previous call's input. */
-export function rememberLast<Result>(): (input: string, make: () => Result) => Result {
+/** Returns a function that calls `compute` only if `input` differs from the previous call's input. */
+export function memoiseLast<Result>(): (input: string, compute: () => Result) => Result {
   let last: { readonly input: string; readonly result: Result } | null = null;
-  return (input, make) => {
-    if (last?.input !== input) last = { input, result: make() };
+  return (input, compute) => {
+    if (last?.input !== input) last = { input, result: compute() };
     return last.result;
   };
 }

@@ -6,23 +6,23 @@ import { realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 
 /** How the first directory relates to the second. The values are used verbatim in messages. */
-export type Overlap = "is" | "is inside" | "contains";
+export type DirectoryOverlap = "is" | "is inside" | "contains";
 
-/** Returns how two directories overlap, or null if they do not. Both paths must come from `truePath`. */
-export function overlapOf(one: string, other: string): Overlap | null {
+/** Returns how two directories overlap, or null if they do not. Both paths must come from `resolveRealPath`. */
+export function overlapOf(one: string, other: string): DirectoryOverlap | null {
   if (one === other) return "is";
   if (isBelow(one, other)) return "is inside";
   return isBelow(other, one) ? "contains" : null;
 }
 
 /** Resolves symlinks in the part of `path` that exists. The rest may be on a disk that is mounted later. */
-export function truePath(path: string): string {
-  const whole = resolve(path);
+export function resolveRealPath(path: string): string {
+  const absolute = resolve(path);
   try {
-    return realpathSync(whole);
+    return realpathSync(absolute);
   } catch {
-    const parent = dirname(whole);
-    return parent === whole ? whole : join(truePath(parent), basename(whole));
+    const parent = dirname(absolute);
+    return parent === absolute ? absolute : join(resolveRealPath(parent), basename(absolute));
   }
 }
 

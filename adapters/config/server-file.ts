@@ -5,18 +5,18 @@ import { DEFAULT_SETTINGS, type ServerSettings } from "../../kernel/config.ts";
 import type { SecurityMode } from "../../kernel/security.ts";
 import { isZone } from "../../kernel/zone.ts";
 import {
-  doubtOff,
-  type Locate,
-  locatorOf,
-  PROBLEMS_MAX,
-  type Report,
+  warnIfMeantToDisable,
+  type OptionLocator,
+  createOptionLocator,
+  PROBLEMS_PER_FILE_MAX,
+  type ProblemReporter,
   readOptions,
-  readersOf,
-  spellingsOf,
-  type Values,
+  optionReaders,
+  optionSpellings,
+  type OptionValues,
 } from "./options-file.ts";
 import { IMAGE_OPTIONS, readImageSettings } from "./image-settings.ts";
-import { type Problem, shown } from "./problem.ts";
+import { type ConfigProblem, quoteForMessage } from "./problem.ts";
 import { parseRate } from "./rate.ts";
 
 /** Keep this list in sync with `docs/reference/configuration.md`. */
@@ -34,12 +34,12 @@ export const SERVER_OPTIONS = [
   "directories",
 ] as const;
 const CERTIFICATE_OPTIONS = ["tls-certificate", "tls-key", "tls-authority"] as const;
-const KNOWN = spellingsOf(SERVER_OPTIONS);
+const OPTION_SPELLINGS = optionSpellings(SERVER_OPTIONS);
 
 /** The TLS and HTTP settings of `server.yaml`. The cluster key is in a file of its own. */
 export type SecurityOptions = {
   /** If null, the mode is derived from the cluster key and the server's previous mode. */
-  readonly mode: WantedMode | null;
+  readonly mode: ConfiguredMode | null;
   readonly certificate: CertificateFiles | null;
   /** Extra host names, such as proxies and aliases, under which the status pages may be requested. */
   readonly pageNames: readonly string[];
@@ -50,73 +50,92 @@ export type CertificateFiles = {
   readonly key: string;
   readonly authority: string | null;
 };
-export type WantedMode = Exclude<SecurityMode, "open">;
-export const NO_SECURITY: SecurityOptions = { mode: null, certificate: null, pageNames: [] };
+export type ConfiguredMode = Exclude<SecurityMode, "open">;
+export const DEFAULT_SECURITY_OPTIONS: SecurityOptions = { mode: null, certificate: null, pageNames: [] };
 
-export type ServerFile =
+export type ParsedServerFile =
   | {
       readonly ok: true;
       readonly settings: ServerSettings;
       readonly security: SecurityOptions;
-      readonly warnings: readonly Problem[];
-      readonly locate: Locate;
+      readonly warnings: readonly ConfigProblem[];
+      readonly locate: OptionLocator;
     }
-  | { readonly ok: false; readonly problems: readonly Problem[] };
+  | { readonly ok: false; readonly problems: readonly ConfigProblem[] };
 
-export function parseServerFile(file: string, bytes: Uint8Array): ServerFile {
-  const { values, problems, report, warnings: doubts, warn: doubt, positionOf: placeOf } = readOptions(file, bytes, KNOWN, "zone: NAME");
-  if (values === null) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
-  const reader = readersOf(values, report);
+export function parseServerFile(file: string, bytes: Uint8Array): ParsedServerFile {
+  const { values, problems, report, warnings, warn, positionOf } = readOptions(
+    file,
+    bytes,
+    OPTION_SPELLINGS,
+    "zone: NAME",
+  );
+  if (values === null) return { ok: false, problems: problems.slice(0, PROBLEMS_PER_FILE_MAX) };
+  const reader = optionReaders(values, report);
   const { textAt, number, names } = reader;
   const zone = textAt("zone");
   if (zone !== null && !isZone(zone.text))
     report(
       zone.offset,
-      `zone is ${shown(zone.text)}`,
+      `zone is ${quoteForMessage(zone.text)}`,
       "use up to 32 letters, digits, dots, hyphens and underscores",
     );
-  doubtOff(values, "zone", "zone", doubt);
-  for (const option of CERTIFICATE_OPTIONS) doubtOff(values, option, "file", doubt);
+  warnIfMeantToDisable(values, "zone", "zone", warn);
+  for (const option of CERTIFICATE_OPTIONS) warnIfMeantToDisable(values, option, "file", warn);
   const settings: ServerSettings = {
     zone: zone?.text ?? DEFAULT_SETTINGS.zone,
     uploadRate: number("upload-rate", parseRate) ?? DEFAULT_SETTINGS.uploadRate,
     downloadRate: number("download-rate", parseRate) ?? DEFAULT_SETTINGS.downloadRate,
     enforceDownloadKeys: names("enforce-download-keys").map(({ text }) => text),
-    ...readImageSettings(values, dirname(file), report, doubt),
+    ...readImageSettings(values, dirname(file), report, warn),
   };
-  const security = readSecurity(values, reader, report);
-  if (problems.length > 0) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
-  return { ok: true, settings, security, warnings: doubts, locate: locatorOf(values, KNOWN, placeOf) };
+  const security = readSecurityOptions(values, reader, report);
+  if (problems.length > 0) return { ok: false, problems: problems.slice(0, PROBLEMS_PER_FILE_MAX) };
+  return {
+    ok: true,
+    settings,
+    security,
+    warnings,
+    locate: createOptionLocator(values, OPTION_SPELLINGS, positionOf),
+  };
 }
 
-type Option = (typeof SERVER_OPTIONS)[number];
-type Reader = ReturnType<typeof readersOf<Option>>;
+type ServerOption = (typeof SERVER_OPTIONS)[number];
+type ServerOptionReaders = ReturnType<typeof optionReaders<ServerOption>>;
 
-function readSecurity(values: Values<Option>, { textAt, names }: Reader, report: Report): SecurityOptions {
-  const pageNames = names("page-names").map(({ text, offset }) => pageNameOf(text, offset, report));
+function readSecurityOptions(
+  values: OptionValues<ServerOption>,
+  { textAt, names }: ServerOptionReaders,
+  report: ProblemReporter,
+): SecurityOptions {
+  const pageNames = names("page-names").map(({ text, offset }) => normaliseHostName(text, offset, report));
   const mode = textAt("mode");
-  const wanted = mode?.text === "mixed" || mode?.text === "closed" ? mode.text : null;
-  if (mode !== null && wanted === null) {
-    const open =
+  const configuredMode = mode?.text === "mixed" || mode?.text === "closed" ? mode.text : null;
+  if (mode !== null && configuredMode === null) {
+    const openRemedy =
       "remove the line; to disable encryption on a server that had a cluster key, start it with --mode open";
-    report(mode.offset, `mode is ${shown(mode.text)}`, mode.text === "open" ? open : "use mixed or closed");
+    report(
+      mode.offset,
+      `mode is ${quoteForMessage(mode.text)}`,
+      mode.text === "open" ? openRemedy : "use mixed or closed",
+    );
   }
   const [certificate, key, authority] = CERTIFICATE_OPTIONS.map(textAt);
   const first = CERTIFICATE_OPTIONS.find((option) => values.has(option));
   for (const option of ["tls-certificate", "tls-key"] as const)
     if (first !== undefined && !values.has(option))
       report(values.get(first)?.keyOffset ?? 0, `${first} is set without ${option}`, `add ${option}: FILE`);
-  if (!certificate || !key) return { mode: wanted, certificate: null, pageNames };
+  if (!certificate || !key) return { mode: configuredMode, certificate: null, pageNames };
   const files = { certificate: certificate.text, key: key.text, authority: authority?.text ?? null };
-  return { mode: wanted, certificate: files, pageNames };
+  return { mode: configuredMode, certificate: files, pageNames };
 }
 
 /** Normalises a name to the form used in the `Host` header: lower case, with non-ASCII letters in Punycode. */
-function pageNameOf(text: string, offset: number, report: Report): string {
+function normaliseHostName(text: string, offset: number, report: ProblemReporter): string {
   const name = /[/\\?#%]/.test(text) ? "" : domainToASCII(text).replace(/\.$/, "");
   if (name.length > 253 || !/^[\w-]+(\.[\w-]+)*$/.test(name)) {
-    const mend = "use a DNS name such as ciruela.example.org, without a scheme, port, path or wildcard";
-    report(offset, `page-names contains ${shown(text)}`, mend);
+    const remedy = "use a DNS name such as ciruela.example.org, without a scheme, port, path or wildcard";
+    report(offset, `page-names contains ${quoteForMessage(text)}`, remedy);
   }
   return name;
 }

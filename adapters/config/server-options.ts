@@ -8,9 +8,9 @@ import { type MachineId, parseMachineId } from "../../kernel/ids.ts";
 import { disableFeatureOption } from "../feature-option.ts";
 import { errnoOf } from "../os-error.ts";
 import { addExamples } from "./help-examples.ts";
-import { describeKeyCommands, type KeyCommand } from "./key-options.ts";
+import { registerKeyCommands, type KeyCommand } from "./key-options.ts";
 import { parseDuration } from "./duration.ts";
-import { shown } from "./problem.ts";
+import { quoteForMessage } from "./problem.ts";
 
 export type ServerOptions = {
   readonly configBaseDir: string;
@@ -41,69 +41,80 @@ export type ServerOptions = {
   readonly record?: string;
 };
 
-export type CommandLine =
+export type ServerCommandLine =
   | { readonly kind: "run"; readonly options: ServerOptions }
   | KeyCommand
-  /** Print `text` to stdout and exit with status 0. */
+  /** Print `nonEmptyArgument` to stdout and exit with status 0. */
   | { readonly kind: "print"; readonly text: string }
   /**
-   * `--check-config` without a machine ID: check everything else, then print `text` to stderr instead of the verdict.
+   * `--check-config` without a machine ID: check everything else, then print `nonEmptyArgument` to stderr instead of the verdict.
    */
   | { readonly kind: "check_rest"; readonly options: ServerOptions; readonly text: string }
-  /** Print `text` to stderr and exit with the given error status. */
+  /** Print `nonEmptyArgument` to stderr and exit with the given error status. */
   | { readonly kind: "stop"; readonly text: string; readonly exit: typeof EXIT_USAGE | typeof EXIT_CONFIG };
 
 export const EXIT_USAGE = 64;
 export const EXIT_CONFIG = 78;
 
-const PORT = 24_783;
+const DEFAULT_PORT = 24_783;
 const WEEK_MS = 604_800_000;
 const SCRUB_MS_MIN = 1_000; // Nothing else polls more often than this.
-const KEEP_REPLACED_MS = 60_000; // Long enough to read or copy most images, at the cost of one extra version on disk.
+const DEFAULT_KEEP_REPLACED_MS = 60_000; // Long enough to read or copy most images, at the cost of one extra version on disk.
 const KEEP_REPLACED_MS_MIN = 2_000;
 const KEEP_REPLACED_MS_MAX = 86_400_000;
-const CONNECTIONS = 1_000;
+const DEFAULT_CONNECTIONS_MAX = 1_000;
 const CONNECTIONS_MAX = 1_000_000; // More than one process can keep open.
 const THREADS_MAX = 1_024;
 
 /** Inputs from the environment that tests replace. */
-export type Surroundings = { readonly version: string; readonly machineIdFile: string };
+export type ServerEnvironment = { readonly version: string; readonly machineIdFile: string };
 
-export function parseServerOptions(args: readonly string[], around: Surroundings): CommandLine {
-  let printed = "";
-  let chosen: KeyCommand | null = null;
-  const command = describeServer(
-    around.version,
-    (text) => (printed += text),
-    (each) => (chosen = each),
+export function parseServerOptions(
+  args: readonly string[],
+  environment: ServerEnvironment,
+): ServerCommandLine {
+  let output = "";
+  let keyCommand: KeyCommand | null = null;
+  const command = defineServerCommand(
+    environment.version,
+    (text) => (output += text),
+    (each) => (keyCommand = each),
   );
   try {
     command.parse(args, { from: "user" });
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
-    if (error.exitCode === 0) return { kind: "print", text: printed };
+    if (error.exitCode === 0) return { kind: "print", text: output };
     const what = error.message.replace(/^error: /, "");
     return { kind: "stop", text: `ciruela-server: ${what}\nTry ciruela-server --help\n`, exit: EXIT_USAGE };
   }
-  if (chosen !== null) return chosen;
-  const { overrideMachineId, overrideHostname, overrideClock, ...rest } = command.opts<Parsed>();
-  const machine = overrideMachineId ?? readMachineId(around.machineIdFile);
-  const options = { ...rest, hostname: overrideHostname ?? ownName(), clockFile: overrideClock ?? null };
+  if (keyCommand !== null) return keyCommand;
+  const { overrideMachineId, overrideHostname, overrideClock, ...rest } = command.opts<RawServerOptions>();
+  const machine = overrideMachineId ?? readMachineId(environment.machineIdFile);
+  const options = {
+    ...rest,
+    hostname: overrideHostname ?? localHostName(),
+    clockFile: overrideClock ?? null,
+  };
   if (typeof machine === "string") return { kind: "run", options: { ...options, machineId: machine } };
   const what = machine === null ? "is not 32 hex digits" : `is not readable (${machine.code})`;
-  const mend = "create it with systemd-machine-id-setup, or use --override-machine-id";
-  const text = `ciruela-server: ${around.machineIdFile} ${what}: ${mend}\n`;
+  const remedy = "create it with systemd-machine-id-setup, or use --override-machine-id";
+  const text = `ciruela-server: ${environment.machineIdFile} ${what}: ${remedy}\n`;
   if (!options.checkConfig) return { kind: "stop", text, exit: EXIT_CONFIG };
-  return { kind: "check_rest", options: { ...options, machineId: machineId("0".repeat(32)) }, text };
+  return {
+    kind: "check_rest",
+    options: { ...options, machineId: parseMachineIdArgument("0".repeat(32)) },
+    text,
+  };
 }
 
 /**
  * Defines all options and subcommands. `--help`, shell completions and the manual page are generated from the result.
  */
-export function describeServer(
+export function defineServerCommand(
   version: string,
   write: (text: string) => void,
-  chosen: (command: KeyCommand) => void = () => {},
+  onKeyCommand: (command: KeyCommand) => void = () => {},
 ): Command {
   const program = new Command("ciruela-server")
     .description("Run a Ciruela server, which receives deployments and replicates them to its peers.")
@@ -113,43 +124,58 @@ export function describeServer(
       writeOut: write,
       writeErr: () => {}, // The thrown error carries the same message.
     })
-    .option("-c, --config-base-dir <dir>", "configuration directory", text("DIR"), "/etc/ciruela")
-    .option("--db-dir <dir>", "database directory, which must exist", text("DIR"), "/var/lib/ciruela")
+    .option("-c, --config-base-dir <dir>", "configuration directory", nonEmptyArgument("DIR"), "/etc/ciruela")
+    .option(
+      "--db-dir <dir>",
+      "database directory, which must exist",
+      nonEmptyArgument("DIR"),
+      "/var/lib/ciruela",
+    )
     .option(
       "--host <ip>",
       "address to listen on for TCP and UDP; use :: for both IPv4 and IPv6",
-      address,
+      parseAddressArgument,
       "0.0.0.0",
     )
-    .option("--port <n>", "TCP and UDP port, and the default port of peers", number(1, 65_535), PORT)
+    .option(
+      "--port <n>",
+      "TCP and UDP port, and the default port of peers",
+      integerArgument(1, 65_535),
+      DEFAULT_PORT,
+    )
     .option(
       "--max-connections <n>",
       "maximum number of connections from clients and unlisted servers; HTTP requests have a separate limit",
-      number(1, CONNECTIONS_MAX),
-      CONNECTIONS,
+      integerArgument(1, CONNECTIONS_MAX),
+      DEFAULT_CONNECTIONS_MAX,
     )
     .option(
       "--metadata-threads <n>",
       "ignored; accepted for compatibility with 0.6.12",
-      number(1, THREADS_MAX),
+      integerArgument(1, THREADS_MAX),
       2,
     )
-    .option("--disk-threads <n>", "maximum number of threads for disk I/O", number(1, THREADS_MAX), 8)
+    .option(
+      "--disk-threads <n>",
+      "maximum number of threads for disk I/O",
+      integerArgument(1, THREADS_MAX),
+      8,
+    )
     .option("--cantal", "get peers from a local Cantal agent instead of peers.txt", false)
     .option(
       "--override-machine-id <hex32>",
       "use this ID instead of /etc/machine-id, to run several servers on one machine",
-      machineId,
+      parseMachineIdArgument,
     )
     .option(
       "--override-hostname <name>",
       "report this name to clients instead of the host name",
-      text("NAME"),
+      nonEmptyArgument("NAME"),
     )
     .option(
       "--override-clock <file>",
       "for tests: offset the clock by the number of milliseconds in this file",
-      text("FILE"),
+      nonEmptyArgument("FILE"),
     )
     .option("--log-machine-id", "add the machine ID to each log line", false)
     .option("--aggressive-index-gc", "delete unused indexes every ten seconds instead of once a day", false)
@@ -158,7 +184,7 @@ export function describeServer(
         "--scrub-every <time>",
         "interval between scrubs, which check all stored versions for damage",
       )
-        .argParser(duration)
+        .argParser(parseDurationArgument)
         .default(WEEK_MS, "7 days"),
     )
     .addOption(
@@ -166,8 +192,8 @@ export function describeServer(
         "--keep-replaced <time>",
         "how long a replaced version stays readable for programs that have it open, from 2s to 1 day",
       )
-        .argParser(keepReplaced)
-        .default(KEEP_REPLACED_MS, "1 minute"),
+        .argParser(parseKeepReplaced)
+        .default(DEFAULT_KEEP_REPLACED_MS, "1 minute"),
     )
     .option(
       "--accept-unlisted",
@@ -177,19 +203,19 @@ export function describeServer(
     .option(
       "--mode <open>",
       "disable encryption on a server that has had a cluster key; set the other modes in server.yaml",
-      onlyOpen,
+      parseModeArgument,
     )
     .addOption(disableFeatureOption())
-    .option("--record <file>", "record the whole run to a file, for a bug report", text("FILE"))
+    .option("--record <file>", "record the whole run to a file, for a bug report", nonEmptyArgument("FILE"))
     .option("--check-config", "validate the configuration, print a summary and exit", false)
     .version(version, "--version", "print the version")
     .helpOption("-h, --help", "print this help")
-    .addHelpText("after", FOLDER)
+    .addHelpText("after", HELP_FOOTER)
     .helpCommand(false)
     .enablePositionalOptions() // A subcommand's option may share a name with a server option.
     .action(() => {}); // With no subcommand, the server itself runs.
   addExamples(program, EXAMPLES);
-  describeKeyCommands(program, text, chosen);
+  registerKeyCommands(program, nonEmptyArgument, onKeyCommand);
   return program;
 }
 
@@ -200,7 +226,7 @@ const EXAMPLES = [
   "ciruela-server keygen cluster.key    # generate a cluster key",
 ];
 
-const FOLDER = `
+const HELP_FOOTER = `
 The server reads the files below from its configuration directory. Send SIGHUP
 to reload configs/ and server.yaml. The other files are reloaded automatically
 when they change.
@@ -230,7 +256,7 @@ Exit status:
   75  another server is using the database
   78  the configuration is invalid, or the database is not writable`;
 
-type Parsed = Omit<ServerOptions, "machineId" | "hostname"> & {
+type RawServerOptions = Omit<ServerOptions, "machineId" | "hostname"> & {
   readonly overrideMachineId?: MachineId;
   readonly overrideHostname?: string;
   readonly overrideClock?: string;
@@ -246,11 +272,11 @@ function readMachineId(file: string): MachineId | { readonly code: string } | nu
   }
 }
 
-function ownName(): string {
+function localHostName(): string {
   return hostname() || "localhost";
 }
 
-function text(what: string): (value: string) => string {
+function nonEmptyArgument(what: string): (value: string) => string {
   return (value) => {
     if (value === "" || value.includes("\0"))
       throw new InvalidArgumentError(`${what} is empty or contains a NUL byte.`);
@@ -258,42 +284,46 @@ function text(what: string): (value: string) => string {
   };
 }
 
-function address(value: string): string {
-  if (isIP(value) === 0) throw new InvalidArgumentError(`${shown(value)} is not an IP address.`);
+function parseAddressArgument(value: string): string {
+  if (isIP(value) === 0) throw new InvalidArgumentError(`${quoteForMessage(value)} is not an IP address.`);
   return value;
 }
 
-function number(min: number, max: number): (value: string) => number {
+function integerArgument(min: number, max: number): (value: string) => number {
   return (value) => {
     const parsed = /^[0-9]{1,9}$/.test(value) ? Number(value) : Number.NaN;
     if (parsed >= min && parsed <= max) return parsed;
-    throw new InvalidArgumentError(`${shown(value)} is not a whole number from ${min} to ${max}.`);
+    throw new InvalidArgumentError(`${quoteForMessage(value)} is not a whole number from ${min} to ${max}.`);
   };
 }
 
-function onlyOpen(value: string): "open" {
+function parseModeArgument(value: string): "open" {
   if (value === "open") return value;
-  const mend = value === "mixed" || value === "closed" ? ` Set mode: ${value} in server.yaml instead.` : "";
-  throw new InvalidArgumentError(`${shown(value)} is not allowed: the only value is open.${mend}`);
+  const remedy = value === "mixed" || value === "closed" ? ` Set mode: ${value} in server.yaml instead.` : "";
+  throw new InvalidArgumentError(
+    `${quoteForMessage(value)} is not allowed: the only value is open.${remedy}`,
+  );
 }
 
 /** Parses a duration of at least one second, and returns milliseconds. */
-function duration(value: string): number {
+function parseDurationArgument(value: string): number {
   const parsed = parseDuration(value);
-  if (!parsed.ok) throw new InvalidArgumentError(`${shown(value)} is not a duration: ${parsed.detail}.`);
-  if (parsed.value < SCRUB_MS_MIN) throw new InvalidArgumentError(`${shown(value)} is less than a second.`);
+  if (!parsed.ok)
+    throw new InvalidArgumentError(`${quoteForMessage(value)} is not a duration: ${parsed.detail}.`);
+  if (parsed.value < SCRUB_MS_MIN)
+    throw new InvalidArgumentError(`${quoteForMessage(value)} is less than a second.`);
   return parsed.value;
 }
 
-function keepReplaced(value: string): number {
-  const ms = duration(value);
+function parseKeepReplaced(value: string): number {
+  const ms = parseDurationArgument(value);
   if (ms < KEEP_REPLACED_MS_MIN || ms > KEEP_REPLACED_MS_MAX)
-    throw new InvalidArgumentError(`${shown(value)} is not between 2 seconds and 1 day.`);
+    throw new InvalidArgumentError(`${quoteForMessage(value)} is not between 2 seconds and 1 day.`);
   return ms;
 }
 
-function machineId(value: string): MachineId {
+function parseMachineIdArgument(value: string): MachineId {
   const parsed = parseMachineId(value.toLowerCase());
-  if (parsed === null) throw new InvalidArgumentError(`${shown(value)} is not 32 hex digits.`);
+  if (parsed === null) throw new InvalidArgumentError(`${quoteForMessage(value)} is not 32 hex digits.`);
   return parsed;
 }

@@ -4,24 +4,24 @@
  */
 import { readFileSync } from "node:fs";
 
-const AGAIN_MS = 200;
+const POLL_INTERVAL_MS = 200;
 
 /**
  * Returns a clock in milliseconds since the Unix epoch. The file is polled until the process exits.
  *
  * @param file  holds one integer, the number of milliseconds to add to the system clock
  */
-export function clockOf(file: string): () => number {
-  let offsetMs = readOffset(file) ?? 0;
+export function createOffsetClock(file: string): () => number {
+  let offsetMs = readClockOffset(file) ?? 0;
   const timer = setInterval(() => {
-    offsetMs = readOffset(file) ?? offsetMs; // The file may be half written or briefly missing.
-  }, AGAIN_MS);
+    offsetMs = readClockOffset(file) ?? offsetMs; // The file may be half written or briefly missing.
+  }, POLL_INTERVAL_MS);
   timer.unref();
   return () => Date.now() + offsetMs;
 }
 
 /** Returns the offset in milliseconds, or null if the file is missing or does not hold an integer. */
-export function readOffset(file: string): number | null {
+export function readClockOffset(file: string): number | null {
   try {
     const found = /^(-?\d{1,14})\n?$/.exec(readFileSync(file, "latin1"))?.[1];
     return found === undefined ? null : Number(found);

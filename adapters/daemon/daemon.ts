@@ -7,11 +7,25 @@ import { availableParallelism, hostname } from "node:os";
 import { join } from "node:path";
 import { setFlagsFromString } from "node:v8";
 import type { Config } from "../../kernel/config.ts";
-import { createNode, mayOpen, pageFor, speaksTls, step, wakeAt } from "../../kernel/node.ts";
-import { lastHeard, overviewOf, pathsAfter } from "../../kernel/overview.ts";
+import {
+  createNode,
+  mayConnect,
+  authorisePageRequest,
+  requiresTls,
+  step,
+  wakeAt,
+} from "../../kernel/node.ts";
+import { lastSeenWallTime, overviewOf, pathsAfter } from "../../kernel/overview.ts";
 import { describeOsError, errnoOf, osErrorName } from "../os-error.ts";
-import { withVersionKeys } from "./version-keys.ts";
-import { healthOf, healthWords, metricsOf, planRelay, questionFor, statusPage } from "../../kernel/status.ts";
+import { withVersionSigners } from "./version-keys.ts";
+import {
+  healthOf,
+  formatHealthSummary,
+  metricsOf,
+  planRelay,
+  authorisationQueryFor,
+  statusPage,
+} from "../../kernel/status.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { now } from "../clock.ts";
 import { createLineSink } from "../line-sink.ts";
@@ -19,11 +33,11 @@ import { createLog, logLevel } from "../log.ts";
 import { openChangeLog } from "../page/change-log-file.ts";
 import { type Recording, openRecording } from "../recording/recording.ts";
 import type { Keyring } from "../trust/keyring.ts";
-import type { LiveFolder } from "./live-folder.ts";
+import type { LiveConfig } from "./live-folder.ts";
 import { isThreadRefused } from "../disk/storage-threads.ts";
-import { type Ending, type Server, serve } from "./serve.ts";
-import { guardLock } from "./database-folder.ts";
-import { createServiceManager } from "./service-manager.ts";
+import { type ServerOutcome, type RunningServer, serve } from "./serve.ts";
+import { restrictLockFile } from "./database-folder.ts";
+import { createServiceNotifier } from "./service-manager.ts";
 import type { OnHangup } from "./signals.ts";
 
 /** Exit statuses from sysexits(3). `docs/reference/cli.md` has the full table. */
@@ -36,7 +50,7 @@ const THREADS_MIN = 2; // One thread for short requests and one for long ones.
  * V8 counts received buffers against its small heap, and would run a full collection for every 25 MB. Letting the heap
  * grow by this much saves a tenth of the CPU time and costs 10 MiB of memory. Larger values save little more.
  */
-const HEAP_GROWTH = "--heap-growing-percent=250";
+const HEAP_GROWTH_FLAG = "--heap-growing-percent=250";
 
 export type DaemonSettings = {
   readonly config: Config;
@@ -56,7 +70,7 @@ export type DaemonSettings = {
   readonly keyring: Keyring;
   /** Returns `page-names` from the most recently loaded `server.yaml`. */
   readonly pageNames: () => readonly string[];
-  readonly files: LiveFolder;
+  readonly files: LiveConfig;
   readonly onHangup: OnHangup;
   /** Path of a file in which to record every event of this process, or null. */
   readonly recordFile: string | null;
@@ -66,7 +80,7 @@ export type DaemonSettings = {
 export async function runDaemon(settings: DaemonSettings): Promise<number> {
   const { config, version, wall } = settings;
   process.umask(UMASK);
-  setFlagsFromString(HEAP_GROWTH);
+  setFlagsFromString(HEAP_GROWTH_FLAG);
   const sink = createLineSink(STDERR);
   const log = createLog({
     level: logLevel(process.env),
@@ -76,17 +90,17 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
   });
   let recording: Recording | null = null;
   process.on("uncaughtException", (error) => {
-    const at = whereOf(error);
+    const at = crashLocationOf(error);
     log.trace("crashed", { error: error.message, at, ...recording?.crashed({ error: error.message, at }) });
     process.exit(EXIT.software);
   });
   // Remember a stop signal that arrives before the server exists, and apply it afterwards.
-  let stopAsked = false;
-  let server: Server | null = null;
+  let stopRequested = false;
+  let server: RunningServer | null = null;
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
     process.on(signal, () => {
-      if (stopAsked) process.exit(EXIT.ok); // A second signal exits at once; crash recovery makes that safe.
-      stopAsked = true;
+      if (stopRequested) process.exit(EXIT.ok); // A second signal exits at once; crash recovery makes that safe.
+      stopRequested = true;
       server?.stop();
     });
   }
@@ -101,10 +115,13 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
     log,
   });
   process.on("SIGUSR2", recording.save);
-  const tell = createServiceManager({ environment: process.env, statusText: () => healthWords(node) });
+  const notifyServiceManager = createServiceNotifier({
+    environment: process.env,
+    statusText: () => formatHealthSummary(node),
+  });
   log.trace("starting", { version, machine_id: config.machine, pid: process.pid, node: process.version });
   for (const warning of settings.warnings) log.trace("config_warning", { warning });
-  guardLock(settings.db);
+  restrictLockFile(settings.db);
   try {
     server = await serve({
       host: settings.host,
@@ -118,10 +135,10 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       version,
       machine: recording.machine,
       storage: {
-        threads: threadsFor(settings.diskThreads),
+        threads: storageThreadCount(settings.diskThreads),
         context: { db: settings.db },
       },
-      page: withVersionKeys(
+      page: withVersionSigners(
         (path) => statusPage(node, path),
         () => node.auth.keys,
       ),
@@ -131,19 +148,19 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
         overview: (paths) => overviewOf(node, paths),
         paths: (after) => pathsAfter(node, after),
         run: node.membership.incarnationId,
-        lastHeard: (address) => lastHeard(node, address),
+        lastHeard: (address) => lastSeenWallTime(node, address),
       },
       changeLog: openChangeLog(settings.db, wall),
-      notifyServiceManager: tell,
+      notifyServiceManager,
       db: settings.db,
       keyring: settings.keyring,
       access: {
-        mayOpen: (proof) => mayOpen(node, proof),
-        pageFor: (proof, target, elsewhere) => pageFor(node, proof, target, elsewhere),
+        mayOpen: (proof) => mayConnect(node, proof),
+        pageFor: (proof, target, elsewhere) => authorisePageRequest(node, proof, target, elsewhere),
       },
-      remoteQueryFor: (proof, target) => questionFor(node, proof, target),
+      remoteQueryFor: (proof, target) => authorisationQueryFor(node, proof, target),
       statusRelay: { machine: config.machine, plan: (userKeys, url) => planRelay(node, userKeys, url) },
-      speaksTls: (address) => speaksTls(node, address),
+      speaksTls: (address) => requiresTls(node, address),
       files: settings.files,
       log,
       logFields: {
@@ -158,30 +175,30 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
     if (code === null) throw error;
     const detail =
       (error as NodeJS.ErrnoException).syscall === "bind" || code === "ENOTFOUND"
-        ? `${settings.host}:${config.port}: ${adviceOf(code)}`
+        ? `${settings.host}:${config.port}: ${listenErrorAdvice(code)}`
         : `${describeOsError(error) ?? "cannot start a storage thread"}: check this machine's disks and resource limits`;
     log.trace("start_failed", { code, detail });
     return EXIT.io;
   }
   settings.onHangup(() => server?.reload());
-  if (stopAsked) server.stop();
-  const ending = await server.ended;
-  if (ending.kind === "stopped") log.trace("stopped", {});
-  return exitCodeOf(ending);
+  if (stopRequested) server.stop();
+  const outcome = await server.ended;
+  if (outcome.kind === "stopped") log.trace("stopped", {});
+  return exitCodeOf(outcome);
 }
 
-function exitCodeOf(ending: Ending): number {
-  if (ending.kind === "stopped") return EXIT.ok;
-  if (ending.code === "locked") return EXIT.tryAgain;
-  return ending.code === "exchange_unsupported" ? EXIT.config : EXIT.io;
+function exitCodeOf(outcome: ServerOutcome): number {
+  if (outcome.kind === "stopped") return EXIT.ok;
+  if (outcome.code === "locked") return EXIT.tryAgain;
+  return outcome.code === "exchange_unsupported" ? EXIT.config : EXIT.io;
 }
 
-function threadsFor(most: number): number {
+function storageThreadCount(max: number): number {
   // Block hashing is CPU-bound, so more threads than CPUs would only wait for each other.
-  return Math.min(most, Math.max(THREADS_MIN, availableParallelism()));
+  return Math.min(max, Math.max(THREADS_MIN, availableParallelism()));
 }
 
-function adviceOf(errno: string): string {
+function listenErrorAdvice(errno: string): string {
   switch (errno) {
     case "EADDRINUSE":
       return "the address is in use: stop the other server, or choose another --host or --port";
@@ -195,7 +212,7 @@ function adviceOf(errno: string): string {
 }
 
 /** Returns the topmost stack frame that refers to a source file, without the installation path. */
-function whereOf(error: Error): string {
+function crashLocationOf(error: Error): string {
   const line = error.stack?.split("\n").find((each) => /\((file|\/)|at (file|\/)/.test(each)) ?? "";
   return line
     .trim()

@@ -4,15 +4,15 @@
  */
 import { accessSync, constants, fchmodSync, fstatSync, openSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { type Problem, wholeFile } from "../config/problem.ts";
+import { type ConfigProblem, fileProblem } from "../config/problem.ts";
 import { openat } from "../disk/libc.ts";
 import { closeQuietly, errnoOf, osErrorName } from "../os-error.ts";
 
 /** The subdirectories to check. We list them by name because a dedicated file system also has a `lost+found`. */
-const FOLDERS = ["indexes", "signatures"];
-const LOCK = "lock"; // The only file that is opened for writing in place; others are replaced.
+const SUBDIRECTORIES = ["indexes", "signatures"];
+const LOCK_FILE = "lock"; // The only file that is opened for writing in place; others are replaced.
 const LOCK_MODE = 0o600;
-const HOLD = constants.O_RDONLY | constants.O_DIRECTORY;
+const OPEN_DIRECTORY_FLAGS = constants.O_RDONLY | constants.O_DIRECTORY;
 
 /**
  * Reports the first path in the database that this process has no permission to write. A read-only or failing disk is
@@ -20,11 +20,11 @@ const HOLD = constants.O_RDONLY | constants.O_DIRECTORY;
  *
  * @param path  an existing directory
  */
-export function databaseProblems(path: string): readonly Problem[] {
-  const barred = isBarred(path) ? path : barredBelow(path);
-  if (barred === null) return [];
-  const mend = `make the server's user the owner of the database: chown -R USER ${path}`;
-  return [wholeFile(barred, "cannot be written (EACCES)", mend)];
+export function databaseProblems(path: string): readonly ConfigProblem[] {
+  const unwritable = isAccessDenied(path) ? path : findUnwritableEntry(path);
+  if (unwritable === null) return [];
+  const remedy = `make the server's user the owner of the database: chown -R USER ${path}`;
+  return [fileProblem(unwritable, "cannot be written (EACCES)", remedy)];
 }
 
 /**
@@ -32,43 +32,49 @@ export function databaseProblems(path: string): readonly Problem[] {
  * lock and keep the server from starting. Errors are ignored here, because start-up opens the lock again and reports
  * them.
  */
-export function guardLock(path: string): void {
+export function restrictLockFile(path: string): void {
   const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
   const guard = (lock: number): null => {
     if (fstatSync(lock).isFile()) fchmodSync(lock, LOCK_MODE);
     return null;
   };
-  usingOpened(
-    () => openSync(path, HOLD),
-    (top) => usingOpened(() => openat(top, LOCK, flags, LOCK_MODE), guard),
+  withDescriptor(
+    () => openSync(path, OPEN_DIRECTORY_FLAGS),
+    (top) => withDescriptor(() => openat(top, LOCK_FILE, flags, LOCK_MODE), guard),
   );
 }
 
 /** Finds an unwritable entry in the database. Opens one directory at a time so that it never follows a symlink. */
-function barredBelow(path: string): string | null {
-  const own = usingOpened(
-    () => openSync(path, HOLD),
+function findUnwritableEntry(path: string): string | null {
+  const own = withDescriptor(
+    () => openSync(path, OPEN_DIRECTORY_FLAGS),
     (top) => {
-      const name = [LOCK, ...FOLDERS].find((each) => isBarred(join(placeOf(top), each)));
-      return name ?? FOLDERS.map((each) => barredIn(top, each)).find((each) => each !== null) ?? null;
+      const name = [LOCK_FILE, ...SUBDIRECTORIES].find((each) => isAccessDenied(join(procPathOf(top), each)));
+      return (
+        name ??
+        SUBDIRECTORIES.map((each) => findUnwritableSubdirectory(top, each)).find((each) => each !== null) ??
+        null
+      );
     },
   );
   return own === null ? null : join(path, own);
 }
 
-function barredIn(top: number, name: string): string | null {
-  return usingOpened(
-    () => openat(top, name, HOLD | constants.O_NOFOLLOW, 0),
-    (folder) => {
-      const entries = readdirSync(placeOf(folder), { withFileTypes: true });
-      const barred = entries.find((each) => each.isDirectory() && isBarred(join(placeOf(folder), each.name)));
-      return barred === undefined ? null : join(name, barred.name);
+function findUnwritableSubdirectory(top: number, name: string): string | null {
+  return withDescriptor(
+    () => openat(top, name, OPEN_DIRECTORY_FLAGS | constants.O_NOFOLLOW, 0),
+    (directory) => {
+      const entries = readdirSync(procPathOf(directory), { withFileTypes: true });
+      const unwritable = entries.find(
+        (each) => each.isDirectory() && isAccessDenied(join(procPathOf(directory), each.name)),
+      );
+      return unwritable === undefined ? null : join(name, unwritable.name);
     },
   );
 }
 
 /** Calls `use` with an open descriptor. Returns null on any operating system error, which start-up reports later. */
-function usingOpened(open: () => number, use: (directory: number) => string | null): string | null {
+function withDescriptor(open: () => number, use: (directory: number) => string | null): string | null {
   let directory: number | null = null;
   try {
     directory = open();
@@ -81,11 +87,11 @@ function usingOpened(open: () => number, use: (directory: number) => string | nu
   }
 }
 
-function placeOf(directory: number): string {
+function procPathOf(directory: number): string {
   return `/proc/self/fd/${directory}`;
 }
 
-function isBarred(path: string): boolean {
+function isAccessDenied(path: string): boolean {
   try {
     accessSync(path, constants.R_OK | constants.W_OK);
     return false;

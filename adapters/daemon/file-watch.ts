@@ -5,29 +5,29 @@
  */
 import { type FSWatcher, watch } from "node:fs";
 
-const AGAIN_MS = 5_000;
-const SETTLE_MS = 100; // An editor's write, rename and chmod should trigger one callback.
+const POLL_INTERVAL_MS = 5_000;
+const DEBOUNCE_MS = 100; // An editor's write, rename and chmod should trigger one callback.
 
 export type FileWatch = { close(): void };
 
-export function createFileWatch(folders: readonly string[], look: () => void): FileWatch {
-  const timer = setInterval(look, AGAIN_MS);
+export function createFileWatch(directories: readonly string[], onChange: () => void): FileWatch {
+  const timer = setInterval(onChange, POLL_INTERVAL_MS);
   timer.unref();
-  let settling: NodeJS.Timeout | null = null;
+  let debounceTimer: NodeJS.Timeout | null = null;
   const watchers: FSWatcher[] = [];
 
-  function notice(): void {
-    if (settling !== null) return;
-    settling = setTimeout(() => {
-      settling = null;
-      look();
-    }, SETTLE_MS);
-    settling.unref();
+  function onNotification(): void {
+    if (debounceTimer !== null) return;
+    debounceTimer = setTimeout(() => {
+      debounceTimer = null;
+      onChange();
+    }, DEBOUNCE_MS);
+    debounceTimer.unref();
   }
 
-  for (const folder of folders) {
+  for (const directory of directories) {
     try {
-      const watcher = watch(folder, { persistent: false }, notice);
+      const watcher = watch(directory, { persistent: false }, onNotification);
       watcher.on("error", () => watcher.close());
       watchers.push(watcher);
     } catch {
@@ -38,7 +38,7 @@ export function createFileWatch(folders: readonly string[], look: () => void): F
   return {
     close() {
       clearInterval(timer);
-      if (settling !== null) clearTimeout(settling);
+      if (debounceTimer !== null) clearTimeout(debounceTimer);
       for (const watcher of watchers) watcher.close();
     },
   };

@@ -9,8 +9,8 @@
 import { spawn } from "node:child_process";
 
 /** A name that never exists, because a real stage has a tag after its name (`.tmp.NAME.TAG`). */
-const NO_FOLDER = ".tmp.none";
-const AGAIN_MS = 30_000;
+const NONEXISTENT_DIRECTORY = ".tmp.none";
+const PROBE_INTERVAL_MS = 30_000;
 /** Longer than the brief freeze that taking a snapshot causes. */
 const FROZEN_MS = 60_000;
 
@@ -19,21 +19,21 @@ export type FreezeWatch = {
    * Returns true if a probe of this device has been blocked for `FROZEN_MS`. Starts the next probe in `folder` when it
    * is due.
    */
-  isFrozen(device: string, folder: string): boolean;
+  isFrozen(device: string, directory: string): boolean;
 };
 
-/** Creates the detector. `tryWriting` must call back when its system call returns, whether or not it succeeded. */
-export function createFreezeWatch(mono: () => number, tryWriting = removeNothing): FreezeWatch {
-  const tries = new Map<string, { readonly at: number; isWaiting: boolean }>();
+/** Creates the detector. `probe` must call back when its system call returns, whether or not it succeeded. */
+export function createFreezeWatch(mono: () => number, probe = probeWithRmdir): FreezeWatch {
+  const probes = new Map<string, { readonly at: number; isWaiting: boolean }>();
   return {
-    isFrozen(device, folder) {
-      const last = tries.get(device) ?? { at: mono(), isWaiting: false };
-      tries.set(device, last);
+    isFrozen(device, directory) {
+      const last = probes.get(device) ?? { at: mono(), isWaiting: false };
+      probes.set(device, last);
       if (last.isWaiting) return mono() - last.at >= FROZEN_MS;
-      if (mono() - last.at < AGAIN_MS) return false;
+      if (mono() - last.at < PROBE_INTERVAL_MS) return false;
       const next = { at: mono(), isWaiting: true };
-      tries.set(device, next);
-      tryWriting(folder, () => (next.isWaiting = false));
+      probes.set(device, next);
+      probe(directory, () => (next.isWaiting = false));
       return false;
     },
   };
@@ -43,14 +43,14 @@ export function createFreezeWatch(mono: () => number, tryWriting = removeNothing
  * Runs the `rmdir` probe. If `rmdir` is not installed, as in the container image, a freeze is noticed only at the next
  * write.
  */
-export function removeNothing(folder: string, answered: () => void): void {
+export function probeWithRmdir(directory: string, done: () => void): void {
   try {
-    const child = spawn("rmdir", ["--", `${folder}/${NO_FOLDER}`], {
+    const child = spawn("rmdir", ["--", `${directory}/${NONEXISTENT_DIRECTORY}`], {
       stdio: "ignore",
       env: { PATH: "/usr/bin:/bin" },
     });
-    child.on("error", answered).on("exit", answered).unref();
+    child.on("error", done).on("exit", done).unref();
   } catch {
-    answered(); // There is not enough memory to spawn a process.
+    done(); // There is not enough memory to spawn a process.
   }
 }

@@ -13,16 +13,16 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { linesOf } from "../../kernel/text.ts";
-import { CLUSTER_KEY, readClusterKeys } from "../config/cluster-key-file.ts";
+import { CLUSTER_KEY_FILE, readClusterKeys } from "../config/cluster-key-file.ts";
 import type { KeyCommand } from "../config/key-options.ts";
-import { type Problem, printProblem, wholeFile } from "../config/problem.ts";
+import { type ConfigProblem, formatConfigProblem, fileProblem } from "../config/problem.ts";
 import { readTextFile } from "../config/text-file.ts";
-import { PAGE_TOKENS, printToken, readTokens } from "../config/tokens-file.ts";
+import { PAGE_TOKENS_FILE, formatTokenLine, readTokens } from "../config/tokens-file.ts";
 import { errnoOf } from "../os-error.ts";
 import { CLUSTER_KEYS_MAX, newClusterKey, parseClusterKeys } from "../trust/cluster-key.ts";
-import { digestOfToken, newToken, pageToken } from "../trust/page-token.ts";
+import { digestOfToken, newToken, derivePageToken } from "../trust/page-token.ts";
 
-export type Printed = {
+export type KeyCommandResult = {
   readonly out: string;
   readonly err: string;
   /** 0 on success, 74 if a file already exists or cannot be written, and 78 if the key is missing or invalid. */
@@ -31,23 +31,25 @@ export type Printed = {
 
 const KEY_MODE = 0o600;
 const TOKENS_MODE = 0o644; // Root creates the file and the server must read it. It holds no secrets.
-const LINE_END = 0x0a;
+const NEWLINE = 0x0a;
 
-export function runKeyCommand(command: KeyCommand): Printed {
+export function runKeyCommand(command: KeyCommand): KeyCommandResult {
   if (command.kind === "token") return showToken(command.configBaseDir);
   if (command.kind === "add_token") return addToken(command);
-  return command.isAdded ? addKey(command.file) : makeKey(command.file);
+  return command.isAdded ? addKey(command.file) : generateKey(command.file);
 }
 
-function showToken(folder: string): Printed {
-  const { value, problems } = readClusterKeys(folder);
+function showToken(directory: string): KeyCommandResult {
+  const { value, problems } = readClusterKeys(directory);
   const [first] = value;
-  if (first !== undefined) return { out: `${pageToken(first)}\n`, err: "", exit: 0 };
-  const mend =
+  if (first !== undefined) return { out: `${derivePageToken(first)}\n`, err: "", exit: 0 };
+  const remedy =
     "specify the configuration directory with -c DIR, or generate a key with `ciruela-server keygen FILE`";
-  return refused(
+  return failure(
     78,
-    ...(problems.length > 0 ? problems : [wholeFile(`${folder}/${CLUSTER_KEY}`, "no such file", mend)]),
+    ...(problems.length > 0
+      ? problems
+      : [fileProblem(`${directory}/${CLUSTER_KEY_FILE}`, "no such file", remedy)]),
   );
 }
 
@@ -56,57 +58,61 @@ function addToken({
   configBaseDir,
   name,
   isForMetrics,
-}: Extract<KeyCommand, { kind: "add_token" }>): Printed {
-  const file = join(configBaseDir, PAGE_TOKENS);
+}: Extract<KeyCommand, { kind: "add_token" }>): KeyCommandResult {
+  const file = join(configBaseDir, PAGE_TOKENS_FILE);
   const before = readTextFile(file, configBaseDir);
-  if (before.kind === "wrong") return refused(78, wholeFile(file, before.what, before.remedy));
+  if (before.kind === "wrong") return failure(78, fileProblem(file, before.what, before.remedy));
   if (readTokens(configBaseDir).tokens.some((each) => each.name === name))
-    return refused(
+    return failure(
       74,
-      wholeFile(file, `already has a token named ${name}`, "remove its line, or choose another name"),
+      fileProblem(file, `already has a token named ${name}`, "remove its line, or choose another name"),
     );
   const token = newToken();
-  const line = printToken({ name, kind: isForMetrics ? "metrics" : "pages", digest: digestOfToken(token) });
-  const isUnended = before.kind === "read" && before.bytes.length > 0 && before.bytes.at(-1) !== LINE_END;
+  const line = formatTokenLine({
+    name,
+    kind: isForMetrics ? "metrics" : "pages",
+    digest: digestOfToken(token),
+  });
+  const needsNewline = before.kind === "read" && before.bytes.length > 0 && before.bytes.at(-1) !== NEWLINE;
   try {
-    writeWhole(file, `${isUnended ? "\n" : ""}${line}\n`, "a");
+    writeDurably(file, `${needsNewline ? "\n" : ""}${line}\n`, "a");
     if (before.kind === "missing") chmodSync(file, TOKENS_MODE);
   } catch (error) {
-    return refused(74, unwritten(file, errnoOf(error)));
+    return failure(74, writeFailure(file, errnoOf(error)));
   }
   const next = `This token is shown only once. Copy ${file} to all servers, which reload it within 5 seconds.\nTo revoke the token, remove the line for ${name} from that file.\n`;
   return { out: `${token}\n`, err: next, exit: 0 };
 }
 
-function makeKey(file: string): Printed {
+function generateKey(file: string): KeyCommandResult {
   const { line, id } = newClusterKey();
   try {
-    writeWhole(file, line, "wx");
+    writeDurably(file, line, "wx");
   } catch (error) {
     const code = errnoOf(error);
-    const mend = "choose another name, or add a second key to the file with --add";
-    if (code === "EEXIST") return refused(74, wholeFile(file, "already exists", mend));
-    return refused(74, unwritten(file, code));
+    const remedy = "choose another name, or add a second key to the file with --add";
+    if (code === "EEXIST") return failure(74, fileProblem(file, "already exists", remedy));
+    return failure(74, writeFailure(file, code));
   }
-  return { out: `${id}\n`, err: NEXT, exit: 0 };
+  return { out: `${id}\n`, err: NEW_KEY_INSTRUCTIONS, exit: 0 };
 }
 
 /** Adds a second key. Writes a temporary file and renames it, because a server may read the key file at any moment. */
-function addKey(link: string): Printed {
+function addKey(link: string): KeyCommandResult {
   const read = readTextFile(link);
   if (read.kind !== "read") {
-    const [what, mend] =
+    const [what, remedy] =
       read.kind === "missing"
         ? ["no such file", "generate the first key without --add"]
         : [read.what, read.remedy];
-    return refused(78, wholeFile(link, what, mend));
+    return failure(78, fileProblem(link, what, remedy));
   }
   const { keys, problems } = parseClusterKeys(link, read.bytes);
-  if (problems.length > 0) return refused(78, ...problems);
+  if (problems.length > 0) return failure(78, ...problems);
   if (keys.length >= CLUSTER_KEYS_MAX)
-    return refused(
+    return failure(
       78,
-      wholeFile(link, `${keys.length} keys`, "remove the keys that no server uses any more"),
+      fileProblem(link, `${keys.length} keys`, "remove the keys that no server uses any more"),
     );
   const { line, id } = newClusterKey();
   const lines = linesOf(read.bytes.toString("utf8"));
@@ -114,44 +120,44 @@ function addKey(link: string): Printed {
   const text = [...lines.slice(0, first + 1), line.trimEnd(), ...lines.slice(first + 1)].join("\n");
   try {
     const file = realpathSync(link);
-    const fresh = `${file}.new`;
-    rmSync(fresh, { force: true });
-    writeWhole(fresh, `${text.trimEnd()}\n`, "wx");
+    const temporary = `${file}.new`;
+    rmSync(temporary, { force: true });
+    writeDurably(temporary, `${text.trimEnd()}\n`, "wx");
     const { uid, gid, mode } = statSync(file);
-    chownSync(fresh, uid, gid);
-    chmodSync(fresh, mode & 0o777);
-    renameSync(fresh, file);
+    chownSync(temporary, uid, gid);
+    chmodSync(temporary, mode & 0o777);
+    renameSync(temporary, file);
   } catch (error) {
-    return refused(74, unwritten(link, errnoOf(error)));
+    return failure(74, writeFailure(link, errnoOf(error)));
   }
-  return { out: `${id}\n`, err: NEXT_OF_ROTATION, exit: 0 };
+  return { out: `${id}\n`, err: ROTATION_INSTRUCTIONS, exit: 0 };
 }
 
-function writeWhole(file: string, text: string, flag: "wx" | "a"): void {
-  const opened = openSync(file, flag, KEY_MODE);
+function writeDurably(file: string, text: string, flag: "wx" | "a"): void {
+  const fd = openSync(file, flag, KEY_MODE);
   try {
-    writeFileSync(opened, text);
-    fsyncSync(opened);
+    writeFileSync(fd, text);
+    fsyncSync(fd);
   } finally {
-    closeSync(opened);
+    closeSync(fd);
   }
-  const folder = openSync(dirname(file), "r");
+  const directory = openSync(dirname(file), "r");
   try {
-    fsyncSync(folder);
+    fsyncSync(directory);
   } finally {
-    closeSync(folder);
+    closeSync(directory);
   }
 }
 
-function unwritten(file: string, code: string): Problem {
-  return wholeFile(file, `cannot be written (${code})`, "choose a directory that you can write to");
+function writeFailure(file: string, code: string): ConfigProblem {
+  return fileProblem(file, `cannot be written (${code})`, "choose a directory that you can write to");
 }
 
-function refused(exit: 74 | 78, ...problems: readonly Problem[]): Printed {
-  return { out: "", err: problems.map((each) => `${printProblem(each)}\n`).join(""), exit };
+function failure(exit: 74 | 78, ...problems: readonly ConfigProblem[]): KeyCommandResult {
+  return { out: "", err: problems.map((each) => `${formatConfigProblem(each)}\n`).join(""), exit };
 }
 
-const NEXT = `
+const NEW_KEY_INSTRUCTIONS = `
 This is the fingerprint of the new cluster key. Keep the file secret: any host
 that has it can join the cluster.
 
@@ -164,7 +170,7 @@ that has it can join the cluster.
    server.yaml on every server and reload it. All traffic is then encrypted.
 `;
 
-const NEXT_OF_ROTATION = `
+const ROTATION_INSTRUCTIONS = `
 This is the fingerprint of the new cluster key, which is now the second key in
 the file. Complete each step on all servers before you start the next one.
 security.next_step at /status/ shows when a step is complete.

@@ -4,27 +4,32 @@
  */
 import type { Event, OperatorFiles } from "../../kernel/event.ts";
 import type { LogEvent } from "../../kernel/log-events.ts";
-import { type Problem, printProblem } from "../config/problem.ts";
-import { escaped } from "../printable.ts";
+import { type ConfigProblem, formatConfigProblem } from "../config/problem.ts";
+import { escapeForTerminal } from "../printable.ts";
 import type { Log } from "../log.ts";
 
-export type Complaint = {
+export type FileErrorTracker = {
   /**
    * Records the current problems, and logs them if they have changed.
    *
    * @param warnings problems that do not keep the files from taking effect; the status page shows them only if there
    *   are no errors
-   * @param effects  the consequence of each file's errors, by path
+   * @param consequences  the consequence of each file's errors, by path
    */
-  update(problems: readonly Problem[], log: Log, warnings?: readonly Problem[], effects?: Effects): void;
+  update(
+    problems: readonly ConfigProblem[],
+    log: Log,
+    warnings?: readonly ConfigProblem[],
+    consequences?: ErrorConsequences,
+  ): void;
   /** Returns an event with the current problem if it has changed since the last call. */
   takeEvents(): readonly Event[];
 };
 
-type Effects = ReadonlyMap<string, string>;
+type ErrorConsequences = ReadonlyMap<string, string>;
 
 /** The log event for each group of files. In these names, "kept" means that the last known good value stays active. */
-const KEPT = {
+const LOG_EVENTS = {
   configuration: "configuration_kept",
   keys: "keys_kept",
   peers: "peers_kept",
@@ -33,7 +38,7 @@ const KEPT = {
   certificate: "certificate_kept",
 } as const satisfies Readonly<Record<OperatorFiles, LogEvent>>;
 
-const STAYS = {
+const FALLBACK_MESSAGES = {
   configuration:
     "the previous configuration stays active, and changes to keys and peers are postponed: fix the file, then send SIGHUP",
   keys: "the previous keys of an invalid file stay active until you fix it",
@@ -45,80 +50,101 @@ const STAYS = {
 } as const satisfies Readonly<Record<OperatorFiles, string>>;
 
 /** Tracks the errors in one group of files, and reports each change in the log and on the status page. */
-export function createComplaint(files: OperatorFiles): Complaint {
-  let heard = "";
-  let news: readonly Event[] = [];
+export function createFileErrorTracker(files: OperatorFiles): FileErrorTracker {
+  let lastReport = "";
+  let pendingEvents: readonly Event[] = [];
   return {
-    update(problems, log, warnings = [], effects = new Map()) {
-      const complaint = [...[...problems, ...warnings].map(printProblem), ...effects.values()].join("\n");
-      if (complaint === heard) return;
-      heard = complaint;
-      for (const problem of problems) log.trace(KEPT[files], { problem: printProblem(problem) });
-      for (const warning of warnings) log.trace("config_warning", { warning: printProblem(warning) });
-      news = [{ kind: "files_kept", files, why: briefly(files, problems, effects) ?? listed(warnings) }];
+    update(problems, log, warnings = [], consequences = new Map()) {
+      const report = [...[...problems, ...warnings].map(formatConfigProblem), ...consequences.values()].join(
+        "\n",
+      );
+      if (report === lastReport) return;
+      lastReport = report;
+      for (const problem of problems) log.trace(LOG_EVENTS[files], { problem: formatConfigProblem(problem) });
+      for (const warning of warnings) log.trace("config_warning", { warning: formatConfigProblem(warning) });
+      pendingEvents = [
+        {
+          kind: "files_kept",
+          files,
+          why: summariseErrors(files, problems, consequences) ?? summariseWarnings(warnings),
+        },
+      ];
     },
     takeEvents() {
-      const taken = news;
-      news = [];
+      const taken = pendingEvents;
+      pendingEvents = [];
       return taken;
     },
   };
 }
 
-export type LastGood<T> = {
+export type LastKnownGood<T> = {
   /** Submits a freshly read value. Returns the value to use from now on, or null if it has not changed. */
-  update(value: T, problems: readonly Problem[], log: Log, warnings?: readonly Problem[]): T | null;
-  readonly errors: Complaint;
+  update(
+    value: T,
+    problems: readonly ConfigProblem[],
+    log: Log,
+    warnings?: readonly ConfigProblem[],
+  ): T | null;
+  readonly errors: FileErrorTracker;
 };
 
 /**
  * Ignores values from invalid files, since half a peer list, for example, would partition the cluster. Starts from
  * `first`.
  */
-export function createLastGood<T>(files: OperatorFiles, first: T, textOf: (value: T) => string): LastGood<T> {
-  const complaint = createComplaint(files);
-  let told: string | null = null;
+export function createLastKnownGood<T>(
+  files: OperatorFiles,
+  first: T,
+  serialise: (value: T) => string,
+): LastKnownGood<T> {
+  const errors = createFileErrorTracker(files);
+  let activeText: string | null = null;
   return {
-    errors: complaint,
+    errors,
     update(value, problems, log, warnings) {
-      complaint.update(problems, log, warnings);
-      const taken = problems.length > 0 ? (told === null ? first : null) : value;
-      if (taken === null) return null;
-      const text = textOf(taken);
-      if (text === told) return null;
-      told = text;
-      return taken;
+      errors.update(problems, log, warnings);
+      const next = problems.length > 0 ? (activeText === null ? first : null) : value;
+      if (next === null) return null;
+      const text = serialise(next);
+      if (text === activeText) return null;
+      activeText = text;
+      return next;
     },
   };
 }
 
 const LISTED_MAX = 10; // Most warnings or invalid files on the status page. The log has all.
 
-function listed(warnings: readonly Problem[]): string | null {
+function summariseWarnings(warnings: readonly ConfigProblem[]): string | null {
   if (warnings.length === 0) return null;
   const rest = warnings.length > LISTED_MAX ? ` (and ${warnings.length - LISTED_MAX} more)` : "";
-  return warnings.slice(0, LISTED_MAX).map(printProblem).join("; ") + rest;
+  return warnings.slice(0, LISTED_MAX).map(formatConfigProblem).join("; ") + rest;
 }
 
 /**
  * Summarises errors for the status page: the first error of each file, starting with the files that have an entry in
- * `effects`.
+ * `consequences`.
  */
-function briefly(files: OperatorFiles, problems: readonly Problem[], effects: Effects): string | null {
+function summariseErrors(
+  files: OperatorFiles,
+  problems: readonly ConfigProblem[],
+  consequences: ErrorConsequences,
+): string | null {
   if (problems.length === 0) return null;
-  const byFile = new Map<string, { readonly first: Problem; readonly more: number }>();
+  const byFile = new Map<string, { readonly first: ConfigProblem; readonly more: number }>();
   for (const problem of problems) {
     const { first = problem, more = -1 } = byFile.get(problem.file) ?? {};
     byFile.set(problem.file, { first, more: more + 1 });
   }
-  const told = [...byFile]
-    .toSorted(([a], [b]) => Number(effects.has(b)) - Number(effects.has(a)))
+  const summaries = [...byFile]
+    .toSorted(([a], [b]) => Number(consequences.has(b)) - Number(consequences.has(a)))
     .slice(0, LISTED_MAX)
     .map(([file, { first, more }]) => {
       const rest = more === 0 ? "" : ` (and ${more} more in this file)`;
-      const effect = effects.get(file);
-      return `${printProblem(first)}${rest}${effect === undefined ? "" : `; ${escaped(effect)}`}`;
+      const consequence = consequences.get(file);
+      return `${formatConfigProblem(first)}${rest}${consequence === undefined ? "" : `; ${escapeForTerminal(consequence)}`}`;
     });
   const others = byFile.size > LISTED_MAX ? [`${byFile.size - LISTED_MAX} more files are invalid`] : [];
-  return [...told, ...others, STAYS[files]].join("; ");
+  return [...summaries, ...others, FALLBACK_MESSAGES[files]].join("; ");
 }

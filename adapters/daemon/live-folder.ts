@@ -16,30 +16,35 @@ import { statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { DirectoryConfig } from "../../kernel/config.ts";
 import type { Event } from "../../kernel/event.ts";
-import { type Folder, type ReadFolder, readFolder, readPeers } from "../config/folder.ts";
+import {
+  type LoadedConfig,
+  type ConfigLoadResult,
+  loadConfigDirectory,
+  readPeers,
+} from "../config/folder.ts";
 import { hookWarnings } from "../config/hook-warnings.ts";
-import { listPlace, readKeepList } from "../config/keep-list.ts";
-import { rememberLast } from "../config/last-result.ts";
-import { type Problem, printProblem, wholeFile } from "../config/problem.ts";
-import { PEER_ENTRIES_MAX, type PeerEntry, unreachedPeers } from "../config/peers-file.ts";
-import { rootWarnings } from "../config/roots.ts";
+import { keepListContext, readKeepList } from "../config/keep-list.ts";
+import { memoiseLast } from "../config/last-result.ts";
+import { type ConfigProblem, formatConfigProblem, fileProblem } from "../config/problem.ts";
+import { PEER_ENTRIES_MAX, type PeerEntry, unreachablePeerWarnings } from "../config/peers-file.ts";
+import { baseDirectoryWarnings } from "../config/roots.ts";
 import type { SecurityOptions } from "../config/server-file.ts";
-import { unreadFiles, unreadKeys } from "../config/unread-files.ts";
+import { misnamedFileWarnings, misnamedKeyWarnings } from "../config/unread-files.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { Log } from "../log.ts";
 import { errnoOf } from "../os-error.ts";
-import { createComplaint, createLastGood } from "./last-good.ts";
+import { createFileErrorTracker, createLastKnownGood } from "./last-good.ts";
 import { createLiveKeys } from "./live-keys.ts";
 import type { LiveSecurity } from "./live-security.ts";
 
-export type LiveFolder = {
+export type LiveConfig = {
   /** Returns the changes since the last poll as kernel events. The first poll returns everything. */
-  readonly poll: (log: Log) => Look;
+  readonly poll: (log: Log) => ConfigChanges;
   /**
    * Like `poll`, but also reloads `configs/` and `server.yaml`, changed or not. If any file is invalid, nothing is
    * reloaded.
    */
-  readonly reload: (log: Log) => Look;
+  readonly reload: (log: Log) => ConfigChanges;
   /** Returns the directories to watch for changes. The list may change after `reload`. */
   readonly watchedDirectories: () => readonly string[];
   /** Returns the disk paths of the base directories. */
@@ -49,64 +54,65 @@ export type LiveFolder = {
   readonly onDatabaseLocked: () => void;
 };
 
-export type Look = {
+export type ConfigChanges = {
   readonly events: readonly Event[];
   /** The new peer list, or null if it has not changed. */
   readonly peers: readonly PeerEntry[] | null;
 };
 
-export type LiveFolderOptions = {
+export type LiveConfigOptions = {
   readonly path: string;
   readonly db: string;
-  readonly start: Folder;
+  readonly start: LoadedConfig;
   /** The listen address, used to warn about unreachable peers. Null if peers do not come from `peers.txt`. */
   readonly host: string | null;
   readonly security: LiveSecurity;
 };
 
-export function createLiveFolder({ path, db, start, host, security }: LiveFolderOptions): LiveFolder {
-  const configuration = createComplaint("configuration");
-  const wrongKeys = createComplaint("keys");
-  const peers = createLastGood("peers", start.peers, JSON.stringify);
+export function createLiveConfig({ path, db, start, host, security }: LiveConfigOptions): LiveConfig {
+  const configuration = createFileErrorTracker("configuration");
+  const keyErrors = createFileErrorTracker("keys");
+  const peers = createLastKnownGood("peers", start.peers, JSON.stringify);
   let lists = keepListsOf(start.directories, []);
   let roots = start.directories.map(({ root }) => root);
-  let served = loadedTextOf(start, security.options());
-  let listed: readonly PeerEntry[] = [];
+  let activeSettingsText = serialiseReloadableSettings(start, security.options());
+  let activePeers: readonly PeerEntry[] = [];
   /** True if a reload has failed and its changes are not yet active. */
-  let isAwaited = false;
+  let isReloadPending = false;
   let active = start;
-  let keyDoubts = rememberLast<readonly Problem[]>();
+  let memoisedKeyWarnings = memoiseLast<readonly ConfigProblem[]>();
   /** Returns warnings about ignored files and suspicious options. */
-  const doubts = (): readonly Problem[] => [
-    ...unreadFiles(path, active.directories),
-    ...keyDoubts(String(keys.generation()), () => unreadKeys(path, active.directories)),
+  const currentWarnings = (): readonly ConfigProblem[] => [
+    ...misnamedFileWarnings(path, active.directories),
+    ...memoisedKeyWarnings(String(keys.generation()), () => misnamedKeyWarnings(path, active.directories)),
     ...active.optionWarnings,
   ];
 
   /** Call this after reading the files, so that it catches a directory that disappeared during the read. */
-  const lostFolder = (): readonly Problem[] => folderLoss(roots.length > 0 ? join(path, "configs") : path);
-  const keys = createLiveKeys(path, lostFolder);
+  const checkDirectoryExists = (): readonly ConfigProblem[] =>
+    missingDirectoryProblems(roots.length > 0 ? join(path, "configs") : path);
+  const keys = createLiveKeys(path, checkDirectoryExists);
 
   /** Reloads all files. This is stricter than start-up, which has no previous configuration to lose. */
-  function readAgain(): ReadFolder {
-    const read = readFolder(path, db);
+  function reloadFiles(): ConfigLoadResult {
+    const read = loadConfigDirectory(path, db);
     const problems = [
       ...(read.ok ? [...readPeers(path).problems, ...keys.problems()] : read.problems),
       ...security.problemsOf(read.security),
-      ...lostFolder(),
+      ...checkDirectoryExists(),
     ];
     return problems.length > 0 ? { ...read, ok: false, problems } : read;
   }
 
   /** An invalid line could stand for any server, so until it is fixed we add new peers but remove none. */
-  function withThoseBefore({ peers: now, skipped }: ReturnType<typeof readPeers>): {
+  function keepPreviousPeers({ peers: now, skipped }: ReturnType<typeof readPeers>): {
     readonly wanted: readonly PeerEntry[];
-    readonly skipped: readonly Problem[];
+    readonly skipped: readonly ConfigProblem[];
   } {
     const texts = new Set(now.map(({ text }) => text));
-    const stay = skipped.length === 0 ? [] : listed.filter(({ text }) => !texts.has(text));
-    if (stay.length === 0) return { wanted: now, skipped };
-    const wanted = [...now, ...stay].slice(0, PEER_ENTRIES_MAX);
+    const retained = skipped.length === 0 ? [] : activePeers.filter(({ text }) => !texts.has(text));
+    if (retained.length === 0) return { wanted: now, skipped };
+    const wanted = [...now, ...retained].slice(0, PEER_ENTRIES_MAX);
     return {
       wanted,
       skipped: skipped.map((each) => ({ ...each, what: `${each.what}, and the previous peers stay active` })),
@@ -114,60 +120,66 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
   }
 
   /** Checks whether the configuration has become valid since the last reload failed, and reports the result. */
-  function isSound(log: Log): boolean {
-    const read = readAgain();
-    isAwaited = !read.ok || loadedTextOf(read.config, read.security) !== served;
-    const fixed = wholeFile(join(path, "configs"), "fixed, but not reloaded yet", "send SIGHUP");
-    if (read.ok) configuration.update([], log, [...(isAwaited ? [fixed] : []), ...doubts()]);
+  function recheckAfterFailedReload(log: Log): boolean {
+    const read = reloadFiles();
+    isReloadPending =
+      !read.ok || serialiseReloadableSettings(read.config, read.security) !== activeSettingsText;
+    const fixed = fileProblem(join(path, "configs"), "fixed, but not reloaded yet", "send SIGHUP");
+    if (read.ok) configuration.update([], log, [...(isReloadPending ? [fixed] : []), ...currentWarnings()]);
     else configuration.update(read.problems, log);
     return read.ok;
   }
 
-  function look(log: Log): Look {
-    const listEvents = [...security.poll(log), ...lists.flatMap((each) => lookAtList(each, log))];
-    const isHeldBack = isAwaited && !isSound(log);
-    const { ring, problems, warnings, lingering: outlasting } = keys.poll(!isHeldBack);
+  function poll(log: Log): ConfigChanges {
+    const listEvents = [...security.poll(log), ...lists.flatMap((each) => pollKeepList(each, log))];
+    const isHeldBack = isReloadPending && !recheckAfterFailedReload(log);
+    const { ring, problems, warnings, lingering } = keys.poll(!isHeldBack);
     const keyEvents = ring === null ? [] : [{ kind: "keys_changed", keys: ring } as const];
     // A failed reload has already reported these errors. Repeat them only if they keep a revoked key active.
-    const isTold = isHeldBack && outlasting.size === 0;
-    wrongKeys.update(isTold ? [] : problems, log, warnings, outlasting);
+    const isAlreadyReported = isHeldBack && lingering.size === 0;
+    keyErrors.update(isAlreadyReported ? [] : problems, log, warnings, lingering);
     if (isHeldBack) {
-      const news = [configuration, wrongKeys].flatMap((each) => each.takeEvents());
-      return { events: [...keyEvents, ...listEvents, ...news], peers: null };
+      const problemEvents = [configuration, keyErrors].flatMap((each) => each.takeEvents());
+      return { events: [...keyEvents, ...listEvents, ...problemEvents], peers: null };
     }
-    if (!isAwaited) configuration.update([], log, doubts());
+    if (!isReloadPending) configuration.update([], log, currentWarnings());
     const found = readPeers(path);
-    const lost = lostFolder();
-    const unreached = host === null ? [] : unreachedPeers(join(path, "peers.txt"), found.peers, host);
-    const { wanted, skipped } = withThoseBefore(found);
-    const entries = peers.update(wanted, [...found.problems, ...lost], log, [...skipped, ...unreached]);
-    if (entries !== null) listed = entries;
+    const lost = checkDirectoryExists();
+    const unreachable =
+      host === null ? [] : unreachablePeerWarnings(join(path, "peers.txt"), found.peers, host);
+    const { wanted, skipped } = keepPreviousPeers(found);
+    const entries = peers.update(wanted, [...found.problems, ...lost], log, [...skipped, ...unreachable]);
+    if (entries !== null) activePeers = entries;
     const events: Event[] = [
       ...keyEvents,
       ...listEvents,
-      ...[configuration, wrongKeys, peers.errors].flatMap((each) => each.takeEvents()),
+      ...[configuration, keyErrors, peers.errors].flatMap((each) => each.takeEvents()),
     ];
     return { events, peers: entries };
   }
 
   return {
-    poll: look,
+    poll,
     reload(log) {
-      const read = readAgain();
+      const read = reloadFiles();
       if (read.ok) active = read.config;
-      keyDoubts = rememberLast();
-      configuration.update(read.ok ? [] : read.problems, log, read.ok ? doubts() : []);
-      isAwaited = !read.ok;
-      if (!read.ok) return look(log);
+      memoisedKeyWarnings = memoiseLast();
+      configuration.update(read.ok ? [] : read.problems, log, read.ok ? currentWarnings() : []);
+      isReloadPending = !read.ok;
+      if (!read.ok) return poll(log);
       const { directories, settings } = read.config;
       security.replace(read.security);
-      served = loadedTextOf(read.config, read.security);
-      const { warnings, config: folder } = read;
-      for (const warning of [...warnings, ...rootWarnings(path, folder), ...hookWarnings(path, folder)])
-        log.trace("config_warning", { warning: printProblem(warning) });
+      activeSettingsText = serialiseReloadableSettings(read.config, read.security);
+      const { warnings, config } = read;
+      for (const warning of [
+        ...warnings,
+        ...baseDirectoryWarnings(path, config),
+        ...hookWarnings(path, config),
+      ])
+        log.trace("config_warning", { warning: formatConfigProblem(warning) });
       lists = keepListsOf(directories, lists);
       roots = directories.map(({ root }) => root);
-      const { events, peers: entries } = look(log);
+      const { events, peers: entries } = poll(log);
       return { events: [{ kind: "config_changed", directories, settings }, ...events], peers: entries };
     },
     roots: () => roots,
@@ -186,32 +198,39 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
 }
 
 /** Serialises the settings that only a reload can change, for comparison. */
-function loadedTextOf({ directories, settings }: Folder, security: SecurityOptions): string {
+function serialiseReloadableSettings(
+  { directories, settings }: LoadedConfig,
+  security: SecurityOptions,
+): string {
   // JSON.stringify ignores a Map's entries.
   return JSON.stringify([directories, settings, [...settings.directories], security]);
 }
 
-function folderLoss(folder: string): readonly Problem[] {
+function missingDirectoryProblems(directory: string): readonly ConfigProblem[] {
   try {
-    statSync(folder);
+    statSync(directory);
     return [];
   } catch (error) {
     const code = errnoOf(error);
     const what = code === "ENOENT" ? "the directory is missing" : `cannot read the directory (${code})`;
     return [
-      wholeFile(folder, what, "restore it, or create an empty directory if the server should serve nothing"),
+      fileProblem(
+        directory,
+        what,
+        "restore it, or create an empty directory if the server should serve nothing",
+      ),
     ];
   }
 }
 
-type WatchedList = {
+type WatchedKeepList = {
   readonly key: string;
   readonly root: RootName;
   readonly numLevels: number;
   readonly file: string;
   lastReported: string;
 };
-const UNREAD = "nothing is removed until you fix this";
+const UNREADABLE_LIST_REMEDY = "nothing is removed until you fix this";
 
 /**
  * Returns the keep lists to poll. Reuses the entries of unchanged directories, so that their lists are not reported
@@ -219,8 +238,8 @@ const UNREAD = "nothing is removed until you fix this";
  */
 function keepListsOf(
   directories: readonly DirectoryConfig[],
-  before: readonly WatchedList[],
-): readonly WatchedList[] {
+  before: readonly WatchedKeepList[],
+): readonly WatchedKeepList[] {
   return directories.flatMap(({ key, root, numLevels, autoClean, keepListFile: file }) => {
     if (!autoClean || file === null) return [];
     const known = before.find(
@@ -230,12 +249,14 @@ function keepListsOf(
   });
 }
 
-function lookAtList(list: WatchedList, log: Log): readonly Event[] {
-  const event = { kind: "keep_list", place: listPlace(list), file: readKeepList(list.file) } as const;
+function pollKeepList(list: WatchedKeepList, log: Log): readonly Event[] {
+  const event = { kind: "keep_list", place: keepListContext(list), file: readKeepList(list.file) } as const;
   const text = JSON.stringify(event);
   if (text === list.lastReported) return [];
   list.lastReported = text;
   if (event.file.kind === "unread")
-    log.trace("keep_list_problem", { problem: printProblem(wholeFile(list.file, event.file.why, UNREAD)) });
+    log.trace("keep_list_problem", {
+      problem: formatConfigProblem(fileProblem(list.file, event.file.why, UNREADABLE_LIST_REMEDY)),
+    });
   return [event];
 }

@@ -6,21 +6,27 @@
 import { dirname, resolve } from "node:path";
 import type { Event } from "../../kernel/event.ts";
 import type { KeyedMode } from "../../kernel/security.ts";
-import type { Problem } from "../config/problem.ts";
+import type { ConfigProblem } from "../config/problem.ts";
 import type { SecurityOptions } from "../config/server-file.ts";
 import { readTokens } from "../config/tokens-file.ts";
 import type { Log } from "../log.ts";
-import type { Keyring, Trusted } from "../trust/keyring.ts";
-import { createComplaint, createLastGood } from "./last-good.ts";
-import { hasNoImages, readMode, writeMode } from "./mode-file.ts";
-import { problemsOf, readSecurity, type SavedMode, type SecuritySources, securityOf } from "./security.ts";
+import type { Keyring, ServerCredentials } from "../trust/keyring.ts";
+import { createFileErrorTracker, createLastKnownGood } from "./last-good.ts";
+import { hasNoImages, readSavedMode, writeSavedMode } from "./mode-file.ts";
+import {
+  fatalSecurityProblems,
+  loadSecurity,
+  type SavedMode,
+  type SecuritySources,
+  toKernelSecurity,
+} from "./security.ts";
 
 export type LiveSecurity = {
   poll(log: Log): readonly Event[];
   /** Returns the active security options. */
   options(): SecurityOptions;
   /** Returns the problems that would prevent start-up with these options. */
-  problemsOf(options: SecurityOptions): readonly Problem[];
+  problemsOf(options: SecurityOptions): readonly ConfigProblem[];
   /** Sets new options, which take effect at the next `poll`. */
   replace(options: SecurityOptions): void;
   /** Adopts the security mode that a new server has learnt from its peers. */
@@ -38,40 +44,41 @@ export type LiveSecurityOptions = Omit<SecuritySources, "wall"> & {
 };
 
 export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity {
-  const { path, db, keyring, isForcedOpen: isOpened, wall } = settings;
+  const { path, db, keyring, isForcedOpen, wall } = settings;
   const start = keyring.now();
-  const keys = createLastGood("cluster key", start.keys, (value) => value.map(({ id }) => id).join(" "));
-  const certificates = createLastGood("certificate", [start.certificate], JSON.stringify);
-  const ofTokens = createComplaint("page tokens");
+  const keys = createLastKnownGood("cluster key", start.keys, (value) => value.map(({ id }) => id).join(" "));
+  const certificates = createLastKnownGood("certificate", [start.certificate], JSON.stringify);
+  const tokenErrors = createFileErrorTracker("page tokens");
   let { options } = settings;
-  let isClaimed = false;
-  let saved = readMode(db);
+  let holdsDatabaseLock = false;
+  let saved = readSavedMode(db);
 
-  function read(wanted: SecurityOptions) {
-    const now = savedOf(keyring.now());
+  function read(requested: SecurityOptions) {
+    const now = savedModeOf(keyring.now());
     const before = now === "open" && hasNoImages(db) ? "new" : now;
-    return readSecurity({ path, options: wanted, isForcedOpen: isOpened, wall: wall() }, before);
+    return loadSecurity({ path, options: requested, isForcedOpen, wall: wall() }, before);
   }
 
   /** Persists the mode if it has changed. After a failure, the next poll tries again and reports the error. */
-  function save(): readonly Problem[] {
-    const mode = savedOf(keyring.now());
-    const problem = !isClaimed || mode === (saved === "new" ? "open" : saved) ? null : writeMode(db, mode);
-    if (isClaimed && problem === null) saved = mode;
+  function save(): readonly ConfigProblem[] {
+    const mode = savedModeOf(keyring.now());
+    const problem =
+      !holdsDatabaseLock || mode === (saved === "new" ? "open" : saved) ? null : writeSavedMode(db, mode);
+    if (holdsDatabaseLock && problem === null) saved = mode;
     return problem === null ? [] : [problem];
   }
 
-  function change(next: Trusted, log: Log): readonly Event[] {
+  function applyChange(next: ServerCredentials, log: Log): readonly Event[] {
     const before = keyring.now();
-    const [security, known] = [securityOf(next), securityOf(before)];
-    const isOther = JSON.stringify(security) !== JSON.stringify(known);
+    const [security, previous] = [toKernelSecurity(next), toKernelSecurity(before)];
+    const hasChanged = JSON.stringify(security) !== JSON.stringify(previous);
     const areTokensSame = JSON.stringify(next.tokens ?? []) === JSON.stringify(before.tokens ?? []);
-    if (!isOther && areTokensSame && next.certificate === before.certificate) return [];
+    if (!hasChanged && areTokensSame && next.certificate === before.certificate) return [];
     keyring.replace(next);
     save();
-    if (!isOther) return [];
-    const [names, namesBefore] = [security.keys.join(" "), known.keys.join(" ")];
-    if (security.mode !== known.mode || names !== namesBefore)
+    if (!hasChanged) return [];
+    const [names, namesBefore] = [security.keys.join(" "), previous.keys.join(" ")];
+    if (security.mode !== previous.mode || names !== namesBefore)
       log.trace("security_changed", { mode: security.mode, keys: names });
     return [{ kind: "security_changed", security }];
   }
@@ -85,10 +92,10 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
       const { value, problems, warnings: doubts } = found.certificate;
       const [certificate = before.certificate] = certificates.update([value], problems, log, doubts) ?? [];
       const { mode, follows } = found.keys.problems.length > 0 ? before : found;
-      const { tokens, problems: wrongTokens } = readTokens(path);
-      ofTokens.update(wrongTokens, log);
+      const { tokens, problems: tokenProblems } = readTokens(path);
+      tokenErrors.update(tokenProblems, log);
       return [
-        ...change(
+        ...applyChange(
           {
             mode,
             ...(follows === true ? { follows } : {}),
@@ -98,31 +105,31 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
           },
           log,
         ),
-        ...[keys, certificates].flatMap(({ errors: complaint }) => complaint.takeEvents()),
-        ...ofTokens.takeEvents(),
+        ...[keys, certificates].flatMap(({ errors }) => errors.takeEvents()),
+        ...tokenErrors.takeEvents(),
       ];
     },
     options: () => options,
-    problemsOf: (wanted) => problemsOf(read(wanted)),
-    replace(wanted) {
-      options = wanted;
+    problemsOf: (requested) => fatalSecurityProblems(read(requested)),
+    replace(requested) {
+      options = requested;
     },
     adoptMode(mode, log) {
       const { follows, ...trusted } = keyring.now();
-      return follows === true ? change({ ...trusted, mode }, log) : [];
+      return follows === true ? applyChange({ ...trusted, mode }, log) : [];
     },
     onDatabaseLocked() {
-      isClaimed = true;
+      holdsDatabaseLock = true;
       save();
     },
     watchedDirectories() {
-      if (options.certificate === null || isOpened) return [];
+      if (options.certificate === null || isForcedOpen) return [];
       const { certificate, key, authority } = options.certificate;
       return [certificate, key, authority ?? key].map((each) => dirname(resolve(path, each)));
     },
   };
 }
 
-function savedOf({ mode, follows }: Trusted): SavedMode {
+function savedModeOf({ mode, follows }: ServerCredentials): SavedMode {
   return follows === true ? "following" : mode;
 }

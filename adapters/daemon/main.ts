@@ -6,20 +6,20 @@ import { existsSync, statSync, writeSync } from "node:fs";
 import { resolve } from "node:path";
 import { featuresWithout } from "../../kernel/features/feature.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
-import { printProblem, type Problem, wholeFile } from "../config/problem.ts";
+import { formatConfigProblem, type ConfigProblem, fileProblem } from "../config/problem.ts";
 import { EXIT_CONFIG, parseServerOptions, type ServerOptions } from "../config/server-options.ts";
 import { describeOsError, errnoOf } from "../os-error.ts";
 import { readVersion } from "../version.ts";
-import { clockOf, readOffset } from "./clock-file.ts";
-import { connectionsFor, filesMax } from "./open-files.ts";
-import { keepSignals } from "./signals.ts";
+import { createOffsetClock, readClockOffset } from "./clock-file.ts";
+import { connectionLimitFor, readOpenFilesLimit } from "./open-files.ts";
+import { installEarlySignalHandlers } from "./signals.ts";
 
 const EXIT_OK = 0;
 const EXIT_IO = 74;
 const STDOUT = 1;
 const STDERR = 2;
-const SOON_MS = 10_000; // Index GC interval with --aggressive-index-gc; the same as the auto-clean interval.
-const OWN_FILES = "/proc/self/fd";
+const AGGRESSIVE_INDEX_GC_MS = 10_000; // Index GC interval with --aggressive-index-gc; the same as the auto-clean interval.
+const PROC_SELF_FD = "/proc/self/fd";
 const MACHINE_ID_FILE = "/etc/machine-id";
 
 async function main(args: readonly string[]): Promise<number> {
@@ -50,58 +50,60 @@ async function main(args: readonly string[]): Promise<number> {
  * Loads the configuration, then checks it or runs the server. `hasVerdict` controls the last line of `--check-config`.
  */
 async function start(options: ServerOptions, version: string, hasVerdict = true): Promise<number> {
-  const onHangup = keepSignals();
+  const onHangup = installEarlySignalHandlers();
   // The other modules are imported lazily, so that `--help` and `--version` respond at once.
   const path = options.configBaseDir;
-  const missing = [
-    ...folderProblems(path, "-c DIR"),
+  const preflightProblems = [
+    ...directoryProblems(path, "-c DIR"),
     ...(options.checkConfig ? [] : await dbProblems(options.dbDir)),
   ];
-  if (!options.checkConfig && !existsSync(OWN_FILES))
-    missing.push(
-      wholeFile(OWN_FILES, "does not exist", "mount procfs at /proc: the server opens files through it"),
+  if (!options.checkConfig && !existsSync(PROC_SELF_FD))
+    preflightProblems.push(
+      fileProblem(PROC_SELF_FD, "does not exist", "mount procfs at /proc: the server opens files through it"),
     );
   const { clockFile } = options;
-  if (clockFile !== null && readOffset(clockFile) === null)
-    missing.push(
-      wholeFile(clockFile, "not a number of milliseconds", "write one whole number, such as -60000"),
+  if (clockFile !== null && readClockOffset(clockFile) === null)
+    preflightProblems.push(
+      fileProblem(clockFile, "not a number of milliseconds", "write one whole number, such as -60000"),
     );
-  if (missing.length > 0) return refuse(missing);
-  const { readFolder } = await import("../config/folder.ts");
+  if (preflightProblems.length > 0) return failWithProblems(preflightProblems);
+  const { loadConfigDirectory } = await import("../config/folder.ts");
   const { hookWarnings } = await import("../config/hook-warnings.ts");
-  const { rootWarnings } = await import("../config/roots.ts");
-  const { readMode } = await import("./mode-file.ts");
-  const { problemsOf, readSecurity, securityOf, trustedOf } = await import("./security.ts");
-  const read = readFolder(path, options.dbDir);
-  const wall = clockFile === null ? Date.now : clockOf(clockFile);
+  const { baseDirectoryWarnings } = await import("../config/roots.ts");
+  const { readSavedMode } = await import("./mode-file.ts");
+  const { fatalSecurityProblems, loadSecurity, toKernelSecurity, toCredentials } = await import(
+    "./security.ts"
+  );
+  const read = loadConfigDirectory(path, options.dbDir);
+  const wall = clockFile === null ? Date.now : createOffsetClock(clockFile);
   const sources = { path, options: read.security, isForcedOpen: options.mode === "open" };
-  const security = readSecurity({ ...sources, wall: wall() }, readMode(options.dbDir));
-  const wrong = [...(read.ok ? [] : read.problems), ...problemsOf(security)];
-  if (!read.ok || wrong.length > 0)
-    return refuse([...read.warnings, ...(read.ok ? read.toleratedProblems : []), ...wrong]);
-  const { config: folder } = read;
-  const warnings = [...read.warnings, ...rootWarnings(path, folder), ...hookWarnings(path, folder)];
+  const security = loadSecurity({ ...sources, wall: wall() }, readSavedMode(options.dbDir));
+  const errors = [...(read.ok ? [] : read.problems), ...fatalSecurityProblems(security)];
+  if (!read.ok || errors.length > 0)
+    return failWithProblems([...read.warnings, ...(read.ok ? read.toleratedProblems : []), ...errors]);
+  const { config } = read;
+  const warnings = [...read.warnings, ...baseDirectoryWarnings(path, config), ...hookWarnings(path, config)];
   if (options.checkConfig) {
     const { checkConfig } = await import("./check-config.ts");
     const { keys, certificate } = security;
-    const ofTrust = [...keys.warnings, ...certificate.problems, ...certificate.warnings];
-    const doubts = [...warnings, ...read.toleratedProblems, ...ofTrust];
-    const checked = { ...options, trusted: trustedOf(security) };
-    const { lines, problems } = checkConfig(path, folder, checked, doubts, Date.now());
-    for (const problem of problems) print(STDERR, `${printProblem(problem)}\n`);
+    const securityWarnings = [...keys.warnings, ...certificate.problems, ...certificate.warnings];
+    const allWarnings = [...warnings, ...read.toleratedProblems, ...securityWarnings];
+    const checkOptions = { ...options, trusted: toCredentials(security) };
+    const { lines, problems } = checkConfig(path, config, checkOptions, allWarnings, Date.now());
+    for (const problem of problems) print(STDERR, `${formatConfigProblem(problem)}\n`);
     print(STDOUT, `${(hasVerdict ? lines : lines.slice(0, -1)).join("\n")}\n`);
     return EXIT_OK;
   }
   const { DEFAULT_LIMITS } = await import("../../kernel/config.ts");
   const { createKeyring } = await import("../trust/keyring.ts");
-  const { createLiveFolder } = await import("./live-folder.ts");
+  const { createLiveConfig } = await import("./live-folder.ts");
   const { createLiveSecurity } = await import("./live-security.ts");
   const { runDaemon } = await import("./daemon.ts");
-  const keyring = createKeyring(trustedOf(security));
+  const keyring = createKeyring(toCredentials(security));
   const live = createLiveSecurity({ ...sources, db: options.dbDir, keyring, wall });
-  const files = filesMax();
-  const connectionsMax = connectionsFor(options.maxConnections, files);
-  const fewer =
+  const files = readOpenFilesLimit();
+  const connectionsMax = connectionLimitFor(options.maxConnections, files);
+  const connectionWarnings =
     connectionsMax < options.maxConnections
       ? [
           `connections are limited to ${connectionsMax} because the process can open only ${files} files: raise that limit (LimitNOFILE= in the systemd unit)`,
@@ -112,17 +114,17 @@ async function start(options: ServerOptions, version: string, hasVerdict = true)
       machine: options.machineId,
       hostname: options.hostname,
       port: options.port,
-      directories: folder.directories,
+      directories: config.directories,
       acceptUnlisted: options.acceptUnlisted,
       features: featuresWithout(options.disableFeature),
-      settings: folder.settings,
-      security: securityOf(keyring.now()),
+      settings: config.settings,
+      security: toKernelSecurity(keyring.now()),
       limits: {
         ...DEFAULT_LIMITS,
         oldTreeGraceMs: options.keepReplaced,
         scrubEveryMs: options.scrubEvery,
         scrubAfterMs: Math.min(DEFAULT_LIMITS.scrubAfterMs, options.scrubEvery),
-        ...(options.aggressiveIndexGc ? { indexCollectMs: SOON_MS } : {}),
+        ...(options.aggressiveIndexGc ? { indexCollectMs: AGGRESSIVE_INDEX_GC_MS } : {}),
       },
     },
     host: options.host,
@@ -133,13 +135,13 @@ async function start(options: ServerOptions, version: string, hasVerdict = true)
     logMachineId: options.logMachineId,
     cantal: options.cantal,
     wall,
-    warnings: [...warnings.map(printProblem), ...fewer],
+    warnings: [...warnings.map(formatConfigProblem), ...connectionWarnings],
     keyring,
     pageNames: () => live.options().pageNames,
-    files: createLiveFolder({
+    files: createLiveConfig({
       path,
       db: options.dbDir,
-      start: folder,
+      start: config,
       host: options.cantal ? null : options.host,
       security: live,
     }),
@@ -148,26 +150,26 @@ async function start(options: ServerOptions, version: string, hasVerdict = true)
   });
 }
 
-function refuse(problems: readonly Problem[]): number {
-  for (const problem of problems) print(STDERR, `${printProblem(problem)}\n`);
+function failWithProblems(problems: readonly ConfigProblem[]): number {
+  for (const problem of problems) print(STDERR, `${formatConfigProblem(problem)}\n`);
   return EXIT_CONFIG;
 }
 
 /** Requires the directory to exist, so that a mistyped path is not taken for an empty configuration. */
-function folderProblems(path: string, option: string): readonly Problem[] {
+function directoryProblems(path: string, option: string): readonly ConfigProblem[] {
   try {
     if (statSync(path).isDirectory()) return [];
-    return [wholeFile(path, "not a directory", `specify a directory with ${option}`)];
+    return [fileProblem(path, "not a directory", `specify a directory with ${option}`)];
   } catch (error) {
     const code = errnoOf(error);
     const what = code === "ENOENT" ? "no such directory" : `cannot be read (${code})`;
-    return [wholeFile(path, what, `create it, or specify another directory with ${option}`)];
+    return [fileProblem(path, what, `create it, or specify another directory with ${option}`)];
   }
 }
 
-async function dbProblems(path: string): Promise<readonly Problem[]> {
-  const problems = folderProblems(path, "--db-dir DIR");
-  if (problems.length > 0 || !existsSync(OWN_FILES)) return problems;
+async function dbProblems(path: string): Promise<readonly ConfigProblem[]> {
+  const problems = directoryProblems(path, "--db-dir DIR");
+  if (problems.length > 0 || !existsSync(PROC_SELF_FD)) return problems;
   const { databaseProblems } = await import("./database-folder.ts");
   return databaseProblems(path);
 }

@@ -7,22 +7,22 @@
  */
 import { accessSync, constants, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { type Problem, wholeFile } from "../config/problem.ts";
-import { listOwn, readOwn, storeOwn } from "../disk/database-file.ts";
+import { type ConfigProblem, fileProblem } from "../config/problem.ts";
+import { listDatabaseDirectory, readDatabaseFile, storeDatabaseFile } from "../disk/database-file.ts";
 import { errnoOf } from "../os-error.ts";
-import type { ModeBefore, SavedMode } from "./security.ts";
+import type { PreviousMode, SavedMode } from "./security.ts";
 
-const MODE = "mode";
-const FOLLOWS = "follows";
+const MODE_FILE = "mode";
+const FOLLOWS_FILE = "follows";
 
-export function readMode(db: string): ModeBefore {
+export function readSavedMode(db: string): PreviousMode {
   try {
-    const word = readOwn(db, MODE).trim();
-    if (word === "mixed" && readdirSync(db).includes(FOLLOWS)) return "following";
+    const word = readDatabaseFile(db, MODE_FILE).trim();
+    if (word === "mixed" && readdirSync(db).includes(FOLLOWS_FILE)) return "following";
     return word === "mixed" || word === "closed" ? word : "unreadable";
   } catch (error) {
     if (errnoOf(error) === "ENOENT") return hasNoImages(db) ? "new" : "open";
-    return isShut(db) ? "open" : "unreadable";
+    return isAccessDenied(db) ? "open" : "unreadable";
   }
 }
 
@@ -30,7 +30,7 @@ export function readMode(db: string): ModeBefore {
  * Returns true if we may not enter the database. No server can start then, but `--check-config` reports it and carries
  * on.
  */
-function isShut(db: string): boolean {
+function isAccessDenied(db: string): boolean {
   try {
     accessSync(db, constants.X_OK);
     return false;
@@ -45,24 +45,24 @@ function isShut(db: string): boolean {
  */
 export function hasNoImages(db: string): boolean {
   try {
-    return listOwn(db, "indexes").length === 0;
+    return listDatabaseDirectory(db, "indexes").length === 0;
   } catch {
     return true;
   }
 }
 
 /** Saves the mode. Returns the problem that prevented it, or null on success. */
-export function writeMode(db: string, mode: SavedMode): Problem | null {
+export function writeSavedMode(db: string, mode: SavedMode): ConfigProblem | null {
   const word = mode === "following" ? "mixed" : mode;
   try {
     // Write `follows` first, so that a power failure cannot leave `mixed` without its marker.
-    if (mode === "following") storeOwn(db, FOLLOWS, "");
-    storeOwn(db, MODE, mode === "open" ? null : `${word}\n`);
-    if (mode !== "following") storeOwn(db, FOLLOWS, null);
+    if (mode === "following") storeDatabaseFile(db, FOLLOWS_FILE, "");
+    storeDatabaseFile(db, MODE_FILE, mode === "open" ? null : `${word}\n`);
+    if (mode !== "following") storeDatabaseFile(db, FOLLOWS_FILE, null);
     return null;
   } catch (error) {
-    const mend =
+    const remedy =
       "free up disk space, or make the server's user the owner of the database; until then, a restart may lose the mode";
-    return wholeFile(join(db, MODE), `cannot save the mode ${word} (${errnoOf(error)})`, mend);
+    return fileProblem(join(db, MODE_FILE), `cannot save the mode ${word} (${errnoOf(error)})`, remedy);
   }
 }

@@ -7,25 +7,25 @@ import { readUtf8 } from "../utf8-file.ts";
  */
 const FILES_RESERVED = 256;
 /** Connections always get at least this fraction of the descriptors, even under a very low limit. */
-const SHARE = 1 / 4;
+const CONNECTION_SHARE_MIN = 1 / 4;
 
 /** Returns the connection limit. `files` is the process's descriptor limit, or null if it is unknown. */
-export function connectionsFor(asked: number, files: number | null): number {
-  if (files === null) return asked;
-  return Math.min(asked, Math.floor(Math.max(files - FILES_RESERVED, files * SHARE)));
+export function connectionLimitFor(requested: number, files: number | null): number {
+  if (files === null) return requested;
+  return Math.min(requested, Math.floor(Math.max(files - FILES_RESERVED, files * CONNECTION_SHARE_MIN)));
 }
 
 /** Returns the descriptor limit, or null if there is no limit or /proc is not mounted. */
-export function filesMax(): number | null {
+export function readOpenFilesLimit(): number | null {
   try {
-    return limitIn(readUtf8("/proc/self/limits"));
+    return parseOpenFilesLimit(readUtf8("/proc/self/limits"));
   } catch {
     return null;
   }
 }
 
 /** Extracts the soft limit on open files from the text of `/proc/self/limits`. */
-export function limitIn(text: string): number | null {
+export function parseOpenFilesLimit(text: string): number | null {
   const digits = /^Max open files +([0-9]+) /m.exec(text)?.[1];
   return digits === undefined ? null : Number(digits);
 }

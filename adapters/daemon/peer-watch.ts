@@ -1,19 +1,19 @@
 /** Drives the kernel's peer list with a timer and a DNS resolver, and reports changes to the resolved addresses. */
 import type { MonoMs } from "../../kernel/ids.ts";
 import {
-  askAgain,
+  forceResolveAll,
   createPeerList,
   dueNames,
-  learned,
-  newsOf,
-  type PeerNews,
-  setNames,
+  recordResolution,
+  takePeerListUpdate,
+  type PeerListUpdate,
+  setPeerNames,
 } from "../../kernel/peer-list.ts";
 import type { PeerEntry } from "../config/peers-file.ts";
-import type { SystemNames } from "../net/names.ts";
+import type { HostResolver } from "../net/names.ts";
 
 const TICK_MS = 2_000; // Names expire only after minutes, so faster ticks would waste CPU.
-const SOON_MS = 250; // Batches the results of several lookups into one update.
+const BATCH_DELAY_MS = 250; // Batches the results of several lookups into one update.
 
 export type PeerWatch = {
   /** Replaces the list with the current entries of `peers.txt`. */
@@ -22,10 +22,10 @@ export type PeerWatch = {
 };
 
 export type PeerWatchOptions = {
-  readonly names: SystemNames;
+  readonly names: HostResolver;
   /** This server's port, which is the default for entries without a port. */
   readonly port: number;
-  readonly resolved: (news: PeerNews) => void;
+  readonly resolved: (update: PeerListUpdate) => void;
   readonly mono: () => number;
 };
 
@@ -33,22 +33,22 @@ export function createPeerWatch(options: PeerWatchOptions): PeerWatch {
   const list = createPeerList();
   const now = () => options.mono() as MonoMs;
 
-  let soon: NodeJS.Timeout | null = null;
+  let batchTimer: NodeJS.Timeout | null = null;
   let version = options.names.version();
 
   function tick(): void {
-    if (soon !== null) clearTimeout(soon);
-    soon = null;
-    if (options.names.version() !== version) askAgain(list);
+    if (batchTimer !== null) clearTimeout(batchTimer);
+    batchTimer = null;
+    if (options.names.version() !== version) forceResolveAll(list);
     version = options.names.version();
     for (const { text, name } of dueNames(list, now())) {
       options.names.resolve(name, (addresses) => {
-        learned(list, text, addresses, now());
-        soon ??= setTimeout(tick, SOON_MS).unref();
+        recordResolution(list, text, addresses, now());
+        batchTimer ??= setTimeout(tick, BATCH_DELAY_MS).unref();
       });
     }
-    const news = newsOf(list, now());
-    if (news !== null) options.resolved(news);
+    const update = takePeerListUpdate(list, now());
+    if (update !== null) options.resolved(update);
   }
 
   const timer = setInterval(tick, TICK_MS);
@@ -56,7 +56,7 @@ export function createPeerWatch(options: PeerWatchOptions): PeerWatch {
 
   return {
     replace(entries) {
-      setNames(
+      setPeerNames(
         list,
         entries.map(({ text, host, port }) => ({
           text,
@@ -68,7 +68,7 @@ export function createPeerWatch(options: PeerWatchOptions): PeerWatch {
     },
     close() {
       clearInterval(timer);
-      if (soon !== null) clearTimeout(soon);
+      if (batchTimer !== null) clearTimeout(batchTimer);
     },
   };
 }

@@ -3,10 +3,10 @@ import { readdirSync } from "node:fs";
 import { type Metric, printMetrics } from "../../kernel/status.ts";
 import { TextPage } from "../net/page-desk.ts";
 import { memoryBytes } from "../process-stats.ts";
-import { filesMax } from "./open-files.ts";
+import { readOpenFilesLimit } from "./open-files.ts";
 
 const TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8";
-const OPEN_FILES = "/proc/self/fd";
+const PROC_SELF_FD = "/proc/self/fd";
 
 export function metricsPage(metrics: readonly Metric[]): TextPage {
   return new TextPage(TEXT_FORMAT, printMetrics(metrics));
@@ -37,8 +37,8 @@ export function processMetrics(version: string): readonly Metric[] {
       "Start time of the process in seconds since the Unix epoch.",
       Math.round(startedAt),
     ),
-    metric("process_open_fds", "Open file descriptors.", openFiles()),
-    metric("process_max_fds", "Maximum number of open file descriptors.", filesMax()),
+    metric("process_open_fds", "Open file descriptors.", countOpenFiles()),
+    metric("process_max_fds", "Maximum number of open file descriptors.", readOpenFilesLimit()),
   ];
 }
 
@@ -51,9 +51,9 @@ function metric(
   return { name, type: "gauge", help, samples: value == null ? [] : [{ labels, value }] };
 }
 
-function openFiles(): number | null {
+function countOpenFiles(): number | null {
   try {
-    return readdirSync(OPEN_FILES).length;
+    return readdirSync(PROC_SELF_FD).length;
   } catch {
     return null;
   }

@@ -11,12 +11,12 @@
 import { join } from "node:path";
 import type { Security, SecurityMode } from "../../kernel/security.ts";
 import { readCertificate } from "../config/certificate-files.ts";
-import { CLUSTER_KEY, type Found, readClusterKeys } from "../config/cluster-key-file.ts";
-import { type Problem, wholeFile } from "../config/problem.ts";
-import type { SecurityOptions, WantedMode } from "../config/server-file.ts";
-import type { Certificate } from "../trust/certificate.ts";
+import { CLUSTER_KEY_FILE, type LoadResult, readClusterKeys } from "../config/cluster-key-file.ts";
+import { type ConfigProblem, fileProblem } from "../config/problem.ts";
+import type { SecurityOptions, ConfiguredMode } from "../config/server-file.ts";
+import type { TlsCertificate } from "../trust/certificate.ts";
 import type { ClusterKey } from "../trust/cluster-key.ts";
-import type { Trusted } from "../trust/keyring.ts";
+import type { ServerCredentials } from "../trust/keyring.ts";
 
 export type SecuritySources = {
   /** The configuration directory. */
@@ -28,11 +28,11 @@ export type SecuritySources = {
   readonly wall: number;
 };
 
-export type FoundSecurity = {
+export type LoadedSecurity = {
   readonly mode: SecurityMode;
   readonly follows?: true;
-  readonly keys: Found<readonly ClusterKey[]>;
-  readonly certificate: Found<Certificate | null>;
+  readonly keys: LoadResult<readonly ClusterKey[]>;
+  readonly certificate: LoadResult<TlsCertificate | null>;
 };
 
 /** The persisted mode. `following` means mixed until the server has learnt the mode of its peers. */
@@ -41,30 +41,30 @@ export type SavedMode = SecurityMode | "following";
  * The previous mode. `new` is open with no images. `unreadable` is a damaged mode file, which shows only that it was
  * not open.
  */
-export type ModeBefore = SavedMode | "new" | "unreadable";
+export type PreviousMode = SavedMode | "new" | "unreadable";
 
-export function readSecurity(
-  { path, options, isForcedOpen: isOpened, wall }: SecuritySources,
-  before: ModeBefore,
-): FoundSecurity {
-  const nothing = { problems: [], warnings: [] };
-  if (isOpened)
-    return { mode: "open", keys: { value: [], ...nothing }, certificate: { value: null, ...nothing } };
+export function loadSecurity(
+  { path, options, isForcedOpen, wall }: SecuritySources,
+  previous: PreviousMode,
+): LoadedSecurity {
+  const noProblems = { problems: [], warnings: [] };
+  if (isForcedOpen)
+    return { mode: "open", keys: { value: [], ...noProblems }, certificate: { value: null, ...noProblems } };
   const keys = readClusterKeys(path);
   const certificate = readCertificate(path, options.certificate, wall);
   const hasKey = keys.value.length > 0;
-  if (hasKey && options.mode === null && (before === "new" || before === "following"))
+  if (hasKey && options.mode === null && (previous === "new" || previous === "following"))
     return { mode: "mixed", follows: true, keys, certificate };
-  if (hasKey && (before !== "unreadable" || options.mode !== null))
-    return { mode: options.mode ?? (before === "closed" ? "closed" : "mixed"), keys, certificate };
-  const problem = hasKey ? unknownMode(path) : missingKey(path, options.mode, before);
+  if (hasKey && (previous !== "unreadable" || options.mode !== null))
+    return { mode: options.mode ?? (previous === "closed" ? "closed" : "mixed"), keys, certificate };
+  const problem = hasKey ? unknownModeProblem(path) : missingKeyProblem(path, options.mode, previous);
   const problems = keys.problems.length > 0 || problem === null ? keys.problems : [problem];
   const isUnused = options.certificate !== null && problems.length === 0;
   return {
     mode: "open",
     keys: { ...keys, problems },
     certificate: isUnused
-      ? { ...certificate, problems: [], warnings: [unusedCertificate(path)] }
+      ? { ...certificate, problems: [], warnings: [unusedCertificateWarning(path)] }
       : certificate,
   };
 }
@@ -72,38 +72,46 @@ export function readSecurity(
 /**
  * Returns the problems that prevent start-up. Certificate errors do not, because only browsers need the certificate.
  */
-export function problemsOf({ keys }: FoundSecurity): readonly Problem[] {
+export function fatalSecurityProblems({ keys }: LoadedSecurity): readonly ConfigProblem[] {
   return keys.problems;
 }
 
-export function trustedOf({ keys, certificate, ...mode }: FoundSecurity): Trusted {
+export function toCredentials({ keys, certificate, ...mode }: LoadedSecurity): ServerCredentials {
   return { ...mode, keys: keys.value, certificate: certificate.value };
 }
 
 /** Returns the kernel's view of the security settings, which has the key fingerprints but not the keys. */
-export function securityOf({ mode, keys, follows }: Trusted): Security {
+export function toKernelSecurity({ mode, keys, follows }: ServerCredentials): Security {
   return { mode, keys: keys.map(({ id }) => id), ...(follows === true ? { follows } : {}) };
 }
 
-function missingKey(path: string, wanted: WantedMode | null, before: ModeBefore): Problem | null {
-  const file = join(path, CLUSTER_KEY);
-  if (before !== "open" && before !== "new") {
-    const was = before === "unreadable" ? "mixed or closed" : before === "following" ? "mixed" : before;
-    const back = "copy it from another server, or start with --mode open to disable encryption";
-    return wholeFile(file, `no such file, but this server was last in ${was} mode`, back);
+function missingKeyProblem(
+  path: string,
+  configuredMode: ConfiguredMode | null,
+  previous: PreviousMode,
+): ConfigProblem | null {
+  const file = join(path, CLUSTER_KEY_FILE);
+  if (previous !== "open" && previous !== "new") {
+    const was = previous === "unreadable" ? "mixed or closed" : previous === "following" ? "mixed" : previous;
+    const remedy = "copy it from another server, or start with --mode open to disable encryption";
+    return fileProblem(file, `no such file, but this server was last in ${was} mode`, remedy);
   }
-  return wanted === null
+  return configuredMode === null
     ? null
-    : wholeFile(file, `no such file, but server.yaml sets mode: ${wanted}`, FIRST);
+    : fileProblem(file, `no such file, but server.yaml sets mode: ${configuredMode}`, GENERATE_KEY_REMEDY);
 }
 
-const FIRST = "generate a cluster key with `ciruela-server keygen FILE`, or remove the option";
+const GENERATE_KEY_REMEDY = "generate a cluster key with `ciruela-server keygen FILE`, or remove the option";
 
-function unusedCertificate(path: string): Problem {
-  return wholeFile(join(path, CLUSTER_KEY), "no such file, so tls-certificate has no effect", FIRST);
+function unusedCertificateWarning(path: string): ConfigProblem {
+  return fileProblem(
+    join(path, CLUSTER_KEY_FILE),
+    "no such file, so tls-certificate has no effect",
+    GENERATE_KEY_REMEDY,
+  );
 }
 
-function unknownMode(path: string): Problem {
+function unknownModeProblem(path: string): ConfigProblem {
   const what = "mode is not set, and the `mode` file in the database directory is damaged";
-  return wholeFile(join(path, "server.yaml"), what, "add the line mode: mixed or mode: closed");
+  return fileProblem(join(path, "server.yaml"), what, "add the line mode: mixed or mode: closed");
 }

@@ -11,10 +11,10 @@
 import type { Event } from "../../kernel/event.ts";
 import type { Features } from "../../kernel/features/feature.ts";
 import type { Address, MachineId } from "../../kernel/ids.ts";
-import type { FieldsOf } from "../../kernel/log-events.ts";
-import type { PeerNews } from "../../kernel/peer-list.ts";
-import type { Proof } from "../../kernel/security.ts";
-import { type Health, type Metric, narrowedPage } from "../../kernel/status.ts";
+import type { LogFieldsOf } from "../../kernel/log-events.ts";
+import type { PeerListUpdate } from "../../kernel/peer-list.ts";
+import type { AuthProof } from "../../kernel/security.ts";
+import { type Health, type Metric, renderFilteredPage } from "../../kernel/status.ts";
 import { formatAddress, splitAddress } from "../net/address.ts";
 import { createClock } from "../clock.ts";
 import { createDigester } from "../digester.ts";
@@ -23,22 +23,26 @@ import { createHookRunner } from "../hooks/runner.ts";
 import { type HttpServer, openHttpServer } from "../net/http-server.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { Log } from "../log.ts";
-import { createNames } from "../net/names.ts";
-import { type AccessOptions, headersFor } from "../net/access.ts";
-import { createPages } from "../net/pages.ts";
-import type { Machine, Pages, Tracer } from "../port.ts";
+import { createHostResolver } from "../net/names.ts";
+import { type AccessOptions, clusterKeyHeaders } from "../net/access.ts";
+import { createPageClient } from "../net/pages.ts";
+import type { Machine, HttpPort, Tracer } from "../port.ts";
 import { createProcessStats } from "../process-stats.ts";
-import type { ThreadStart } from "../disk/storage-message.ts";
-import { openStorageThreads } from "../disk/storage-threads.ts";
+import type { StorageThreadOptions } from "../disk/storage-message.ts";
+import { openStorageThreadPool } from "../disk/storage-threads.ts";
 import { createSealedDatagrams } from "../net/sealed-datagrams.ts";
 import { openUdp } from "../net/udp.ts";
 import type { SavedChangeLog } from "../page/change-log-file.ts";
-import { createPeoplePages, withPeoplePages, type PeoplePagesOptions } from "../page/pages.ts";
-import { createLongPages, LONG_PAGE_BYTES_MAX } from "../page/long-pages.ts";
-import { createReadElsewhere, type ReadElsewhere } from "../page/read-elsewhere.ts";
-import { createRelay, PAGE_BYTES_MAX, type RelayOptions } from "../page/relay.ts";
+import {
+  createDashboardEndpoints,
+  withDashboardEndpoints,
+  type DashboardEndpointsOptions,
+} from "../page/pages.ts";
+import { createPeerListingCache, LONG_PAGE_BYTES_MAX } from "../page/long-pages.ts";
+import { createRemoteAccessQuery, type RemoteAccessQuery } from "../page/read-elsewhere.ts";
+import { createPeerPoller, OVERVIEW_BYTES_MAX, type PeerPollerOptions } from "../page/relay.ts";
 import { createStatusRelay, type StatusRelayOptions } from "../page/status-relay.ts";
-import { keepCertificate } from "../trust/kept-certificate.ts";
+import { createCertificateStore } from "../trust/kept-certificate.ts";
 import { createKeyring, type Keyring } from "../trust/keyring.ts";
 import { createPeerDialler } from "../trust/peer-dialler.ts";
 import { createVerifier } from "../verifier.ts";
@@ -46,16 +50,16 @@ import { createWebSocketLinks } from "../net/websocket.ts";
 import { createCantalWatch } from "./cantal-watch.ts";
 import { createFileWatch } from "./file-watch.ts";
 import { createMemoryRelease } from "./memory-release.ts";
-import type { LiveFolder, Look } from "./live-folder.ts";
+import type { LiveConfig, ConfigChanges } from "./live-folder.ts";
 import { metricsPage, processMetrics } from "./process-metrics.ts";
 import { securityMetrics } from "./security-metrics.ts";
-import type { TellManager } from "./service-manager.ts";
+import type { ServiceNotifier } from "./service-manager.ts";
 import { createSpaceWatch } from "./space-watch.ts";
 import { createPeerWatch } from "./peer-watch.ts";
 
 const lowerCase = (name: string): string => name.toLowerCase();
 
-const STOP_MS = 4_000; // Shutdown timeout. Remaining work is abandoned and left to crash recovery.
+const SHUTDOWN_TIMEOUT_MS = 4_000; // Shutdown timeout. Remaining work is abandoned and left to crash recovery.
 
 export type ServeOptions = {
   readonly host: string;
@@ -73,19 +77,20 @@ export type ServeOptions = {
   readonly features: Features;
   readonly version: string;
   readonly machine: Machine;
-  readonly storage: ThreadStart & { readonly threads: number };
+  readonly storage: StorageThreadOptions & { readonly threads: number };
   /** Returns the kernel's status page for a path, or null if there is none. */
   readonly page: (path: string) => unknown;
   readonly metrics: () => readonly Metric[];
   /** Returns the response of the health check endpoint at a path, or null if there is none. */
   readonly health: (path: string) => Health | null;
   /** Data sources for the dashboard. */
-  readonly dashboard: Pick<PeoplePagesOptions, "overview" | "paths"> & Pick<RelayOptions, "run" | "lastHeard">;
+  readonly dashboard: Pick<DashboardEndpointsOptions, "overview" | "paths"> &
+    Pick<PeerPollerOptions, "run" | "lastHeard">;
   readonly changeLog: SavedChangeLog;
   /** Reports state changes to systemd. */
-  readonly notifyServiceManager: TellManager;
+  readonly notifyServiceManager: ServiceNotifier;
   readonly db: RootName;
-  readonly files: LiveFolder;
+  readonly files: LiveConfig;
   /** If absent, the server runs in open mode, without TLS. */
   readonly keyring?: Keyring;
   /**
@@ -93,40 +98,40 @@ export type ServeOptions = {
    */
   readonly access?: Pick<AccessOptions, "mayOpen" | "pageFor">;
   /** Returns the query that peers must answer before a user may see a status page, or null if none is needed. */
-  readonly remoteQueryFor?: (proof: Proof, target: string) => Parameters<ReadElsewhere>[0] | null;
+  readonly remoteQueryFor?: (proof: AuthProof, target: string) => Parameters<RemoteAccessQuery>[0] | null;
   /** If absent, the server does not relay status pages for clients. */
   readonly statusRelay?: Pick<StatusRelayOptions, "plan"> & { readonly machine: MachineId };
   /** Returns true if the server at an address is known to support TLS. */
   readonly speaksTls?: (address: Address) => boolean;
   readonly log: Log;
   /** Fields for the `listening` log event. */
-  readonly logFields: Omit<FieldsOf<"listening">, "address">;
+  readonly logFields: Omit<LogFieldsOf<"listening">, "address">;
 };
 
-export type Server = {
+export type RunningServer = {
   /** Requests a clean shutdown. `ended` resolves when it is complete. */
   stop(): void;
   reload(): void;
   /** Resolves when the server has stopped or failed. A failure has already been logged. */
-  readonly ended: Promise<Ending>;
+  readonly ended: Promise<ServerOutcome>;
 };
 
-export type Ending =
+export type ServerOutcome =
   | { readonly kind: "stopped" }
   | { readonly kind: "failed"; readonly code: string; readonly detail: string };
 
 /** Starts the server. Rejects with the operating system's error if the address cannot be bound. */
-export async function serve(options: ServeOptions): Promise<Server> {
+export async function serve(options: ServeOptions): Promise<RunningServer> {
   const { log, machine, host, keyring = createKeyring() } = options;
   let state: "starting" | "running" | "ending" = "starting";
   let http: HttpServer | null = null;
   let isStopping = false;
   let peerAddresses: ReadonlySet<Address> = new Set();
   let peerHosts: ReadonlySet<string> = new Set();
-  const isPeer = (listed: string): boolean => peerHosts.has(listed);
-  let end: ((ending: Ending) => void) | null = null;
-  const ended = new Promise<Ending>((resolve) => {
-    end = resolve;
+  const isPeer = (peerHost: string): boolean => peerHosts.has(peerHost);
+  let resolveEnded: ((outcome: ServerOutcome) => void) | null = null;
+  const ended = new Promise<ServerOutcome>((resolve) => {
+    resolveEnded = resolve;
   });
 
   const udp = await openUdp({
@@ -143,7 +148,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
       if (state !== "ending") udp.send(to, bytes);
     },
   });
-  const storage = await openStorageThreads({
+  const storage = await openStorageThreadPool({
     ...options.storage,
     died(error) {
       throw error; // Crash, because that thread's requests would never complete.
@@ -151,7 +156,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
   });
   const clock = createClock(options.wall);
   const hooks = createHookRunner();
-  const names = createNames({ port: options.port });
+  const names = createHostResolver({ port: options.port });
   const stats = createProcessStats();
   const memory = createMemoryRelease();
   const dialler = createPeerDialler(keyring);
@@ -162,7 +167,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
     isPeer,
     features: options.features,
     dialler,
-    headersFor: (proof) => headersFor(proof, keyring),
+    headersFor: (proof) => clusterKeyHeaders(proof, keyring),
     events: {
       open: (conn, address, side, offer, proof) =>
         feed({ kind: "conn_open", conn, address, side, offer, ...(proof === null ? {} : { proof }) }),
@@ -179,10 +184,10 @@ export async function serve(options: ServeOptions): Promise<Server> {
     hooks,
     verifier,
     names,
-    pages: createPages({ localHost: host, dialler }),
+    pages: createPageClient({ localHost: host, dialler }),
     tracer: traceTo([options.changeLog, log]),
     ready: () => void listen(),
-    settleMode: (mode) => tell({ events: options.files.adoptMode(mode, log), peers: null }),
+    settleMode: (mode) => applyConfigChanges({ events: options.files.adoptMode(mode, log), peers: null }),
     measureSpace: () => space.measure(),
     failed: (code, detail) => void close({ kind: "failed", code, detail }),
     stopped: () => void close({ kind: "stopped" }),
@@ -191,31 +196,33 @@ export async function serve(options: ServeOptions): Promise<Server> {
    * Wraps an HTTP client to use TLS for peers that support it. The kernel makes this choice itself for its own
    * requests.
    */
-  const securely = (pages: Pages): Pages => ({
+  const withTlsChoice = (pages: HttpPort): HttpPort => ({
     get: (address, path, done) => pages.get(address, path, done, options.speaksTls?.(address)),
   });
-  const relay = createRelay({
-    pages: securely(createPages({ localHost: host, bytesMax: PAGE_BYTES_MAX, keepAlive: true, dialler })),
+  const relay = createPeerPoller({
+    pages: withTlsChoice(
+      createPageClient({ localHost: host, bytesMax: OVERVIEW_BYTES_MAX, keepAlive: true, dialler }),
+    ),
     wall: options.wall,
     mono: () => performance.now(),
     run: options.dashboard.run,
     lastHeard: options.dashboard.lastHeard,
   });
-  const longPages = createLongPages({
-    pages: securely(createPages({ localHost: host, bytesMax: LONG_PAGE_BYTES_MAX, dialler })),
+  const longPages = createPeerListingCache({
+    pages: withTlsChoice(createPageClient({ localHost: host, bytesMax: LONG_PAGE_BYTES_MAX, dialler })),
     isListed: (address) => relay.isListed(address),
     mono: () => performance.now(),
   });
-  const askOthers = createReadElsewhere(
-    createPages({ localHost: host, bytesMax: PAGE_BYTES_MAX, dialler }),
+  const queryPeers = createRemoteAccessQuery(
+    createPageClient({ localHost: host, bytesMax: OVERVIEW_BYTES_MAX, dialler }),
     () => performance.now(),
   );
   const readElsewhere: NonNullable<AccessOptions["readElsewhere"]> = (proof, target, done) => {
-    const question = options.remoteQueryFor?.(proof, target) ?? null;
-    if (question === null) done([]);
-    else askOthers(question, done);
+    const query = options.remoteQueryFor?.(proof, target) ?? null;
+    if (query === null) done([]);
+    else queryPeers(query, done);
   };
-  const people = createPeoplePages({
+  const dashboard = createDashboardEndpoints({
     ...options.dashboard,
     changeLog: options.changeLog,
     relay,
@@ -225,10 +232,10 @@ export async function serve(options: ServeOptions): Promise<Server> {
   const cantal = !options.cantal
     ? null
     : createCantalWatch({
-        pages: createPages({ localHost: "0.0.0.0" }),
+        pages: createPageClient({ localHost: "0.0.0.0" }),
         port: options.port,
         mono: () => performance.now(),
-        resolved: listed,
+        resolved: onPeersResolved,
       });
   const peers = options.cantal
     ? null
@@ -236,28 +243,28 @@ export async function serve(options: ServeOptions): Promise<Server> {
         names,
         port: options.port,
         mono: () => performance.now(),
-        resolved: listed,
+        resolved: onPeersResolved,
       });
   const space = createSpaceWatch({
     db: options.db,
     roots: options.files.roots,
-    onMeasured: (places) => feed({ kind: "space", places }),
+    onMeasured: (volumes) => feed({ kind: "space", places: volumes }),
   });
-  let files = createFileWatch(options.files.watchedDirectories(), look);
-  let reloadAsked = false;
+  let files = createFileWatch(options.files.watchedDirectories(), pollConfig);
+  let reloadRequested = false;
   let listedNames: readonly string[] = [];
   let ownNames: ReadonlySet<string> = new Set();
-  const certificate = keepCertificate(options.db, options.wall);
+  const certificate = createCertificateStore(options.db, options.wall);
 
   function feed(event: Event): void {
     if (state !== "ending") driver.feed(event); // Once shutdown has begun, the adapters are closed.
   }
 
-  function look(): void {
-    if (state !== "ending") tell(options.files.poll(log));
+  function pollConfig(): void {
+    if (state !== "ending") applyConfigChanges(options.files.poll(log));
   }
 
-  function tell({ events, peers: entries }: Look): void {
+  function applyConfigChanges({ events, peers: entries }: ConfigChanges): void {
     for (const event of events) feed(event);
     // Measure free space now, because uploads to a new directory are not limited until it is known.
     if (events.some(({ kind }) => kind === "config_changed")) space.measure();
@@ -268,23 +275,23 @@ export async function serve(options: ServeOptions): Promise<Server> {
     ownNames = new Set([...options.names(), ...listedNames].map(lowerCase));
   }
 
-  function listed(news: PeerNews): void {
-    peerAddresses = new Set(news.peers.map(({ address }) => address));
+  function onPeersResolved(update: PeerListUpdate): void {
+    peerAddresses = new Set(update.peers.map(({ address }) => address));
     peerHosts = new Set(Array.from(peerAddresses, (address) => splitAddress(address).host));
-    relay.replace(news.peers);
-    feed({ kind: "peers_resolved", ...news });
+    relay.replace(update.peers);
+    feed({ kind: "peers_resolved", ...update });
   }
 
   /**
    * Reloads the configuration. A reload that is requested during start-up is deferred until the server is listening.
    */
   function reload(): void {
-    reloadAsked = state === "starting";
+    reloadRequested = state === "starting";
     if (state !== "running") return;
     options.notifyServiceManager("reloading");
-    tell(options.files.reload(log));
+    applyConfigChanges(options.files.reload(log));
     files.close();
-    files = createFileWatch(options.files.watchedDirectories(), look);
+    files = createFileWatch(options.files.watchedDirectories(), pollConfig);
     options.notifyServiceManager("ready");
   }
 
@@ -298,11 +305,12 @@ export async function serve(options: ServeOptions): Promise<Server> {
         wall: options.wall,
         isPeer,
         ownNames: () => ownNames,
-        page: (target) => narrowedPage(target, (path) => people.page(path) ?? pageWithStats(path)),
+        page: (target) => renderFilteredPage(target, (path) => dashboard.page(path) ?? pageWithStats(path)),
         health: options.health,
-        document: (target, accept) => people.document(target, accept),
+        document: (target, accept) => dashboard.document(target, accept),
         pageFailed: (path, error) => log.trace("page_failed", { path, error: String(error) }),
-        upgrade: (request, socket, head, heard, proof) => links.upgrade(request, socket, head, heard, proof),
+        upgrade: (request, socket, head, receivedAt, proof) =>
+          links.upgrade(request, socket, head, receivedAt, proof),
         access: { keyring, verifier, readElsewhere, ...options.access },
         certificate,
         ...(options.statusRelay === undefined ? {} : { relay: relayForClients(options.statusRelay) }),
@@ -315,7 +323,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
       state = "running";
       log.trace("listening", { address: opened.address, ...options.logFields });
       options.notifyServiceManager("ready");
-      if (reloadAsked) reload();
+      if (reloadRequested) reload();
     } catch (error) {
       const detail = error instanceof Error ? error.message : String(error);
       log.trace("start_failed", { code: "listen", detail });
@@ -327,9 +335,9 @@ export async function serve(options: ServeOptions): Promise<Server> {
     const limits = { localHost: host, bytesMax: LONG_PAGE_BYTES_MAX };
     const forward = createStatusRelay({
       plan,
-      anonymous: createPages(limits),
+      anonymous: createPageClient(limits),
       // Always use TLS: a delegated request must not fall back to plaintext if the key is removed meanwhile.
-      authenticated: createPages({ ...limits, dialler: { ...dialler, wantsTls: () => true } }),
+      authenticated: createPageClient({ ...limits, dialler: { ...dialler, wantsTls: () => true } }),
       ownAddress: () => http?.address ?? formatAddress(host, options.port),
     });
     return { machine: id, forward };
@@ -337,16 +345,16 @@ export async function serve(options: ServeOptions): Promise<Server> {
 
   function pageWithStats(path: string): unknown {
     if (path === "/metrics") {
-      const ofTls = securityMetrics(keyring.now(), certificate.currentPem());
-      return metricsPage([...options.metrics(), ...ofTls, ...processMetrics(options.version)]);
+      const tlsMetrics = securityMetrics(keyring.now(), certificate.currentPem());
+      return metricsPage([...options.metrics(), ...tlsMetrics, ...processMetrics(options.version)]);
     }
     const page = options.page(path);
-    if (path === "/") return withPeoplePages(page);
+    if (path === "/") return withDashboardEndpoints(page);
     if (path !== "/status/" || typeof page !== "object" || page === null) return page;
     return { ...page, version: options.version, process: stats.process(), threads: stats.threads() };
   }
 
-  async function close(ending: Ending): Promise<void> {
+  async function close(outcome: ServerOutcome): Promise<void> {
     if (state === "ending") return;
     state = "ending";
     files.close();
@@ -360,10 +368,10 @@ export async function serve(options: ServeOptions): Promise<Server> {
     links.closeAll();
     await Promise.all([http?.close(), udp.close(), storage.close(), options.changeLog.save()]);
     clock.close();
-    end?.(ending);
+    resolveEnded?.(outcome);
   }
 
-  look();
+  pollConfig();
   feed({ kind: "wake" });
 
   return {
@@ -375,9 +383,9 @@ export async function serve(options: ServeOptions): Promise<Server> {
       log.trace("stopping", {});
       options.notifyServiceManager("stopping");
       http?.stopListening();
-      const youngMs = links.closeGraceMs();
-      if (youngMs === 0) stopMachine();
-      else setTimeout(stopMachine, youngMs);
+      const graceMs = links.closeGraceMs();
+      if (graceMs === 0) stopMachine();
+      else setTimeout(stopMachine, graceMs);
     },
   };
 
@@ -386,19 +394,19 @@ export async function serve(options: ServeOptions): Promise<Server> {
    * an early close.
    */
   function stopMachine(): void {
-    const cut = setTimeout(() => {
-      log.trace("stop_cut", { after_ms: STOP_MS });
+    const shutdownTimer = setTimeout(() => {
+      log.trace("stop_cut", { after_ms: SHUTDOWN_TIMEOUT_MS });
       void close({ kind: "stopped" });
-    }, STOP_MS);
-    cut.unref();
+    }, SHUTDOWN_TIMEOUT_MS);
+    shutdownTimer.unref();
     feed({ kind: "stop" });
   }
 }
 
 function traceTo(tracers: readonly Tracer[]): Tracer {
   return {
-    trace(mark, fields) {
-      for (const each of tracers) each.trace(mark, fields);
+    trace(traceEvent, fields) {
+      for (const each of tracers) each.trace(traceEvent, fields);
     },
   };
 }

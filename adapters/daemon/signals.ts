@@ -6,16 +6,16 @@
 /** Registers `reload` as the SIGHUP handler, and calls it at once if a SIGHUP has already arrived. */
 export type OnHangup = (reload: () => void) => void;
 
-export function keepSignals(): OnHangup {
+export function installEarlySignalHandlers(): OnHangup {
   let reload: (() => void) | null = null;
-  let wasAsked = false;
+  let wasSignalled = false;
   process.on("SIGHUP", () => {
-    wasAsked = true;
+    wasSignalled = true;
     reload?.();
   });
   for (const signal of ["SIGUSR1", "SIGUSR2"] as const) process.on(signal, () => {});
   return (run) => {
     reload = run;
-    if (wasAsked) run();
+    if (wasSignalled) run();
   };
 }

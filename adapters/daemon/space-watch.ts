@@ -3,61 +3,67 @@
  * a disk may hang.
  */
 import { constants, open, readFile, realpath, stat, statfs } from "node:fs/promises";
-import type { Space } from "../../kernel/event.ts";
+import type { DiskSpace } from "../../kernel/event.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import { type Mount, MOUNT_TABLE, mountPointsBelow, parseMountTable } from "../disk/mount-table.ts";
-import { deviceName, refusalBy, refusalOf, refusalOfStopped, stoppedDevices } from "../disk/refusal.ts";
+import {
+  deviceName,
+  writeRefusalFromError,
+  checkWritable,
+  emergencyReadOnlyRefusal,
+  emergencyReadOnlyDevices,
+} from "../disk/refusal.ts";
 import { createFreezeWatch, type FreezeWatch } from "./freeze-watch.ts";
 
-const AGAIN_MS = 5_000; // At 100 MB/s, twice the disk reserve is written between two polls.
+const POLL_INTERVAL_MS = 5_000; // At 100 MB/s, twice the disk reserve is written between two polls.
 
 export type SpaceWatchOptions = {
   readonly db: RootName;
   readonly roots: () => readonly RootName[];
-  readonly onMeasured: (places: readonly Space[]) => void;
+  readonly onMeasured: (volumes: readonly DiskSpace[]) => void;
   readonly freeze?: FreezeWatch;
 };
 
 export function createSpaceWatch({
   db,
   roots,
-  onMeasured: found,
+  onMeasured,
   freeze = createFreezeWatch(() => performance.now()),
 }: SpaceWatchOptions): { measure(): void; close(): void } {
-  let looking = false;
+  let isPolling = false;
   let closed = false;
 
-  let last: readonly Space[] = [];
+  let last: readonly DiskSpace[] = [];
 
-  function withFrozen(place: Space): Space {
-    const [device] = place.identity?.split(":") ?? [];
-    return device !== undefined && freeze.isFrozen(device, place.root ?? db)
-      ? { ...place, isFrozen: true }
-      : place;
+  function withFrozen(volume: DiskSpace): DiskSpace {
+    const [device] = volume.identity?.split(":") ?? [];
+    return device !== undefined && freeze.isFrozen(device, volume.root ?? db)
+      ? { ...volume, isFrozen: true }
+      : volume;
   }
 
-  async function look(): Promise<void> {
-    if (looking) {
+  async function poll(): Promise<void> {
+    if (isPolling) {
       // The previous poll is still blocked, for example on a lost network disk. Report any frozen disk from its last
       // result.
-      const places = last.map(withFrozen);
-      return places.some(({ isFrozen }) => isFrozen) ? found(places) : undefined;
+      const volumes = last.map(withFrozen);
+      return volumes.some(({ isFrozen }) => isFrozen) ? onMeasured(volumes) : undefined;
     }
-    looking = true;
-    const wanted = [null, ...new Set(roots())];
-    const stopped = await stoppedDevices();
+    isPolling = true;
+    const directories = [null, ...new Set(roots())];
+    const stopped = await emergencyReadOnlyDevices();
     const table = parseMountTable(await readFile(MOUNT_TABLE, "latin1").catch(() => ""));
-    last = await Promise.all(wanted.map((root) => placeOf(root, root ?? db, stopped, table)));
-    looking = false;
-    if (!closed) found(last.map(withFrozen));
+    last = await Promise.all(directories.map((root) => measureVolume(root, root ?? db, stopped, table)));
+    isPolling = false;
+    if (!closed) onMeasured(last.map(withFrozen));
   }
 
-  const timer = setInterval(() => void look(), AGAIN_MS);
+  const timer = setInterval(() => void poll(), POLL_INTERVAL_MS);
   timer.unref();
-  void look();
+  void poll();
   return {
-    measure: () => void look(),
+    measure: () => void poll(),
     close() {
       closed = true;
       clearInterval(timer);
@@ -65,28 +71,28 @@ export function createSpaceWatch({
   };
 }
 
-async function placeOf(
+async function measureVolume(
   root: RootName | null,
   path: string,
   stopped: ReadonlySet<string>,
   table: readonly Mount[],
-): Promise<Space> {
+): Promise<DiskSpace> {
   try {
     const { bsize, blocks, bavail } = await statfs(path);
     const { dev, ino } = await stat(path, { bigint: true });
     const isStopped = stopped.has(deviceName(dev));
-    const refusal = isStopped ? refusalOfStopped() : await refusalOf(path);
-    const room = { totalBytes: blocks * bsize, freeBytes: bavail * bsize };
+    const refusal = isStopped ? emergencyReadOnlyRefusal() : await checkWritable(path);
+    const space = { totalBytes: blocks * bsize, freeBytes: bavail * bsize };
     const mounts = root === null ? [] : await mountPointsAt(path, table).catch(() => []);
     return {
       root,
-      ...room,
+      ...space,
       identity: `${dev}:${ino}`,
       ...(refusal === null ? {} : { refusal }),
       ...(mounts.length === 0 ? {} : { mounts }),
     };
   } catch (error) {
-    return { root, totalBytes: 0, freeBytes: 0, refusal: refusalBy(error) };
+    return { root, totalBytes: 0, freeBytes: 0, refusal: writeRefusalFromError(error) };
   }
 }
 

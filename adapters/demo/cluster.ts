@@ -16,7 +16,7 @@ const CLIENT = fileURLToPath(new URL("../cli/main.js", import.meta.url));
 const START_MS_MAX = 60_000;
 const STOP_MS_MAX = 6_000;
 
-export type Cluster = {
+export type DemoCluster = {
   readonly directory: string;
   readonly port: number;
   readonly keyFile: string;
@@ -30,20 +30,20 @@ export type Cluster = {
   close(): Promise<void>;
 };
 
-export async function createCluster(servers: number): Promise<Cluster> {
-  const folder = mkdtempSync(join(tmpdir(), "ciruela-demo-"));
+export async function createDemoCluster(servers: number): Promise<DemoCluster> {
+  const directory = mkdtempSync(join(tmpdir(), "ciruela-demo-"));
   const port = await freePort(servers);
   const keys = newKeyPair("demonstration");
-  const keyFile = join(folder, "key");
+  const keyFile = join(directory, "key");
   writeFileSync(keyFile, keys.private, { mode: 0o600 });
   const processes = new Map<number, ChildProcess>();
   const addressOf = (number: number) => `127.0.0.${number}`;
-  const siteOf = (number: number) => join(folder, `server-${number}`, "site");
+  const siteOf = (number: number) => join(directory, `server-${number}`, "site");
 
   function configure(number: number): string {
-    const own = join(folder, `server-${number}`);
-    const config = join(own, "config");
-    for (const each of [join(config, "configs"), join(own, "db"), siteOf(number)])
+    const serverDirectory = join(directory, `server-${number}`);
+    const config = join(serverDirectory, "config");
+    for (const each of [join(config, "configs"), join(serverDirectory, "db"), siteOf(number)])
       mkdirSync(each, { recursive: true });
     writeFileSync(join(config, "master.key"), `${keys.public}\n`);
     // No server lists the fourth one. It catches up anyway, because it lists the others.
@@ -53,12 +53,12 @@ export async function createCluster(servers: number): Promise<Cluster> {
       join(config, "configs", "site.yaml"),
       `directory: ${JSON.stringify(siteOf(number))}\nappend-only: false\nnum-levels: 1\n`,
     );
-    return own;
+    return serverDirectory;
   }
 
   async function start(number: number): Promise<void> {
-    const own = configure(number);
-    const args = [SERVER, "-c", join(own, "config"), "--db-dir", join(own, "db")];
+    const serverDirectory = configure(number);
+    const args = [SERVER, "-c", join(serverDirectory, "config"), "--db-dir", join(serverDirectory, "db")];
     args.push("--host", addressOf(number), "--port", String(port));
     args.push(
       "--override-machine-id",
@@ -68,21 +68,21 @@ export async function createCluster(servers: number): Promise<Cluster> {
     );
     const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe"] });
     processes.set(number, child);
-    let said = "";
+    let stderrTail = "";
     child.stderr?.on("data", (data: Buffer) => {
-      said = (said + data.toString()).slice(-4096);
+      stderrTail = (stderrTail + data.toString()).slice(-4096);
     });
     const deadline = performance.now() + START_MS_MAX;
-    while (!(await answers(addressOf(number), port))) {
+    while (!(await acceptsConnections(addressOf(number), port))) {
       if (child.exitCode !== null)
-        throw new Error(`server ${number} exited with status ${child.exitCode}:\n${said}`);
-      if (performance.now() > deadline) throw new Error(`server ${number} is not responding:\n${said}`);
+        throw new Error(`server ${number} exited with status ${child.exitCode}:\n${stderrTail}`);
+      if (performance.now() > deadline) throw new Error(`server ${number} is not responding:\n${stderrTail}`);
       await pause(20);
     }
   }
 
   return {
-    directory: folder,
+    directory,
     port,
     keyFile,
     start,
@@ -98,23 +98,23 @@ export async function createCluster(servers: number): Promise<Cluster> {
       });
     },
     async status(number) {
-      const answer = await fetch(`http://${addressOf(number)}:${port}/status/`);
-      return answer.json();
+      const response = await fetch(`http://${addressOf(number)}:${port}/status/`);
+      return response.json();
     },
     async close() {
-      await Promise.all([...processes.values()].map(endOf));
-      removeRecursively(folder);
+      await Promise.all([...processes.values()].map(stopProcess));
+      removeRecursively(directory);
     },
   };
 }
 
-async function endOf(child: ChildProcess): Promise<void> {
+async function stopProcess(child: ChildProcess): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
   const ended = new Promise<void>((done) => child.once("exit", () => done()));
   child.kill("SIGTERM");
-  const late = setTimeout(() => child.kill("SIGKILL"), STOP_MS_MAX);
+  const killTimer = setTimeout(() => child.kill("SIGKILL"), STOP_MS_MAX);
   await ended;
-  clearTimeout(late);
+  clearTimeout(killTimer);
 }
 
 export function pause(ms: number): Promise<void> {
@@ -123,7 +123,7 @@ export function pause(ms: number): Promise<void> {
   });
 }
 
-function answers(host: string, port: number): Promise<boolean> {
+function acceptsConnections(host: string, port: number): Promise<boolean> {
   return new Promise((done) => {
     const socket = connect({ host, port });
     socket.once("connect", () => {

@@ -6,9 +6,9 @@ import { createHash } from "node:crypto";
 import { lstatSync, readFileSync, readdirSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 
-export type Tree = { readonly digest: string; readonly files: number; readonly bytes: number };
+export type TreeDigest = { readonly digest: string; readonly files: number; readonly bytes: number };
 
-export function readTree(root: string): Tree {
+export function digestTree(root: string): TreeDigest {
   const hash = createHash("sha256");
   let files = 0;
   let bytes = 0;

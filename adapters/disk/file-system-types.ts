@@ -1,13 +1,13 @@
 /** The statfs(2) magic numbers that we need in order to decide whether a file system's timestamps can be trusted. */
 
 /** Magic number of overlayfs, where a directory has the timestamps of one layer but the entries of all layers. */
-export const OVERLAY = 0x794c7630;
+export const OVERLAYFS_MAGIC = 0x794c7630;
 
 /**
  * File systems whose timestamps and inode numbers are assigned locally: ext2 to ext4, XFS, Btrfs, F2FS, ZFS, bcachefs,
  * tmpfs and overlayfs.
  */
-export const LOCAL: ReadonlySet<number> = new Set([
+export const LOCAL_FILE_SYSTEM_TYPES: ReadonlySet<number> = new Set([
   0xef53,
   0x58465342,
   0x9123683e,
@@ -15,5 +15,5 @@ export const LOCAL: ReadonlySet<number> = new Set([
   0x2fc12fc1,
   0xca451a4e,
   0x01021994,
-  OVERLAY,
+  OVERLAYFS_MAGIC,
 ]);

@@ -7,7 +7,7 @@
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
 import { unreachable } from "../../kernel/assert.ts";
-import { type HashName, SUM_BYTES } from "../../kernel/index/packed.ts";
+import { type HashName, WEAK_CHECKSUM_BYTES } from "../../kernel/index/packed.ts";
 import {
   type FileName,
   type FileSystem,
@@ -22,14 +22,14 @@ import { createBlake2b } from "../blake2b.ts";
 import { closeQuietly, osErrorName } from "../os-error.ts";
 import { codeOfErrno } from "./errno.ts";
 import * as libc from "./libc.ts";
-import { createManyFiles } from "./many-files.ts";
+import { createBatchCallHandler } from "./many-files.ts";
 import { createMountGuard, type MountGuard } from "./mount-guard.ts";
 import { mountPointsBelow } from "./mount-table.ts";
 import { createOpenFiles } from "./open-files.ts";
-import { last, statAt, statOpen } from "./stat.ts";
-import { checkWritten, syncFileSystem } from "./sync-file-system.ts";
-import { createWatches, WATCHES_BYTES } from "./watches.ts";
-import { createFinder, sumsOf } from "./weak-sums.ts";
+import { lastStat, statAt, statOpen } from "./stat.ts";
+import { checkWriteBack, syncFileSystem } from "./sync-file-system.ts";
+import { createSyncWatches, SYNC_WATCH_TABLE_BYTES } from "./watches.ts";
+import { createBlockFinder, computeWeakChecksums } from "./weak-sums.ts";
 
 const { O_CLOEXEC, O_NOFOLLOW, O_DIRECTORY, O_NONBLOCK, O_RDONLY, O_RDWR, O_CREAT, O_EXCL } = {
   ...fs.constants,
@@ -48,44 +48,44 @@ export type RealFileSystem = FileSystem & {
   onIdle(): void;
 };
 
-type Named = { readonly handle: Handle; readonly dev: bigint; readonly ino: bigint };
+type OpenRoot = { readonly handle: Handle; readonly dev: bigint; readonly ino: bigint };
 
 /**
- * @param watched  `WATCHES_BYTES` of zeroed memory, shared by all threads of one storage pool
+ * @param watchMemory  `SYNC_WATCH_TABLE_BYTES` of zeroed memory, shared by all threads of one storage pool
  * @param onRead   called with the buffer that each `read` allocates
  */
 export async function createFileSystem(
-  watched: ArrayBuffer | SharedArrayBuffer = new ArrayBuffer(WATCHES_BYTES),
+  watchMemory: ArrayBuffer | SharedArrayBuffer = new ArrayBuffer(SYNC_WATCH_TABLE_BYTES),
   onRead: (buffer: ArrayBuffer) => void = () => {},
   guard: MountGuard = createMountGuard(),
 ): Promise<RealFileSystem> {
   const blake2b = await createBlake2b();
-  const roots = new Map<RootName, Handle>();
-  const named = new Map<RootName, Named>();
-  const unnamed: Handle[] = [];
-  const watches = createWatches(watched);
+  const pinnedRoots = new Map<RootName, Handle>();
+  const unpinnedRoots = new Map<RootName, OpenRoot>();
+  const staleHandles: Handle[] = [];
+  const syncWatches = createSyncWatches(watchMemory);
   const buffer = Buffer.alloc(DIGEST_BUFFER_BYTES);
-  const find = createFinder();
-  let searched = Buffer.alloc(0);
-  const manyFiles = createManyFiles(blake2b, buffer, guard);
+  const find = createBlockFinder();
+  let searchBuffer = Buffer.alloc(0);
+  const manyFiles = createBatchCallHandler(blake2b, buffer, guard);
   const files = createOpenFiles(guard);
 
   function digest(algorithm: HashName, bytes: Uint8Array): Uint8Array {
     if (algorithm === "sha512/256") return createHash("sha512-256").update(bytes).digest();
-    const made = new Uint8Array(DIGEST_BYTES);
-    blake2b(bytes, made, 0);
-    return made;
+    const hash = new Uint8Array(DIGEST_BYTES);
+    blake2b(bytes, hash, 0);
+    return hash;
   }
 
   function digestBlocks(handle: number, offset: number, length: number, blockBytes: number): Uint8Array {
     const hashes = new Uint8Array(Math.ceil(length / blockBytes) * DIGEST_BYTES);
     // Read a whole number of blocks at a time: as many as fit in the buffer.
-    const atOnce = Math.max(1, Math.floor(buffer.length / blockBytes)) * blockBytes;
-    const into = atOnce <= buffer.length ? buffer : Buffer.alloc(atOnce);
-    for (let at = 0, block = 0; at < length; at += atOnce) {
-      const wanted = Math.min(atOnce, length - at);
-      const got = readFully(handle, into, wanted, offset + at);
-      if (got < wanted) throw new libc.ErrnoError("EIO"); // The file was truncated while we were reading it.
+    const chunkBytes = Math.max(1, Math.floor(buffer.length / blockBytes)) * blockBytes;
+    const into = chunkBytes <= buffer.length ? buffer : Buffer.alloc(chunkBytes);
+    for (let at = 0, block = 0; at < length; at += chunkBytes) {
+      const wanted = Math.min(chunkBytes, length - at);
+      const bytesRead = readFully(handle, into, wanted, offset + at);
+      if (bytesRead < wanted) throw new libc.ErrnoError("EIO"); // The file was truncated while we were reading it.
       for (let start = 0; start < wanted; start += blockBytes, block++) {
         const bytes = into.subarray(start, Math.min(start + blockBytes, wanted));
         blake2b(bytes, hashes, block * DIGEST_BYTES);
@@ -94,13 +94,18 @@ export async function createFileSystem(
     return hashes;
   }
 
-  function sumBlocks(handle: number, offset: number, length: number, blockBytes: number): Uint8Array {
-    const sums = new Uint8Array(Math.ceil(length / blockBytes) * SUM_BYTES);
-    const atOnce = Math.floor(buffer.length / blockBytes) * blockBytes;
-    for (let at = 0; at < length; at += atOnce) {
-      const wanted = Math.min(atOnce, length - at);
+  function checksumBlocks(handle: number, offset: number, length: number, blockBytes: number): Uint8Array {
+    const sums = new Uint8Array(Math.ceil(length / blockBytes) * WEAK_CHECKSUM_BYTES);
+    const chunkBytes = Math.floor(buffer.length / blockBytes) * blockBytes;
+    for (let at = 0; at < length; at += chunkBytes) {
+      const wanted = Math.min(chunkBytes, length - at);
       if (readFully(handle, buffer, wanted, offset + at) < wanted) throw new libc.ErrnoError("EIO");
-      sumsOf(buffer.subarray(0, wanted), blockBytes, sums, (at / blockBytes) * SUM_BYTES);
+      computeWeakChecksums(
+        buffer.subarray(0, wanted),
+        blockBytes,
+        sums,
+        (at / blockBytes) * WEAK_CHECKSUM_BYTES,
+      );
     }
     return sums;
   }
@@ -108,46 +113,46 @@ export async function createFileSystem(
   function findBlock(call: Extract<FsCall, { call: "find_block" }>): FsValue {
     const { handle, offset, length, blockBytes, sums, wanted } = call;
     const bytes = length + blockBytes - 1;
-    if (searched.length < bytes) searched = Buffer.alloc(bytes);
-    const got = readFully(handle, searched, bytes, offset);
-    const found = find(searched.subarray(0, got), blockBytes, sums, wanted);
+    if (searchBuffer.length < bytes) searchBuffer = Buffer.alloc(bytes);
+    const bytesRead = readFully(handle, searchBuffer, bytes, offset);
+    const found = find(searchBuffer.subarray(0, bytesRead), blockBytes, sums, wanted);
     return found === null ? undefined : { offset: offset + found.offset, block: found.block };
   }
 
   function root(name: RootName): Handle {
-    const known = roots.get(name);
-    if (known !== undefined) return known;
+    const cached = pinnedRoots.get(name);
+    if (cached !== undefined) return cached;
     const handle = openRoot(name);
-    roots.set(name, handle);
+    pinnedRoots.set(name, handle);
     files.addRoot(handle, name, false);
     return handle;
   }
 
   function unpinIfReplaced(name: RootName): void {
-    const handle = roots.get(name);
+    const handle = pinnedRoots.get(name);
     if (handle === undefined) return;
     const [pinned, current] = [fs.fstatSync(handle, { bigint: true }), fs.statSync(name, { bigint: true })];
     if (pinned.dev === current.dev && pinned.ino === current.ino) return;
-    unnamed.push(handle); // Running storage routines may still use the old handle.
-    roots.delete(name);
+    staleHandles.push(handle); // Running storage routines may still use the old handle.
+    pinnedRoots.delete(name);
   }
 
   /**
    * Returns a handle for the directory that is at `name` now. Comparing inode numbers is safe, because our open handle
    * prevents their reuse.
    */
-  function rootNow(name: RootName): Handle {
-    const before = named.get(name);
-    if (before !== undefined) {
+  function currentRoot(name: RootName): Handle {
+    const previous = unpinnedRoots.get(name);
+    if (previous !== undefined) {
       const { dev, ino } = fs.statSync(name, { bigint: true });
-      if (dev === before.dev && ino === before.ino) return before.handle;
+      if (dev === previous.dev && ino === previous.ino) return previous.handle;
     }
-    const opened = openNamed(name);
-    if (before !== undefined) {
-      unnamed.push(before.handle); // Routines that started in the old directory also finish in it.
-      watches.closeAll();
+    const opened = openRootWithIdentity(name);
+    if (previous !== undefined) {
+      staleHandles.push(previous.handle); // Routines that started in the old directory also finish in it.
+      syncWatches.closeAll();
     }
-    named.set(name, opened);
+    unpinnedRoots.set(name, opened);
     files.addRoot(opened.handle, name, true);
     return opened.handle;
   }
@@ -155,11 +160,11 @@ export async function createFileSystem(
   function perform(call: FsCall): FsValue {
     // Most opens are followed by a `stat`. It reuses the status that the mount guard has read, so the guard adds no system call.
     if (call.call !== "check_written" && files.takeFreshStatus(call.call === "stat" ? call.handle : null))
-      return last.status();
+      return lastStat.status();
     switch (call.call) {
       case "root":
         if (call.repins === true) unpinIfReplaced(call.root);
-        return call.isPinned ? root(call.root) : rootNow(call.root);
+        return call.isPinned ? root(call.root) : currentRoot(call.root);
       case "open_directory":
         return files.open(call, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) as Handle;
       case "open_file":
@@ -179,7 +184,7 @@ export async function createFileSystem(
       case "stat_name":
         return statAt(call.dir, call.name);
       case "list":
-        return listOf(call.dir);
+        return listDirectory(call.dir);
       case "list_mounts":
         return mountPointsBelow(call.dir) as readonly ByteString[];
       case "read": {
@@ -200,11 +205,11 @@ export async function createFileSystem(
       case "sync_file_system":
         return syncFileSystem(call.dir);
       case "watch":
-        return watches.add(call.dir);
+        return syncWatches.add(call.dir);
       case "take_watch":
-        return watches.take(call.dir);
+        return syncWatches.take(call.dir);
       case "check_written":
-        return checkWritten(call.handle);
+        return checkWriteBack(call.handle);
       case "make_directory":
         return makeDirectoryAt(call.dir, call.name);
       case "link":
@@ -226,7 +231,7 @@ export async function createFileSystem(
       case "digest_blocks":
         return digestBlocks(call.handle, call.offset, call.length, call.blockBytes);
       case "sum_blocks":
-        return sumBlocks(call.handle, call.offset, call.length, call.blockBytes);
+        return checksumBlocks(call.handle, call.offset, call.length, call.blockBytes);
       case "find_block":
         return findBlock(call);
       case "digest":
@@ -253,7 +258,7 @@ export async function createFileSystem(
       }
     },
     onIdle() {
-      for (const handle of unnamed.splice(0)) {
+      for (const handle of staleHandles.splice(0)) {
         files.forget(handle);
         closeQuietly(handle);
       }
@@ -265,7 +270,7 @@ function openRoot(name: RootName): Handle {
   return fs.openSync(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC) as Handle;
 }
 
-function openNamed(name: RootName): Named {
+function openRootWithIdentity(name: RootName): OpenRoot {
   const handle = openRoot(name);
   try {
     const { dev, ino } = fs.fstatSync(handle, { bigint: true });
@@ -299,20 +304,20 @@ function makeDirectoryAt(dir: number, name: FileName): void {
   }
 }
 
-function listOf(dir: number): readonly FileName[] {
+function listDirectory(dir: number): readonly FileName[] {
   // Latin-1 maps each byte to one character.
   const names = fs.readdirSync(`/proc/self/fd/${dir}`, { encoding: "latin1" });
   return (names as FileName[]).toSorted((a, b) => (a < b ? -1 : 1));
 }
 
 function readFully(fd: number, into: Buffer, length: number, offset: number): number {
-  let got = 0;
-  while (got < length) {
-    const count = fs.readSync(fd, into, got, length - got, offset + got);
+  let bytesRead = 0;
+  while (bytesRead < length) {
+    const count = fs.readSync(fd, into, bytesRead, length - bytesRead, offset + bytesRead);
     if (count === 0) break;
-    got += count;
+    bytesRead += count;
   }
-  return got;
+  return bytesRead;
 }
 
 function writeFully(fd: number, bytes: Uint8Array, offset: number): void {

@@ -7,10 +7,10 @@
  */
 import type { ImageId } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
-import type { Parsed } from "../../kernel/storage/parsed-indexes.ts";
-import { rowOf } from "../../kernel/storage/program.ts";
+import type { CachedIndex } from "../../kernel/storage/parsed-indexes.ts";
+import { requestSpecOf } from "../../kernel/storage/program.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
-import { free } from "../net/own-frame.ts";
+import { freeBuffer } from "../net/own-frame.ts";
 
 /**
  * Memory limit for indexes cached for the next update: enough for 500,000 small files, or two versions of half that
@@ -18,51 +18,51 @@ import { free } from "../net/own-frame.ts";
  */
 const RECENT_INDEX_BYTES_MAX = 32 * 1024 * 1024;
 
-export type LentIndexes = {
+export type SharedIndexCache = {
   /** Adds an index that a storage thread has parsed. */
-  add(from: Parsed): void;
+  add(parsed: CachedIndex): void;
   /** Returns the cached indexes that a request may read. */
-  forRequest(request: DiskRequest): readonly Parsed[];
+  forRequest(request: DiskRequest): readonly CachedIndex[];
 };
 
-type Kept = Omit<Parsed, "index"> & { readonly index: WeakRef<PackedIndex> };
+type SharedIndexEntry = Omit<CachedIndex, "index"> & { readonly index: WeakRef<PackedIndex> };
 
-export function createLentIndexes(recentBytesMax = RECENT_INDEX_BYTES_MAX): LentIndexes {
-  const kept = new Map<ImageId, Kept>();
+export function createSharedIndexCache(recentBytesMax = RECENT_INDEX_BYTES_MAX): SharedIndexCache {
+  const cached = new Map<ImageId, SharedIndexEntry>();
   /** Strong references in LRU order, with the most recently used index last. */
   const recent = new Map<ImageId, PackedIndex>();
 
-  function remember(index: PackedIndex): void {
-    if (bytesOf(index) > recentBytesMax) return;
+  function markRecentlyUsed(index: PackedIndex): void {
+    if (indexSizeBytes(index) > recentBytesMax) return;
     recent.delete(index.image);
     recent.set(index.image, index);
     let bytes = 0;
-    for (const each of recent.values()) bytes += bytesOf(each);
+    for (const each of recent.values()) bytes += indexSizeBytes(each);
     for (const [image, each] of recent) {
       if (bytes <= recentBytesMax) return;
       recent.delete(image);
-      bytes -= bytesOf(each);
+      bytes -= indexSizeBytes(each);
     }
   }
 
   return {
-    add(from) {
-      for (const [image, each] of kept) if (each.index.deref() === undefined) kept.delete(image);
-      kept.set(from.index.image, { ...from, index: new WeakRef(from.index) });
+    add(parsed) {
+      for (const [image, each] of cached) if (each.index.deref() === undefined) cached.delete(image);
+      cached.set(parsed.index.image, { ...parsed, index: new WeakRef(parsed.index) });
       // The previous version's index is needed until this version is committed, but the index before that can be
       // evicted.
-      const before = from.since === undefined ? undefined : kept.get(from.since.image)?.since?.image;
-      if (before !== undefined) recent.delete(before);
-      remember(from.index);
+      const obsolete = parsed.since === undefined ? undefined : cached.get(parsed.since.image)?.since?.image;
+      if (obsolete !== undefined) recent.delete(obsolete);
+      markRecentlyUsed(parsed.index);
     },
     forRequest(request) {
-      if (kept.size === 0) return [];
+      if (cached.size === 0) return [];
       if (request.kind === "drop_index") recent.delete(request.image);
-      return (rowOf(request).indexes?.(request) ?? []).flatMap((image) => {
-        const found = typeof image === "string" ? kept.get(image) : undefined;
+      return (requestSpecOf(request).indexes?.(request) ?? []).flatMap((image) => {
+        const found = typeof image === "string" ? cached.get(image) : undefined;
         const index = found?.index.deref();
         if (found === undefined || index === undefined) return [];
-        remember(index);
+        markRecentlyUsed(index);
         return [{ ...found, index }];
       });
     },
@@ -71,30 +71,33 @@ export function createLentIndexes(recentBytesMax = RECENT_INDEX_BYTES_MAX): Lent
 
 /** Moves an index into shared memory. Each array is freed right after it is copied, which keeps peak memory low. */
 export function shareIndex(index: PackedIndex): PackedIndex {
-  const members = Object.entries(index).map(([name, member]) => [name, shareArray(member)]);
-  return Object.fromEntries(members) as PackedIndex;
+  const fields = Object.entries(index).map(([name, field]) => [name, shareArray(field)]);
+  return Object.fromEntries(fields) as PackedIndex;
 }
 
-function shareArray(member: unknown): unknown {
-  if (member instanceof Uint8Array) return copyOf(member, Uint8Array);
-  if (member instanceof Uint32Array) return copyOf(member, Uint32Array);
-  return member instanceof Float64Array ? copyOf(member, Float64Array) : member;
+function shareArray(field: unknown): unknown {
+  if (field instanceof Uint8Array) return moveToSharedMemory(field, Uint8Array);
+  if (field instanceof Uint32Array) return moveToSharedMemory(field, Uint32Array);
+  return field instanceof Float64Array ? moveToSharedMemory(field, Float64Array) : field;
 }
 
-type Numbers = Uint8Array | Uint32Array | Float64Array;
+type NumberArray = Uint8Array | Uint32Array | Float64Array;
 
-function copyOf(array: Numbers, type: new (buffer: SharedArrayBuffer) => Numbers): Numbers {
+function moveToSharedMemory(
+  array: NumberArray,
+  type: new (buffer: SharedArrayBuffer) => NumberArray,
+): NumberArray {
   if (!(array.buffer instanceof ArrayBuffer)) return array; // The array is already in shared memory.
   const shared = new type(new SharedArrayBuffer(array.byteLength));
   shared.set(array);
-  if (array.byteLength === array.buffer.byteLength) free(array.buffer);
+  if (array.byteLength === array.buffer.byteLength) freeBuffer(array.buffer);
   return shared;
 }
 
 /** Returns the total size of an index's typed arrays in bytes. */
-export function bytesOf(index: PackedIndex): number {
+export function indexSizeBytes(index: PackedIndex): number {
   return Object.values(index).reduce<number>(
-    (sum, member) => sum + (ArrayBuffer.isView(member) ? member.byteLength : 0),
+    (sum, field) => sum + (ArrayBuffer.isView(field) ? field.byteLength : 0),
     0,
   );
 }

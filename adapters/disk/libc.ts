@@ -32,16 +32,16 @@ export function cString(bytes: string): Buffer {
  * Scratch buffer for one path component, overwritten by each call. Allocating a buffer per call would take longer than
  * most of these system calls.
  */
-const NAME = Buffer.alloc(NAME_BYTES_MAX + 1);
-function nameOf(bytes: string): Buffer {
+const NAME_BUFFER = Buffer.alloc(NAME_BYTES_MAX + 1);
+function encodeName(bytes: string): Buffer {
   if (bytes.length > NAME_BYTES_MAX) return cString(bytes); // Let the operating system reject the overlong name.
   // For short names, a loop is faster than a call into native code.
-  for (let at = 0; at < bytes.length; at++) NAME[at] = bytes.charCodeAt(at);
-  NAME[bytes.length] = 0;
-  return NAME;
+  for (let at = 0; at < bytes.length; at++) NAME_BUFFER[at] = bytes.charCodeAt(at);
+  NAME_BUFFER[bytes.length] = 0;
+  return NAME_BUFFER;
 }
 
-function checked(result: number): number {
+function checkResult(result: number): number {
   if (result >= 0) return result;
   throw new ErrnoError(errnoName(koffi.errno()));
 }
@@ -76,47 +76,47 @@ const inetPtonC = libc.func("int inet_pton(int family, uint8_t *text, uint8_t *i
 const inetNtopC = libc.func("void *inet_ntop(int family, uint8_t *address, uint8_t *into, uint32_t length)");
 
 export function openat(dir: number, name: string, flags: number, mode: number): number {
-  return checked(openatC(dir, nameOf(name), flags, mode));
+  return checkResult(openatC(dir, encodeName(name), flags, mode));
 }
 export function mkdirat(dir: number, name: string, mode: number): void {
-  checked(mkdiratC(dir, cString(name), mode));
+  checkResult(mkdiratC(dir, cString(name), mode));
 }
 /**
  * Creates a hard link to an open file. Before Linux 6.10, AT_EMPTY_PATH needs a capability and fails with ENOENT
  * without it. The fallback goes through /proc and takes twice as long.
  */
 export function linkDescriptor(fd: number, dir: number, name: string): void {
-  if (linkatC(fd, NO_NAME, dir, nameOf(name), AT_EMPTY_PATH) >= 0) return;
-  if (koffi.errno() !== constants.errno.ENOENT) checked(-1);
-  checked(linkatC(AT_FDCWD, cString(`/proc/self/fd/${fd}`), dir, cString(name), AT_SYMLINK_FOLLOW));
+  if (linkatC(fd, NO_NAME, dir, encodeName(name), AT_EMPTY_PATH) >= 0) return;
+  if (koffi.errno() !== constants.errno.ENOENT) checkResult(-1);
+  checkResult(linkatC(AT_FDCWD, cString(`/proc/self/fd/${fd}`), dir, cString(name), AT_SYMLINK_FOLLOW));
 }
 export function symlinkat(target: string, dir: number, name: string): void {
-  checked(symlinkatC(cString(target), dir, cString(name)));
+  checkResult(symlinkatC(cString(target), dir, cString(name)));
 }
 const TARGET_BYTES_MAX = 4096;
 export function readlinkat(dir: number, name: string): Buffer {
   const into = Buffer.alloc(TARGET_BYTES_MAX);
-  return into.subarray(0, checked(Number(readlinkatC(dir, cString(name), into, into.length))));
+  return into.subarray(0, checkResult(Number(readlinkatC(dir, cString(name), into, into.length))));
 }
 export function unlinkat(dir: number, name: string): void {
-  checked(unlinkatC(dir, nameOf(name), 0));
+  checkResult(unlinkatC(dir, encodeName(name), 0));
 }
 export function rmdirat(dir: number, name: string): void {
-  checked(unlinkatC(dir, cString(name), AT_REMOVEDIR));
+  checkResult(unlinkatC(dir, cString(name), AT_REMOVEDIR));
 }
 export function renameat2(fromDir: number, from: string, toDir: number, to: string, flags: number): void {
-  const name = nameOf(from);
-  checked(renameat2C(fromDir, name, toDir, to === from ? name : cString(to), flags));
+  const name = encodeName(from);
+  checkResult(renameat2C(fromDir, name, toDir, to === from ? name : cString(to), flags));
 }
 const AT_SYMLINK_NOFOLLOW = 0x100;
 const STATX_BASIC_STATS = 0x7ff;
 /** Writes the `struct statx` of an open file to `into`. */
 export function statxOpen(fd: number, into: Buffer): void {
-  checked(statxC(fd, NO_NAME, AT_EMPTY_PATH, STATX_BASIC_STATS, into));
+  checkResult(statxC(fd, NO_NAME, AT_EMPTY_PATH, STATX_BASIC_STATS, into));
 }
 /** Writes the `struct statx` of a directory entry to `into`, without following a symbolic link. */
 export function statxAt(dir: number, name: string, into: Buffer): void {
-  checked(statxC(dir, nameOf(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, into));
+  checkResult(statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, into));
 }
 const AT_NO_AUTOMOUNT = 0x800;
 const AT_STATX_DONT_SYNC = 0x4000;
@@ -125,11 +125,13 @@ const AT_STATX_DONT_SYNC = 0x4000;
  * error.
  */
 export function statxCached(dir: number, name: string, into: Buffer): boolean {
-  return statxC(dir, nameOf(name), AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, into) >= 0;
+  return (
+    statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, into) >= 0
+  );
 }
 /** Writes the `struct statx` of a NUL-terminated path to `into`, following symbolic links. */
-export function statxThrough(path: Buffer, into: Buffer): void {
-  checked(statxC(AT_FDCWD, path, 0, STATX_BASIC_STATS, into));
+export function statxFollowingLinks(path: Buffer, into: Buffer): void {
+  checkResult(statxC(AT_FDCWD, path, 0, STATX_BASIC_STATS, into));
 }
 /**
  * Returns freed memory to the operating system, which the allocator otherwise largely retains. Runs on a background
@@ -145,7 +147,7 @@ const M_MMAP_THRESHOLD = -3;
  * when it is freed, and a heap is trimmed when `endBytes` are free at its end. By default, glibc raises these
  * thresholds to the size of the largest buffer so far and to twice that size.
  */
-export function keepFreeMemory(bufferBytes: number, endBytes: number): void {
+export function setMallocThresholds(bufferBytes: number, endBytes: number): void {
   malloptC(M_MMAP_THRESHOLD, bufferBytes);
   malloptC(M_TRIM_THRESHOLD, endBytes);
 }
@@ -155,55 +157,55 @@ export function keepFreeMemory(bufferBytes: number, endBytes: number): void {
 export function setTimes(fd: number, ms: number): void {
   const seconds = Math.floor(ms / 1_000);
   const ns = (ms - seconds * 1_000) * 1_000_000;
-  checked(futimensC(fd, BigInt64Array.from([seconds, ns, seconds, ns].map(BigInt))));
+  checkResult(futimensC(fd, BigInt64Array.from([seconds, ns, seconds, ns].map(BigInt))));
 }
 export function syncfs(fd: number): void {
-  checked(syncfsC(fd));
+  checkResult(syncfsC(fd));
 }
 const SYNC_FILE_RANGE_WAIT_BEFORE = 1;
 /** Waits for the file's write-back in progress without starting any more, and throws if the write-back failed. */
-export function waitWritten(fd: number): void {
-  checked(syncFileRangeC(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE));
+export function waitForWriteBack(fd: number): void {
+  checkResult(syncFileRangeC(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE));
 }
 export function flockExclusive(fd: number): void {
-  checked(flockC(fd, LOCK_EX | LOCK_NB));
+  checkResult(flockC(fd, LOCK_EX | LOCK_NB));
 }
 /** Takes a shared lock without blocking. If this descriptor holds an exclusive lock, the lock is downgraded. */
 export function flockShared(fd: number): void {
-  checked(flockC(fd, LOCK_SH | LOCK_NB));
+  checkResult(flockC(fd, LOCK_SH | LOCK_NB));
 }
 const IPPROTO_TCP = 6;
 const TCP_NOTSENT_LOWAT = 25;
 const INT_BYTES = 4;
 /** Makes Linux stop accepting writes to a TCP socket while `bytes` or more are still unsent. */
 export function limitUnsent(fd: number, bytes: number): void {
-  checked(setsockoptC(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, [bytes], INT_BYTES));
+  checkResult(setsockoptC(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, [bytes], INT_BYTES));
 }
 const SOL_SOCKET = 1;
 const SO_ATTACH_FILTER = 26;
 const SO_DETACH_FILTER = 27;
-const PROGRAM_BYTES = 16; // `struct sock_fprog`: a length and a pointer.
+const FILTER_PROGRAM_BYTES = 16; // `struct sock_fprog`: a length and a pointer.
 const INSTRUCTION_BYTES = 8;
 /** Attaches a BPF program to a socket, which then receives only the packets that the program accepts. */
 export function attachFilter(fd: number, instructions: Uint8Array): void {
   const program = { length: instructions.length / INSTRUCTION_BYTES, instructions };
-  checked(attachFilterC(fd, SOL_SOCKET, SO_ATTACH_FILTER, program, PROGRAM_BYTES));
+  checkResult(attachFilterC(fd, SOL_SOCKET, SO_ATTACH_FILTER, program, FILTER_PROGRAM_BYTES));
 }
 export function detachFilter(fd: number): void {
-  checked(setsockoptC(fd, SOL_SOCKET, SO_DETACH_FILTER, [0], INT_BYTES));
+  checkResult(setsockoptC(fd, SOL_SOCKET, SO_DETACH_FILTER, [0], INT_BYTES));
 }
 const SOCK_NONBLOCK_CLOEXEC = 0o2004000;
 const AF_INET = 2;
 const AF_INET6 = 10;
 const ADDRESS_BYTES = 28; // Size of `struct sockaddr_in6`.
-const TEXT_BYTES = 46; // Longest IP address as text, including the NUL.
+const ADDRESS_TEXT_BYTES = 46; // Longest IP address as text, including the NUL.
 /** Accepts a pending connection and returns its descriptor and remote IP address, or null if none can be accepted. */
 export function accept(listener: number): { readonly fd: number; readonly host: string } | null {
   const address = new Uint8Array(ADDRESS_BYTES);
   const fd = accept4C(listener, address, new Uint32Array([ADDRESS_BYTES]), SOCK_NONBLOCK_CLOEXEC);
   if (fd < 0) return null;
   const [family] = new Uint16Array(address.buffer, 0, 1);
-  const text = Buffer.alloc(TEXT_BYTES);
+  const text = Buffer.alloc(ADDRESS_TEXT_BYTES);
   inetNtopC(family, address.subarray(family === AF_INET ? 4 : 8), text, text.length);
   return { fd, host: text.toString("latin1", 0, text.indexOf(0)) };
 }

@@ -10,60 +10,65 @@ import {
   type FileKind,
   type FileName,
   type FsValue,
-  type ManyCall,
-  type NamesFound,
-  STAMP_WORDS,
-  type Stamped,
+  type BatchCall,
+  type BatchStat,
+  FINGERPRINT_WORDS,
+  type FingerprintQuery,
 } from "../../kernel/storage/call.ts";
 import { COARSE_TICK_MS, hasFraction, isSameExceptCtime, settledAtMs } from "../../kernel/storage/stamps.ts";
 import type { Blake2b } from "../blake2b.ts";
 import { closeQuietly } from "../os-error.ts";
-import { LOCAL, OVERLAY } from "./file-system-types.ts";
+import { LOCAL_FILE_SYSTEM_TYPES, OVERLAYFS_MAGIC } from "./file-system-types.ts";
 import { ErrnoError, openat } from "./libc.ts";
 import type { MountGuard } from "./mount-guard.ts";
-import { last, lookAt, lookOpen } from "./stat.ts";
+import { lastStat, loadStatAt, loadStatByFd } from "./stat.ts";
 
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = fs.constants;
 const O_CLOEXEC = 0o2000000; // Node's `fs.constants` does not include this flag.
 const EXECUTABLE_BIT = 0o100;
 const DIGEST_BYTES = 32;
 
-const devices = new Map<number, number>();
+const typeByDevice = new Map<number, number>();
 
 /** Returns the file system type of a directory. The result is cached per device. */
-function fileSystemOf(dir: number, device: number): number {
-  const type = devices.get(device) ?? fs.statfsSync(`/proc/self/fd/${dir}`).type;
-  devices.set(device, type);
+function fileSystemTypeOf(dir: number, device: number): number {
+  const type = typeByDevice.get(device) ?? fs.statfsSync(`/proc/self/fd/${dir}`).type;
+  typeByDevice.set(device, type);
   return type;
 }
 
-type Asked<Call extends ManyCall["call"]> = Extract<ManyCall, { readonly call: Call }>;
+type BatchCallOf<Call extends BatchCall["call"]> = Extract<BatchCall, { readonly call: Call }>;
 
 /** @param buffer  scratch space for file content, at least as large as the largest file in a batch */
-export function createManyFiles(
+export function createBatchCallHandler(
   blake2b: Blake2b,
   buffer: Buffer,
   guard: MountGuard,
-): (call: ManyCall, isConfined: boolean) => FsValue {
+): (call: BatchCall, isConfined: boolean) => FsValue {
   const digest = new Uint8Array(DIGEST_BYTES);
 
-  function readFile(fd: number, { sizes, executable, expected }: Asked<"digest_names">, at: number): void {
+  function readFile(
+    fd: number,
+    { sizes, executable, expected }: BatchCallOf<"digest_names">,
+    at: number,
+  ): void {
     const size = sizes[at] ?? 0;
-    lookOpen(fd);
-    const isExecutable = (last.mode() & EXECUTABLE_BIT) !== 0;
-    if (last.kind() !== "file" || last.size() !== size || isExecutable !== executable[at]) refuse();
+    loadStatByFd(fd);
+    const isExecutable = (lastStat.mode() & EXECUTABLE_BIT) !== 0;
+    if (lastStat.kind() !== "file" || lastStat.size() !== size || isExecutable !== executable[at])
+      failBatch();
     if (expected !== undefined) {
-      last.putStamp(stampNow, 0);
-      if (!isSameExceptCtime(expected.stamps, expected.entries[at] ?? 0, stampNow, 0)) refuse();
+      lastStat.putStamp(currentFingerprint, 0);
+      if (!isSameExceptCtime(expected.stamps, expected.entries[at] ?? 0, currentFingerprint, 0)) failBatch();
     }
     readExactly(fd, buffer, 0, size, 0);
   }
 
-  function digestNames(call: Asked<"digest_names">): Uint8Array {
+  function digestNames(call: BatchCallOf<"digest_names">): Uint8Array {
     const { dir, names, sizes, blockBytes } = call;
     const blocks = sizes.reduce((sum, size) => sum + Math.ceil(size / blockBytes), 0);
     const hashes = new Uint8Array(blocks * DIGEST_BYTES);
-    let place = 0;
+    let hashOffset = 0;
     for (let at = 0; at < names.length; at++) {
       const size = sizes[at] ?? 0;
       assert(size <= buffer.length, "every file in a batch fits in the read buffer");
@@ -73,19 +78,19 @@ export function createManyFiles(
       } finally {
         closeQuietly(fd);
       }
-      for (let start = 0; start < size; start += blockBytes, place += DIGEST_BYTES)
-        blake2b(buffer.subarray(start, Math.min(start + blockBytes, size)), hashes, place);
+      for (let start = 0; start < size; start += blockBytes, hashOffset += DIGEST_BYTES)
+        blake2b(buffer.subarray(start, Math.min(start + blockBytes, size)), hashes, hashOffset);
     }
     return hashes;
   }
 
   function readNames(
-    { dir, names, offsets, lengths, hashes }: Asked<"read_names">,
+    { dir, names, offsets, lengths, hashes }: BatchCallOf<"read_names">,
     isConfined: boolean,
   ): Uint8Array {
     // Safe, because every byte is overwritten.
-    const room = Buffer.allocUnsafeSlow(lengths.reduce((sum, length) => sum + length, 0));
-    const all = new Uint8Array(room.buffer, room.byteOffset, room.length);
+    const allocation = Buffer.allocUnsafeSlow(lengths.reduce((sum, length) => sum + length, 0));
+    const all = new Uint8Array(allocation.buffer, allocation.byteOffset, allocation.length);
     let end = 0;
     let fd = -1;
     try {
@@ -94,9 +99,9 @@ export function createManyFiles(
           if (fd >= 0) closeQuietly(fd);
           fd = -1;
           fd = open(dir, names[at]);
-          if (!isConfined) lookOpen(fd);
-          else if (guard.hasCrossed(dir, names[at] ?? "", fd, false)) refuse();
-          if (last.kind() !== "file") refuse(); // Without this check, we could read from a device.
+          if (!isConfined) loadStatByFd(fd);
+          else if (guard.hasCrossed(dir, names[at] ?? "", fd, false)) failBatch();
+          if (lastStat.kind() !== "file") failBatch(); // Without this check, we could read from a device.
         }
         const start = end;
         end += lengths[at] ?? 0;
@@ -104,7 +109,7 @@ export function createManyFiles(
         if (hashes.length === 0) continue;
         blake2b(all.subarray(start, end), digest, 0);
         for (let byte = 0; byte < DIGEST_BYTES; byte++)
-          if (digest[byte] !== hashes[at * DIGEST_BYTES + byte]) refuse();
+          if (digest[byte] !== hashes[at * DIGEST_BYTES + byte]) failBatch();
       }
     } finally {
       if (fd >= 0) closeQuietly(fd);
@@ -115,7 +120,7 @@ export function createManyFiles(
   return (call, isConfined) => {
     switch (call.call) {
       case "stat_names":
-        return call.stamped === undefined ? statNames(call) : compareStamps(call.dir, call.stamped);
+        return call.stamped === undefined ? statNames(call) : compareFingerprints(call.dir, call.stamped);
       case "digest_names":
         return digestNames(call);
       case "read_names":
@@ -126,7 +131,7 @@ export function createManyFiles(
   };
 }
 
-function statNames({ dir, names }: Asked<"stat_names">): NamesFound {
+function statNames({ dir, names }: BatchCallOf<"stat_names">): BatchStat {
   const kinds: FileKind[] = [];
   const modes: number[] = [];
   const sizes: number[] = [];
@@ -134,26 +139,26 @@ function statNames({ dir, names }: Asked<"stat_names">): NamesFound {
   const settled: number[] = [];
   const cacheable: boolean[] = [];
   const count = Math.max(1, names.length);
-  const stamps = new Uint32Array(count * STAMP_WORDS);
+  const stamps = new Uint32Array(count * FINGERPRINT_WORDS);
   const nowMs = Date.now();
-  lookOpen(dir);
-  const device = last.device();
-  const type = fileSystemOf(dir, device);
-  const isLocal = LOCAL.has(type);
+  loadStatByFd(dir);
+  const device = lastStat.device();
+  const type = fileSystemTypeOf(dir, device);
+  const isLocal = LOCAL_FILE_SYSTEM_TYPES.has(type);
   for (let at = 0; at < count; at++) {
-    if (names.length > 0) lookAt(dir, names[at] ?? "");
-    const kind = last.kind();
-    const changedMs = last.changedMs();
+    if (names.length > 0) loadStatAt(dir, names[at] ?? "");
+    const kind = lastStat.kind();
+    const changedMs = lastStat.changedMs();
     kinds.push(kind);
-    modes.push(last.mode());
-    sizes.push(last.size());
-    modifiedMs.push(last.modifiedMs());
-    last.putStamp(stamps, at * STAMP_WORDS);
+    modes.push(lastStat.mode());
+    sizes.push(lastStat.size());
+    modifiedMs.push(lastStat.modifiedMs());
+    lastStat.putStamp(stamps, at * FINGERPRINT_WORDS);
     settled.push(isLocal ? settledAtMs(changedMs) : changedMs + COARSE_TICK_MS);
     cacheable.push(
       isLocal &&
-        last.device() === device && // A different device means a mount of unknown type.
-        !(type === OVERLAY && kind === "directory") &&
+        lastStat.device() === device && // A different device means a mount of unknown type.
+        !(type === OVERLAYFS_MAGIC && kind === "directory") &&
         // Reproducible images, such as squashfs layers, give all releases the same whole-second timestamps.
         hasFraction(changedMs) &&
         nowMs - changedMs >= COARSE_TICK_MS,
@@ -162,26 +167,30 @@ function statNames({ dir, names }: Asked<"stat_names">): NamesFound {
   return { kinds, modes, sizes, modifiedMs, stamps, settledAtMs: settled, cacheable, nowMs, isLocal };
 }
 
-const stampNow = new Uint32Array(STAMP_WORDS);
+const currentFingerprint = new Uint32Array(FINGERPRINT_WORDS);
 
-function compareStamps(dir: number, { starts, bytes, stamps, plain: { set, clear } }: Stamped): Uint8Array {
+function compareFingerprints(
+  dir: number,
+  { starts, bytes, stamps, plain: { set, clear } }: FingerprintQuery,
+): Uint8Array {
   const same = new Uint8Array(starts.length - 1);
   const first = starts[0] ?? 0;
   const names = Buffer.from(bytes.buffer, bytes.byteOffset).toString("latin1", first, starts.at(-1));
   for (let nth = 0; nth < same.length; nth++) {
     const name = names.slice((starts[nth] as number) - first, (starts[nth + 1] as number) - first);
     try {
-      if (name === "") lookOpen(dir);
-      else lookAt(dir, name);
+      if (name === "") loadStatByFd(dir);
+      else loadStatAt(dir, name);
     } catch (error) {
       if (error instanceof ErrnoError) continue;
       throw error;
     }
-    if (name !== "" && (last.mode() & (set | clear)) !== set) continue;
-    last.putStamp(stampNow, 0);
+    if (name !== "" && (lastStat.mode() & (set | clear)) !== set) continue;
+    lastStat.putStamp(currentFingerprint, 0);
     let word = 0;
-    while (word < STAMP_WORDS && stampNow[word] === stamps[nth * STAMP_WORDS + word]) word++;
-    if (word === STAMP_WORDS && stampNow[0] !== 0) same[nth] = 1;
+    while (word < FINGERPRINT_WORDS && currentFingerprint[word] === stamps[nth * FINGERPRINT_WORDS + word])
+      word++;
+    if (word === FINGERPRINT_WORDS && currentFingerprint[0] !== 0) same[nth] = 1;
   }
   return same;
 }
@@ -194,14 +203,14 @@ function open(dir: number, name: FileName | undefined): number {
 }
 
 function readExactly(fd: number, into: Uint8Array, start: number, length: number, offset: number): void {
-  for (let got = 0; got < length; ) {
-    const count = fs.readSync(fd, into, start + got, length - got, offset + got);
-    if (count === 0) refuse(); // The file is shorter than expected.
-    got += count;
+  for (let bytesRead = 0; bytesRead < length; ) {
+    const count = fs.readSync(fd, into, start + bytesRead, length - bytesRead, offset + bytesRead);
+    if (count === 0) failBatch(); // The file is shorter than expected.
+    bytesRead += count;
   }
 }
 
 /** Fails the whole batch. The caller finds the file and the cause by retrying each file individually. */
-function refuse(): never {
+function failBatch(): never {
   throw new ErrnoError("EIO");
 }

@@ -7,7 +7,7 @@
  */
 import { basename } from "node:path";
 import { mountIdOf, mountPointsBelow, readMountTable } from "./mount-table.ts";
-import { last, lookAtCached, lookOpen } from "./stat.ts";
+import { lastStat, loadCachedStatAt, loadStatByFd } from "./stat.ts";
 
 export type MountGuard = {
   /**
@@ -16,7 +16,7 @@ export type MountGuard = {
    */
   isMountPoint(dir: number, name: string): boolean;
   /**
-   * Returns true if opening `name` in `dir` as `fd` crossed a mount point. Leaves the status of `fd` in `last`.
+   * Returns true if opening `name` in `dir` as `fd` crossed a mount point. Leaves the status of `fd` in `lastStat`.
    * @param isStrict  whether the fallback must also detect a mount that is newer than its cached table
    */
   hasCrossed(dir: number, name: string, fd: number, isStrict: boolean): boolean;
@@ -29,7 +29,7 @@ const TABLE_AGE_MS_MAX = 1_000;
  * @param tableAgeMsMax  how long the fallback caches the mount table
  */
 export function createMountGuard(
-  mountRootFlag: () => boolean | null = last.isMountRoot,
+  mountRootFlag: () => boolean | null = lastStat.isMountRoot,
   tableAgeMsMax = TABLE_AGE_MS_MAX,
 ): MountGuard {
   let mountNames: ReadonlySet<string> = new Set();
@@ -49,10 +49,10 @@ export function createMountGuard(
 
   return {
     isMountPoint(dir, name) {
-      return lookAtCached(dir, name) && mountRootFlag() === true;
+      return loadCachedStatAt(dir, name) && mountRootFlag() === true;
     },
     hasCrossed(dir, name, fd, isStrict) {
-      lookOpen(fd);
+      loadStatByFd(fd);
       const flag = mountRootFlag();
       if (flag !== null) return flag;
       if (!isStrict && !isNameOfMount(name)) return false;

@@ -2,7 +2,7 @@
  * Opens files for the file-system port, and records the parent directory and name of each descriptor. These records let
  * every error report a full path, and are used to enforce the port's `MountPolicy`.
  */
-import { type FileName, type FsCall, type Location, mountPointFailure } from "../../kernel/storage/call.ts";
+import { type FileName, type FsCall, type PathNode, mountPointFailure } from "../../kernel/storage/call.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
 import { closeQuietly, osErrorName } from "../os-error.ts";
 import { openat } from "./libc.ts";
@@ -14,7 +14,7 @@ type OpenCall = Extract<FsCall, { readonly call: "open_directory" | "open_file" 
  * The location of a descriptor. `isConfined` is true in or below a directory of images, where opens must not cross
  * mount points.
  */
-type Origin = Location & { readonly isConfined: boolean };
+type DescriptorOrigin = PathNode & { readonly isConfined: boolean };
 
 export type OpenFiles = {
   addRoot(fd: number, root: string, isConfined: boolean): void;
@@ -26,11 +26,11 @@ export type OpenFiles = {
   open(call: OpenCall, flags: number): number;
   /** Returns true if the previous call opened `fd`, so that `last` still holds its status. Clears that flag. */
   takeFreshStatus(fd: number | null): boolean;
-  locationOf(call: FsCall): Location | null;
+  locationOf(call: FsCall): PathNode | null;
 };
 
 export function createOpenFiles(guard: MountGuard): OpenFiles {
-  const origins = new Map<number, Origin>();
+  const origins = new Map<number, DescriptorOrigin>();
   let freshFd: number | null = null;
 
   const isConfined = (dir: number): boolean => origins.get(dir)?.isConfined === true;
@@ -59,7 +59,7 @@ export function createOpenFiles(guard: MountGuard): OpenFiles {
     return fd;
   }
 
-  function locationOf(call: FsCall): Location | null {
+  function locationOf(call: FsCall): PathNode | null {
     if (call.call === "root")
       return call.isPinned ? null : { parent: null, name: byteStringOfText(call.root) };
     if (call.call === "rename") return { parent: origins.get(call.fromDir) ?? null, name: call.from };

@@ -3,23 +3,23 @@
  * block process exit while the file system is frozen for a snapshot.
  */
 import { access, constants, readFile } from "node:fs/promises";
-import type { Space } from "../../kernel/event.ts";
+import type { DiskSpace } from "../../kernel/event.ts";
 import { errnoOf } from "../os-error.ts";
 import { codeOfErrno } from "./errno.ts";
 
-export type Refusal = NonNullable<Space["refusal"]>;
+export type WriteRefusal = NonNullable<DiskSpace["refusal"]>;
 
 /** Returns the reason why a directory is not writable, or null if it is writable. */
-export async function refusalOf(folder: string): Promise<Refusal | null> {
+export async function checkWritable(directory: string): Promise<WriteRefusal | null> {
   try {
-    await access(`${folder}/.`, constants.W_OK | constants.X_OK);
+    await access(`${directory}/.`, constants.W_OK | constants.X_OK);
     return null;
   } catch (error) {
-    return refusalBy(error);
+    return writeRefusalFromError(error);
   }
 }
 
-export function refusalBy(error: unknown): Refusal {
+export function writeRefusalFromError(error: unknown): WriteRefusal {
   const name = errnoOf(error);
   return { code: codeOfErrno(name), detail: name };
 }
@@ -28,23 +28,23 @@ export function refusalBy(error: unknown): Refusal {
  * Mount option that newer Linux versions show when ext4 rejects all writes after an error. The mount itself still
  * appears writable.
  */
-const STOPPED = "emergency_ro";
+const EMERGENCY_READ_ONLY = "emergency_ro";
 
 /** Returns the devices, as `major:minor`, whose file system has gone read-only after an error. */
-export async function stoppedDevices(): Promise<ReadonlySet<string>> {
+export async function emergencyReadOnlyDevices(): Promise<ReadonlySet<string>> {
   const mounts = await readFile("/proc/self/mountinfo", "latin1").catch(() => "");
-  return stoppedIn(mounts);
+  return parseEmergencyReadOnlyDevices(mounts);
 }
 
 /** @param mounts  lines in the format of proc_pid_mountinfo(5), whose last field holds the file system's options */
-export function stoppedIn(mounts: string): ReadonlySet<string> {
-  const words = mounts.split("\n").map((line) => line.split(" "));
-  const stopped = words.filter((each) => each.at(-1)?.split(",").includes(STOPPED));
-  return new Set(stopped.map((each) => each[2] ?? ""));
+export function parseEmergencyReadOnlyDevices(mounts: string): ReadonlySet<string> {
+  const rows = mounts.split("\n").map((line) => line.split(" "));
+  const readOnlyRows = rows.filter((each) => each.at(-1)?.split(",").includes(EMERGENCY_READ_ONLY));
+  return new Set(readOnlyRows.map((each) => each[2] ?? ""));
 }
 
-export function refusalOfStopped(): Refusal {
-  return { code: "read_only", detail: STOPPED };
+export function emergencyReadOnlyRefusal(): WriteRefusal {
+  return { code: "read_only", detail: EMERGENCY_READ_ONLY };
 }
 
 /** Formats a device number as `major:minor`, using the same bit layout as glibc. */

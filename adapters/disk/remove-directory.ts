@@ -15,7 +15,7 @@ export function removeRecursively(path: string): void {
   const mounts = readMountTable()
     .map((mount) => mount.path)
     .filter((mount) => isAtOrBelow(mount, top));
-  removeAround(top, mounts);
+  removeExceptMounts(top, mounts);
   const [first] = mounts;
   if (first === undefined) return;
   const message = `EBUSY: ${bytesOf(first).toString()} is a mount point, and was not deleted`;
@@ -23,11 +23,11 @@ export function removeRecursively(path: string): void {
 }
 
 /** Removes everything under `path` except the given mount points. Paths are byte strings, as in the mount table. */
-function removeAround(path: string, mounts: readonly string[]): void {
+function removeExceptMounts(path: string, mounts: readonly string[]): void {
   if (mounts.includes(path)) return;
   if (!mounts.some((mount) => isAtOrBelow(mount, path)))
     return rmSync(bytesOf(path), { recursive: true, force: true });
-  for (const name of readdirSync(bytesOf(path), "latin1")) removeAround(`${path}/${name}`, mounts);
+  for (const name of readdirSync(bytesOf(path), "latin1")) removeExceptMounts(`${path}/${name}`, mounts);
 }
 
 function isAtOrBelow(path: string, directory: string): boolean {

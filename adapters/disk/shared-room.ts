@@ -7,21 +7,21 @@ import { assert } from "../../kernel/assert.ts";
 /** Each slot holds one block of an image. */
 export const SLOT_BYTES = 32_768;
 
-export type Slot = { readonly at: number; readonly length: number };
+export type PoolAllocation = { readonly at: number; readonly length: number };
 
-export type SharedRoom = {
+export type SharedBufferPool = {
   /** Copies `bytes` into the pool. Returns null if no contiguous free range is large enough. */
-  readonly put: (bytes: Uint8Array) => Slot | null;
-  readonly free: (slot: Slot) => void;
+  readonly put: (bytes: Uint8Array) => PoolAllocation | null;
+  readonly free: (slot: PoolAllocation) => void;
 };
 
-export function createSharedRoom(memory: SharedArrayBuffer): SharedRoom {
-  const all = new Uint8Array(memory);
-  const taken = new Uint8Array(Math.floor(memory.byteLength / SLOT_BYTES));
+export function createSharedBufferPool(memory: SharedArrayBuffer): SharedBufferPool {
+  const poolBytes = new Uint8Array(memory);
+  const inUse = new Uint8Array(Math.floor(memory.byteLength / SLOT_BYTES));
 
-  function gapOf(count: number): number {
-    for (let from = 0; from + count <= taken.length; ) {
-      const next = taken.subarray(from, from + count).lastIndexOf(1);
+  function findFreeRange(count: number): number {
+    for (let from = 0; from + count <= inUse.length; ) {
+      const next = inUse.subarray(from, from + count).lastIndexOf(1);
       if (next < 0) return from;
       from += next + 1;
     }
@@ -30,28 +30,28 @@ export function createSharedRoom(memory: SharedArrayBuffer): SharedRoom {
 
   return {
     put(bytes) {
-      const count = slotsOf(bytes.length);
-      const at = gapOf(count);
+      const count = slotCountFor(bytes.length);
+      const at = findFreeRange(count);
       if (at < 0) return null;
-      taken.fill(1, at, at + count);
-      all.set(bytes, at * SLOT_BYTES);
+      inUse.fill(1, at, at + count);
+      poolBytes.set(bytes, at * SLOT_BYTES);
       return { at, length: bytes.length };
     },
     free({ at, length }) {
-      const end = at + slotsOf(length);
+      const end = at + slotCountFor(length);
       assert(
-        taken.subarray(at, end).every((each) => each === 1),
+        inUse.subarray(at, end).every((each) => each === 1),
         "a slot is freed only once",
       );
-      taken.fill(0, at, end);
+      inUse.fill(0, at, end);
     },
   };
 }
 
-function slotsOf(bytes: number): number {
+function slotCountFor(bytes: number): number {
   return Math.max(1, Math.ceil(bytes / SLOT_BYTES));
 }
 
-export function bytesIn(memory: SharedArrayBuffer, { at, length }: Slot): Uint8Array {
+export function viewOfAllocation(memory: SharedArrayBuffer, { at, length }: PoolAllocation): Uint8Array {
   return new Uint8Array(memory, at * SLOT_BYTES, length);
 }

@@ -6,109 +6,110 @@
  * them. An index is therefore copied once before it is sent, and the bytes of a result belong to the receiver alone.
  */
 import type { OpId } from "../../kernel/ids.ts";
-import type { StorageProgram } from "../../kernel/storage/call.ts";
-import type { Parsed } from "../../kernel/storage/parsed-indexes.ts";
+import type { StorageRoutine } from "../../kernel/storage/call.ts";
+import type { CachedIndex } from "../../kernel/storage/parsed-indexes.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
-import { ownBufferOf } from "../net/own-frame.ts";
-import type { Slot } from "./shared-room.ts";
+import { exclusiveBufferOf } from "../net/own-frame.ts";
+import type { PoolAllocation } from "./shared-room.ts";
 
 /** The interface of `kernel/storage/program.ts`: a module that turns a disk request into a storage routine. */
-export type ProgramModule = {
-  programOf(request: DiskRequest, context: unknown): StorageProgram<DiskResult>;
+export type StorageRoutineModule = {
+  programOf(request: DiskRequest, context: unknown): StorageRoutine<DiskResult>;
 };
 
 /** Options that a storage thread reads once, at startup. */
-export type ThreadStart = {
-  /** URL of a JavaScript `ProgramModule` to use instead of the kernel's. */
+export type StorageThreadOptions = {
+  /** URL of a JavaScript `StorageRoutineModule` to use instead of the kernel's. */
   readonly program?: string;
   /** Passed to every storage routine. It must be plain data. */
   readonly context: unknown;
 };
 
 /** A storage thread's `workerData`: its startup options and the memory that all threads share. */
-export type ThreadData = ThreadStart & {
+export type StorageThreadData = StorageThreadOptions & {
   readonly slots: SharedArrayBuffer;
   readonly watched: SharedArrayBuffer;
 };
 
-export type ToThread = readonly {
+export type StorageRequestBatch = readonly {
   readonly op: OpId;
   readonly request: DiskRequest;
   /** Location of the request's bytes in the shared buffer pool, or null if the request carries them itself. */
-  readonly slot: Slot | null;
+  readonly slot: PoolAllocation | null;
   /** Large, already parsed indexes that the request refers to. */
-  readonly lent: readonly Parsed[];
+  readonly lent: readonly CachedIndex[];
 }[];
 /** A batch of results from a storage thread. The first message is empty and signals that the thread is ready. */
-export type FromThread = readonly {
+export type StorageResultBatch = readonly {
   readonly op: OpId;
   /** Null for a progress notification, which means that the request is still running. */
   readonly result: DiskResult | null;
   /** Large indexes that were parsed while handling the request. */
-  readonly parsed: readonly Parsed[];
+  readonly parsed: readonly CachedIndex[];
 }[];
 
 /**
  * Returns the buffer that only this request uses, which can be freed afterwards. Index text qualifies, because only the
  * parsed index is cached.
  */
-export function ownOf(request: DiskRequest): ArrayBuffer | null {
-  if (request.kind === "store_index") return ownBufferOf(request.text);
-  return request.kind === "write_blocks" ? ownBufferOf(request.bytes) : null;
+export function transferableBufferOf(request: DiskRequest): ArrayBuffer | null {
+  if (request.kind === "store_index") return exclusiveBufferOf(request.text);
+  return request.kind === "write_blocks" ? exclusiveBufferOf(request.bytes) : null;
 }
 
 /**
  * Prepares a request for `postMessage`: copies bytes that it does not own, and appends the transferable buffers to
- * `moved`. An uploader's tree is cloned, not transferred.
+ * `transferList`. An uploader's tree is cloned, not transferred.
  */
-export function detachRequest(request: DiskRequest, moved: ArrayBuffer[]): DiskRequest {
-  const own = ownOf(request);
-  if (own !== null) {
-    moved.push(own);
+export function detachRequest(request: DiskRequest, transferList: ArrayBuffer[]): DiskRequest {
+  const exclusive = transferableBufferOf(request);
+  if (exclusive !== null) {
+    transferList.push(exclusive);
     return request;
   }
-  if (request.kind === "store_index") return { ...request, text: movedCopy(request.text, moved) };
+  if (request.kind === "store_index")
+    return { ...request, text: copyForTransfer(request.text, transferList) };
   const isWrite = request.kind === "write_block" || request.kind === "write_blocks";
-  return isWrite ? { ...request, bytes: movedCopy(request.bytes, moved) } : request;
+  return isWrite ? { ...request, bytes: copyForTransfer(request.bytes, transferList) } : request;
 }
 
-function movedCopy(bytes: Uint8Array, moved: ArrayBuffer[]): Uint8Array {
+function copyForTransfer(bytes: Uint8Array, transferList: ArrayBuffer[]): Uint8Array {
   const copy = new Uint8Array(bytes); // This constructor copies, even from a Buffer.
-  moved.push(copy.buffer);
+  transferList.push(copy.buffer);
   return copy;
 }
 
 /**
- * Prepares a result for `postMessage`, adding its transferable buffers to `moved`. A small view of a large buffer is
+ * Prepares a result for `postMessage`, adding its transferable buffers to `transferList`. A small view of a large buffer is
  * copied instead.
  */
-export function detachResult(result: DiskResult, moved: Set<ArrayBuffer>): DiskResult {
+export function detachResult(result: DiskResult, transferList: Set<ArrayBuffer>): DiskResult {
   if (!result.ok) return result;
   const value = Object.fromEntries(
-    Object.entries(result.value).map(([name, member]) => [name, detachMember(member, moved)]),
+    Object.entries(result.value).map(([name, field]) => [name, detachField(field, transferList)]),
   );
   return { ok: true, value: value as typeof result.value };
 }
 
-function detachMember(member: unknown, moved: Set<ArrayBuffer>): unknown {
-  if (ArrayBuffer.isView(member)) return detachView(member, moved);
-  if (typeof member !== "object" || member === null || !("kinds" in member)) return member;
-  if (ArrayBuffer.isView(member.kinds) && member.kinds.buffer instanceof SharedArrayBuffer) return member;
+function detachField(field: unknown, transferList: Set<ArrayBuffer>): unknown {
+  if (ArrayBuffer.isView(field)) return detachView(field, transferList);
+  if (typeof field !== "object" || field === null || !("kinds" in field)) return field;
+  if (ArrayBuffer.isView(field.kinds) && field.kinds.buffer instanceof SharedArrayBuffer) return field;
   // This is a packed index or its body, whose fields are flat typed arrays.
   return Object.fromEntries(
-    Object.entries(member).map(([name, inner]) => [
+    Object.entries(field).map(([name, inner]) => [
       name,
-      ArrayBuffer.isView(inner) ? detachView(inner, moved) : inner,
+      ArrayBuffer.isView(inner) ? detachView(inner, transferList) : inner,
     ]),
   );
 }
 
-function detachView(view: ArrayBufferView, moved: Set<ArrayBuffer>): ArrayBufferView {
-  const whole = view.buffer;
+function detachView(view: ArrayBufferView, transferList: Set<ArrayBuffer>): ArrayBufferView {
+  const backing = view.buffer;
   // Routines return a shared constant for empty results, which a transfer would make unusable.
-  if (whole instanceof SharedArrayBuffer || whole.byteLength === 0) return view;
-  if (whole instanceof ArrayBuffer && view.byteLength * 2 >= whole.byteLength) {
-    moved.add(whole);
+  if (backing instanceof SharedArrayBuffer || backing.byteLength === 0) return view;
+  if (backing instanceof ArrayBuffer && view.byteLength * 2 >= backing.byteLength) {
+    transferList.add(backing);
     return view;
   }
   // The view is part of a pool or slab that others use, so send a copy of only its bytes.

@@ -9,23 +9,28 @@ import { fileURLToPath } from "node:url";
 import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { assert } from "../../kernel/assert.ts";
 import type { OpId } from "../../kernel/ids.ts";
-import type { FileSystem, DrivenProgram } from "../../kernel/storage/call.ts";
-import { borrow, giveBack, type Parsed, shareBy } from "../../kernel/storage/parsed-indexes.ts";
-import { programOf, type StorageContext } from "../../kernel/storage/program.ts";
+import type { FileSystem, FlattenedRoutine } from "../../kernel/storage/call.ts";
+import {
+  borrowIndex,
+  returnBorrowedIndex,
+  type CachedIndex,
+  setIndexSharer,
+} from "../../kernel/storage/parsed-indexes.ts";
+import { routineFor, type StorageContext } from "../../kernel/storage/program.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
-import { driven, resume } from "../../kernel/storage/run.ts";
-import { createGarbage, type Tracked } from "../garbage.ts";
+import { flattenRoutine, resumeRoutine } from "../../kernel/storage/run.ts";
+import { createBufferReleaser, type TrackedBuffer } from "../garbage.ts";
 import { createFileSystem } from "./file-system.ts";
-import { bytesOf, shareIndex } from "./lent-indexes.ts";
-import { free } from "../net/own-frame.ts";
-import { bytesIn } from "./shared-room.ts";
+import { indexSizeBytes, shareIndex } from "./lent-indexes.ts";
+import { freeBuffer } from "../net/own-frame.ts";
+import { viewOfAllocation } from "./shared-room.ts";
 import {
   detachResult,
-  type FromThread,
-  ownOf,
-  type ProgramModule,
-  type ThreadData,
-  type ToThread,
+  type StorageResultBatch,
+  transferableBufferOf,
+  type StorageRoutineModule,
+  type StorageThreadData,
+  type StorageRequestBatch,
 } from "./storage-message.ts";
 
 const BATCH_MS = 2; // Maximum time that a result waits for the end of the round.
@@ -33,131 +38,133 @@ const BATCH_MS = 2; // Maximum time that a result waits for the end of the round
  * Time slice of a routine. It runs past checkpoints for this long, because one event-loop iteration costs as much as
  * processing a small directory.
  */
-const SHARE_MS = 1;
-const MOVES_MS = 1_000; // Interval between progress notifications for long requests.
+const TIME_SLICE_MS = 1;
+const PROGRESS_INTERVAL_MS = 1_000; // Interval between progress notifications for long requests.
 
-const kernelProgram: ProgramModule = {
-  programOf: (request, context) => programOf(request, context as StorageContext),
+const kernelRoutines: StorageRoutineModule = {
+  programOf: (request, context) => routineFor(request, context as StorageContext),
 };
 
-type Running = {
+type RunningRequest = {
   readonly op: OpId;
-  readonly routine: DrivenProgram<DiskResult>;
+  readonly routine: FlattenedRoutine<DiskResult>;
   /** The request's own buffer, which is freed when the request completes. */
   readonly exclusiveBuffer: ArrayBuffer | null;
-  readonly sharedIndexes: readonly Parsed[];
+  readonly sharedIndexes: readonly CachedIndex[];
   /** Large indexes that this routine has parsed. */
-  readonly parsed: Parsed[];
+  readonly parsed: CachedIndex[];
   /** Large buffers that this routine has allocated for reads. */
-  readonly readBuffers: Tracked[];
+  readonly readBuffers: TrackedBuffer[];
 };
 
-async function main(port: MessagePort, start: ThreadData): Promise<void> {
-  const module = start.program === undefined ? kernelProgram : moduleAt(start.program);
-  const garbage = createGarbage();
-  const fs = await createFileSystem(start.watched, (buffer) => current?.readBuffers.push(...garbage.track(buffer)));
-  let running: readonly Running[] = [];
-  let toldAt = 0;
+async function main(port: MessagePort, start: StorageThreadData): Promise<void> {
+  const module = start.program === undefined ? kernelRoutines : loadModule(start.program);
+  const releaser = createBufferReleaser();
+  const fs = await createFileSystem(start.watched, (buffer) =>
+    current?.readBuffers.push(...releaser.track(buffer)),
+  );
+  let running: readonly RunningRequest[] = [];
+  let progressSentAt = 0;
   /** The request whose routine is currently executing. */
-  let current: Running | null = null;
+  let current: RunningRequest | null = null;
 
-  function turn(): void {
-    const left: Running[] = [];
-    const spent: Tracked[] = [];
-    let ended: FromThread[number][] = [];
+  function runRound(): void {
+    const unfinished: RunningRequest[] = [];
+    const finishedBuffers: TrackedBuffer[] = [];
+    let results: StorageResultBatch[number][] = [];
     let sentAt = performance.now();
     for (const each of running) {
       current = each;
-      const result = advance(fs, each.routine);
-      if (result === null) left.push(each);
+      const result = runTimeSlice(fs, each.routine);
+      if (result === null) unfinished.push(each);
       else {
-        ended.push({ op: each.op, result, parsed: each.parsed });
-        for (const buffer of each.readBuffers) spent.push(buffer);
-        if (each.exclusiveBuffer !== null) free(each.exclusiveBuffer);
-        for (const index of [...each.sharedIndexes, ...each.parsed]) giveBack(index);
+        results.push({ op: each.op, result, parsed: each.parsed });
+        for (const buffer of each.readBuffers) finishedBuffers.push(buffer);
+        if (each.exclusiveBuffer !== null) freeBuffer(each.exclusiveBuffer);
+        for (const index of [...each.sharedIndexes, ...each.parsed]) returnBorrowedIndex(index);
       }
-      if (ended.length > 0 && performance.now() - sentAt > BATCH_MS) {
-        send(port, ended);
-        ended = [];
+      if (results.length > 0 && performance.now() - sentAt > BATCH_MS) {
+        send(port, results);
+        results = [];
         sentAt = performance.now();
       }
     }
-    if (left.length > 0 && performance.now() - toldAt > MOVES_MS) {
-      toldAt = performance.now();
-      ended.push(...left.map(({ op }) => ({ op, result: null, parsed: [] })));
+    if (unfinished.length > 0 && performance.now() - progressSentAt > PROGRESS_INTERVAL_MS) {
+      progressSentAt = performance.now();
+      results.push(...unfinished.map(({ op }) => ({ op, result: null, parsed: [] })));
     }
-    if (ended.length > 0) send(port, ended);
-    running = left;
+    if (results.length > 0) send(port, results);
+    running = unfinished;
     current = null;
-    garbage.free(spent); // Free the buffers only after sending, because results may point into them.
-    if (left.length > 0) {
-      garbage.onYield();
-      setImmediate(turn); // Yield so that new messages can arrive.
+    releaser.free(finishedBuffers); // Free the buffers only after sending, because results may point into them.
+    if (unfinished.length > 0) {
+      releaser.onYield();
+      setImmediate(runRound); // Yield so that new messages can arrive.
     } else {
       fs.onIdle();
-      garbage.onIdle();
+      releaser.onIdle();
     }
   }
 
   /** Move each large, newly parsed index into shared memory, and let the routine continue with the shared copy. */
-  shareBy((made) => {
-    garbage.trackShared(made.index.image, bytesOf(made.index));
-    const shared = { ...made, index: shareIndex(made.index) };
-    borrow(shared);
+  setIndexSharer((parsed) => {
+    releaser.trackShared(parsed.index.image, indexSizeBytes(parsed.index));
+    const shared = { ...parsed, index: shareIndex(parsed.index) };
+    borrowIndex(shared);
     current?.parsed.push(shared);
     return shared;
   });
 
-  port.on("message", (requests: ToThread) => {
+  port.on("message", (requests: StorageRequestBatch) => {
     const idle = running.length === 0;
-    for (const lent of requests.flatMap((each) => each.lent)) {
-      borrow(lent);
-      garbage.trackShared(lent.index.image, bytesOf(lent.index));
+    for (const sharedIndex of requests.flatMap((each) => each.lent)) {
+      borrowIndex(sharedIndex);
+      releaser.trackShared(sharedIndex.index.image, indexSizeBytes(sharedIndex.index));
     }
     running = [
       ...requests.map((each) => ({
         op: each.op,
-        exclusiveBuffer: ownOf(each.request),
+        exclusiveBuffer: transferableBufferOf(each.request),
         sharedIndexes: each.lent,
         parsed: [],
         readBuffers: [],
-        routine: driven(module.programOf(requestOf(each, start.slots), start.context)),
+        routine: flattenRoutine(module.programOf(requestOf(each, start.slots), start.context)),
       })),
       ...running,
     ];
     if (!idle) return;
-    toldAt = performance.now();
-    turn();
+    progressSentAt = performance.now();
+    runRound();
   });
-  port.postMessage([] satisfies FromThread);
+  port.postMessage([] satisfies StorageResultBatch);
 }
 
-function moduleAt(url: string): ProgramModule {
-  return createRequire(url)(fileURLToPath(url)) as ProgramModule;
+function loadModule(url: string): StorageRoutineModule {
+  return createRequire(url)(fileURLToPath(url)) as StorageRoutineModule;
 }
 
-function requestOf({ request, slot }: ToThread[number], slots: SharedArrayBuffer): DiskRequest {
+function requestOf({ request, slot }: StorageRequestBatch[number], slots: SharedArrayBuffer): DiskRequest {
   if (slot === null || !("bytes" in request)) return request;
-  return { ...request, bytes: bytesIn(slots, slot) };
+  return { ...request, bytes: viewOfAllocation(slots, slot) };
 }
 
-function advance(fs: FileSystem, program: DrivenProgram<DiskResult>): DiskResult | null {
-  const until = performance.now() + SHARE_MS;
-  let step = resume(fs, program);
-  while (step.kind === "paused" && performance.now() < until) step = resume(fs, program);
+function runTimeSlice(fs: FileSystem, routine: FlattenedRoutine<DiskResult>): DiskResult | null {
+  const until = performance.now() + TIME_SLICE_MS;
+  let step = resumeRoutine(fs, routine);
+  while (step.kind === "paused" && performance.now() < until) step = resumeRoutine(fs, routine);
   if (step.kind === "paused") return null;
   if (step.kind === "ended") return step.value;
   return { ok: false, code: step.failure.code, detail: step.failure.message };
 }
 
-function send(port: MessagePort, ended: FromThread): void {
-  const moved = new Set<ArrayBuffer>();
-  const message = ended.map((each) => ({
+function send(port: MessagePort, results: StorageResultBatch): void {
+  const transferList = new Set<ArrayBuffer>();
+  const message = results.map((each) => ({
     ...each,
-    result: each.result === null ? null : detachResult(each.result, moved),
+    result: each.result === null ? null : detachResult(each.result, transferList),
   }));
-  port.postMessage(message, [...moved]);
+  port.postMessage(message, [...transferList]);
 }
 
 assert(parentPort !== null, "a storage thread runs as a worker");
-void main(parentPort, workerData as ThreadData);
+void main(parentPort, workerData as StorageThreadData);

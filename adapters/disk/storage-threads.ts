@@ -17,80 +17,94 @@ import { fileURLToPath } from "node:url";
 import { Worker } from "node:worker_threads";
 import { assert } from "../../kernel/assert.ts";
 import type { OpId } from "../../kernel/ids.ts";
-import { createDispatch, enqueue, finished, next } from "../../kernel/storage/dispatch.ts";
-import { rowOf } from "../../kernel/storage/program.ts";
+import {
+  createDispatch,
+  enqueueRequest,
+  finishRequest,
+  startNextRequest,
+} from "../../kernel/storage/dispatch.ts";
+import { requestSpecOf } from "../../kernel/storage/program.ts";
 import type { DiskResult } from "../../kernel/storage/request.ts";
 import { compiledUrl } from "../compiled.ts";
-import { keepYoungSmall } from "../engine.ts";
-import { createGarbage } from "../garbage.ts";
+import { limitYoungGeneration } from "../engine.ts";
+import { createBufferReleaser } from "../garbage.ts";
 import { errnoOf } from "../os-error.ts";
-import { bytesOf, createLentIndexes } from "./lent-indexes.ts";
+import { indexSizeBytes, createSharedIndexCache } from "./lent-indexes.ts";
 import type { Storage } from "../port.ts";
-import { createSharedRoom, type Slot } from "./shared-room.ts";
+import { createSharedBufferPool, type PoolAllocation } from "./shared-room.ts";
 import { prepare } from "../start.ts";
 import {
   detachRequest,
-  type FromThread,
-  ownOf,
-  type ThreadData,
-  type ThreadStart,
-  type ToThread,
+  type StorageResultBatch,
+  transferableBufferOf,
+  type StorageThreadData,
+  type StorageThreadOptions,
+  type StorageRequestBatch,
 } from "./storage-message.ts";
-import { WATCHES_BYTES } from "./watches.ts";
+import { SYNC_WATCH_TABLE_BYTES } from "./watches.ts";
 
 const QUICK_PER_THREAD_MAX = 16; // About 0.5 ms of block writes, which is enough to hide the latency of a message.
 /** Twice the bytes that one image can have in flight. The pool uses no physical memory on an idle server. */
-const SHARED_BYTES = 4 * 1024 * 1024;
+const BUFFER_POOL_BYTES = 4 * 1024 * 1024;
 /**
  * Size of V8's young generation. Node's default of 48 MiB keeps 25 MiB more resident per thread and is no faster,
  * because blocks are off-heap.
  */
-const YOUNG_MIB = 4;
+const YOUNG_GENERATION_MIB = 4;
 const SLOW_WEIGHT = 8; // A thread that runs a slow routine is the last choice for block writes.
 const START_MS_MAX = 5_000; // Maximum time that shutdown waits for a thread that is still starting.
 const START_RETRY_MS = 10_000; // Backoff after an additional thread fails to start.
 const NO_BYTES = new Uint8Array();
 
-export type StorageThreads = Storage & {
+export type StorageThreadPool = Storage & {
   /** Terminates the threads. Requests in progress are aborted, as in a crash. */
   close(): Promise<void>;
 };
 
-export type StorageThreadsOptions = ThreadStart & {
+export type StorageThreadPoolOptions = StorageThreadOptions & {
   /** Maximum number of threads. */
   readonly threads: number;
   /** Called when a thread crashes. Its requests will never complete, so the process must exit. */
   readonly died: (error: Error) => void;
 };
 
-type Placed = { readonly thread: Thread; readonly slow: boolean; readonly slot: Slot | null };
-type Thread = { readonly worker: Worker; quick: number; slow: number; outbox: ToThread[number][] };
+type Assignment = {
+  readonly thread: PoolThread;
+  readonly slow: boolean;
+  readonly slot: PoolAllocation | null;
+};
+type PoolThread = {
+  readonly worker: Worker;
+  quick: number;
+  slow: number;
+  outbox: StorageRequestBatch[number][];
+};
 
 /** Starts the pool. Resolves when the first thread is ready, and rejects if that thread cannot start. */
-export async function openStorageThreads(options: StorageThreadsOptions): Promise<StorageThreads> {
+export async function openStorageThreadPool(options: StorageThreadPoolOptions): Promise<StorageThreadPool> {
   assert(options.threads >= 1, "the storage pool has at least one thread");
   const { died, program, context } = options;
   const script = compiledUrl("./storage-thread.ts", import.meta.url);
   prepare(fileURLToPath(compiledUrl("../../code/storage-thread.ts", import.meta.url)));
   const dispatch = createDispatch();
-  const waiting = new Map<OpId, (result: DiskResult) => void>();
-  const moving = new Map<OpId, () => void>();
-  const placed = new Map<OpId, Placed>();
-  const slots = new SharedArrayBuffer(SHARED_BYTES);
-  const room = createSharedRoom(slots);
-  const indexes = createLentIndexes();
-  const garbage = createGarbage();
-  const watched = new SharedArrayBuffer(WATCHES_BYTES);
+  const completionCallbacks = new Map<OpId, (result: DiskResult) => void>();
+  const progressCallbacks = new Map<OpId, () => void>();
+  const assignments = new Map<OpId, Assignment>();
+  const slots = new SharedArrayBuffer(BUFFER_POOL_BYTES);
+  const bufferPool = createSharedBufferPool(slots);
+  const indexes = createSharedIndexCache();
+  const releaser = createBufferReleaser();
+  const watched = new SharedArrayBuffer(SYNC_WATCH_TABLE_BYTES);
   let startAllowedAt = 0;
   let closing = false;
-  let ticking = false;
+  let dispatchScheduled = false;
   let count = 0;
 
   const workers: Worker[] = [];
-  const threads: Thread[] = [await startThread()];
+  const threads: PoolThread[] = [await startThread()];
   let starting: Promise<unknown> = Promise.resolve();
 
-  async function startThread(): Promise<Thread> {
+  async function startThread(): Promise<PoolThread> {
     const at = workers.length;
     const worker = new Worker(script, {
       name: `storage-${at}`,
@@ -99,12 +113,12 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
         context,
         slots,
         watched,
-      } satisfies ThreadData,
-      resourceLimits: { maxYoungGenerationSizeMb: YOUNG_MIB },
+      } satisfies StorageThreadData,
+      resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MIB },
       trackUnmanagedFds: false, // Descriptors come from our own `openat`, which Node cannot track.
     });
     workers.push(worker);
-    const thread: Thread = { worker, quick: 0, slow: 0, outbox: [] };
+    const thread: PoolThread = { worker, quick: 0, slow: 0, outbox: [] };
     return new Promise((resolve, reject) => {
       let isReady = false;
       let failed = false;
@@ -116,22 +130,22 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
         workers.splice(workers.indexOf(worker), 1);
         reject(error);
       };
-      worker.once("message", keepYoungSmall);
-      worker.on("message", (results: FromThread) => {
+      worker.once("message", limitYoungGeneration);
+      worker.on("message", (results: StorageResultBatch) => {
         isReady = true;
         resolve(thread);
         for (const { op, result, parsed } of results) {
           if (result === null) {
-            moving.get(op)?.();
+            progressCallbacks.get(op)?.();
             continue;
           }
           for (const each of parsed) {
             indexes.add(each);
             // Count the index towards the next garbage collection: its text was as large, and an older index may now be
             // unreachable.
-            garbage.trackShared(each.index.image, bytesOf(each.index));
+            releaser.trackShared(each.index.image, indexSizeBytes(each.index));
           }
-          answer(op, result);
+          completeRequest(op, result);
         }
       });
       worker.on("messageerror", fail);
@@ -140,59 +154,62 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
     });
   }
 
-  function answer(op: OpId, result: DiskResult): void {
-    const place = placed.get(op);
-    const done = waiting.get(op);
+  function completeRequest(op: OpId, result: DiskResult): void {
+    const assignment = assignments.get(op);
+    const done = completionCallbacks.get(op);
     assert(
-      place !== undefined && done !== undefined,
+      assignment !== undefined && done !== undefined,
       "a thread only returns results for requests assigned to it",
     );
-    if (place.slow) place.thread.slow -= 1;
-    else place.thread.quick -= 1;
-    if (place.slot !== null) room.free(place.slot);
-    placed.delete(op);
-    waiting.delete(op);
-    moving.delete(op);
-    finished(dispatch, op);
-    tickSoon();
+    if (assignment.slow) assignment.thread.slow -= 1;
+    else assignment.thread.quick -= 1;
+    if (assignment.slot !== null) bufferPool.free(assignment.slot);
+    assignments.delete(op);
+    completionCallbacks.delete(op);
+    progressCallbacks.delete(op);
+    finishRequest(dispatch, op);
+    scheduleDispatch();
     done(result);
   }
 
   /** Dispatches once per event-loop iteration, so that each thread gets all its new requests in one message. */
-  function tickSoon(): void {
-    if (ticking) return;
-    ticking = true;
+  function scheduleDispatch(): void {
+    if (dispatchScheduled) return;
+    dispatchScheduled = true;
     setImmediate(() => {
-      ticking = false;
-      startWhatMay();
+      dispatchScheduled = false;
+      startReadyRequests();
       for (const thread of threads) flush(thread);
-      if (placed.size === 0) garbage.onIdle();
-      else garbage.onYield();
+      if (assignments.size === 0) releaser.onIdle();
+      else releaser.onYield();
     });
   }
 
-  function startWhatMay(): void {
+  function startReadyRequests(): void {
     for (;;) {
       if (closing || threads.every((thread) => thread.quick >= QUICK_PER_THREAD_MAX)) return;
-      const started = next(dispatch);
+      const started = startNextRequest(dispatch);
       if (started === null) return;
-      const { op, request: whole } = started;
-      const { isQuick, isUrgent } = rowOf(whole).work;
+      const { op, request: original } = started;
+      const { isQuick, isUrgent } = requestSpecOf(original).work;
       const slow = !isQuick;
-      const thread = choose(slow, isUrgent);
-      if (thread.slow + thread.quick > 0) startOneMore();
+      const thread = chooseThread(slow, isUrgent);
+      if (thread.slow + thread.quick > 0) growPool();
       if (slow) thread.slow += 1;
       else thread.quick += 1;
       // Blocks that share a buffer with other frames are copied into the shared pool. Other buffers are transferred.
-      const slot = isQuick && "bytes" in whole && ownOf(whole) === null ? room.put(whole.bytes) : null;
-      placed.set(op, { thread, slow, slot });
-      const request = slot === null ? whole : { ...whole, bytes: NO_BYTES };
+      const slot =
+        isQuick && "bytes" in original && transferableBufferOf(original) === null
+          ? bufferPool.put(original.bytes)
+          : null;
+      assignments.set(op, { thread, slow, slot });
+      const request = slot === null ? original : { ...original, bytes: NO_BYTES };
       const lent = indexes.forRequest(request);
       thread.outbox.push({ op, request, slot, lent });
     }
   }
 
-  function startOneMore(): void {
+  function growPool(): void {
     // A thread is already starting, or the pool is at its limit.
     if (workers.length > threads.length || workers.length === options.threads) return;
     if (performance.now() < startAllowedAt) return;
@@ -204,12 +221,12 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
     );
   }
 
-  function choose(slow: boolean, read: boolean): Thread {
-    const places = slow && threads.length > 1 ? threads.slice(1) : threads;
+  function chooseThread(slow: boolean, read: boolean): PoolThread {
+    const candidates = slow && threads.length > 1 ? threads.slice(1) : threads;
     const slowWeight = slow || read ? QUICK_PER_THREAD_MAX * SLOW_WEIGHT : SLOW_WEIGHT;
-    let best: Thread | null = null;
+    let best: PoolThread | null = null;
     let bestLoad = Number.POSITIVE_INFINITY;
-    for (const thread of places) {
+    for (const thread of candidates) {
       const load = thread.slow * slowWeight + thread.quick;
       if (load >= bestLoad) continue;
       best = thread;
@@ -220,16 +237,17 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
   }
 
   return {
-    run(request, done, moves) {
+    run(request, done, onProgress) {
       if (closing) return; // The caller is shutting down too.
       count += 1;
       const op = count as OpId; // This ID is only for the dispatcher. The `done` callback carries the node's own ID.
-      if (!enqueue(dispatch, op, request)) {
+      if (!enqueueRequest(dispatch, op, request)) {
         return done({ ok: false, code: "queue_full", detail: "too many storage requests" });
       }
-      waiting.set(op, done);
-      if (moves !== undefined && !rowOf(request).work.isQuick) moving.set(op, moves);
-      tickSoon();
+      completionCallbacks.set(op, done);
+      if (onProgress !== undefined && !requestSpecOf(request).work.isQuick)
+        progressCallbacks.set(op, onProgress);
+      scheduleDispatch();
     },
     async close() {
       closing = true;
@@ -248,13 +266,13 @@ export function isThreadRefused(error: unknown): boolean {
   return errnoOf(error) === "ERR_WORKER_INIT_FAILED";
 }
 
-function flush(thread: Thread): void {
+function flush(thread: PoolThread): void {
   if (thread.outbox.length === 0) return;
-  const moved: ArrayBuffer[] = [];
-  const message: ToThread = thread.outbox.map((each) => ({
+  const transferList: ArrayBuffer[] = [];
+  const message: StorageRequestBatch = thread.outbox.map((each) => ({
     ...each,
-    request: each.slot === null ? detachRequest(each.request, moved) : each.request,
+    request: each.slot === null ? detachRequest(each.request, transferList) : each.request,
   }));
   thread.outbox = [];
-  thread.worker.postMessage(message, moved);
+  thread.worker.postMessage(message, transferList);
 }

@@ -7,13 +7,13 @@
  */
 import { fsyncSync, statfsSync } from "node:fs";
 import { release } from "node:os";
-import { ErrnoError, syncfs, waitWritten } from "./libc.ts";
+import { ErrnoError, syncfs, waitForWriteBack } from "./libc.ts";
 
 /**
  * The `f_type` values from statfs(2) on which syncfs is reliable. ZFS is excluded because its syncfs can report success
  * on a suspended pool.
  */
-const REACHES_THE_DISK: ReadonlySet<number> = new Set([
+const RELIABLE_SYNCFS_TYPES: ReadonlySet<number> = new Set([
   0xef53, // ext2, ext3, ext4
   0x58465342, // XFS
   0x9123683e, // btrfs
@@ -23,7 +23,7 @@ const REACHES_THE_DISK: ReadonlySet<number> = new Set([
 
 /** Throws `ErrnoError` with ENOTSUP where files have to be synced one by one. */
 export function syncFileSystem(dir: number): void {
-  if (!tellsLosses(release()) || !REACHES_THE_DISK.has(statfsSync(`/proc/self/fd/${dir}`).type))
+  if (!syncfsReportsErrors(release()) || !RELIABLE_SYNCFS_TYPES.has(statfsSync(`/proc/self/fd/${dir}`).type))
     throw new ErrnoError("ENOTSUP");
   syncfs(dir);
 }
@@ -32,9 +32,9 @@ export function syncFileSystem(dir: number): void {
  * Throws `ErrnoError` if write-back of the file has failed and the error has not yet been reported through any
  * descriptor.
  */
-export function checkWritten(fd: number): void {
+export function checkWriteBack(fd: number): void {
   try {
-    waitWritten(fd);
+    waitForWriteBack(fd);
   } catch (error) {
     if (!(error instanceof ErrnoError) || error.errno !== "ENOSYS") throw error;
     fsyncSync(fd); // Some sandboxes do not implement `sync_file_range`.
@@ -45,7 +45,7 @@ export function checkWritten(fd: number): void {
  * Returns true if syncfs reports write-back errors on this version of Linux.
  * @param version  the output of `uname -r`
  */
-export function tellsLosses(version: string): boolean {
+export function syncfsReportsErrors(version: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map((part) => Number.parseInt(part, 10));
   return major > 5 || (major === 5 && minor >= 8);
 }

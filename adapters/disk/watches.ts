@@ -14,9 +14,9 @@ import { openat } from "./libc.ts";
 const FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | 0o2000000;
 /** Table size, chosen to exceed the number of stages that a server fills concurrently. */
 const WATCHES_MAX = 64;
-export const WATCHES_BYTES = WATCHES_MAX * Int32Array.BYTES_PER_ELEMENT;
+export const SYNC_WATCH_TABLE_BYTES = WATCHES_MAX * Int32Array.BYTES_PER_ELEMENT;
 
-export type Watches = {
+export type SyncWatches = {
   /** Opens a second descriptor for the directory and stores it. Does nothing if the table is full. */
   add(dir: number): void;
   /**
@@ -27,8 +27,8 @@ export type Watches = {
   closeAll(): void;
 };
 
-/** @param list  `WATCHES_BYTES` of zeroed memory */
-export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
+/** @param list  `SYNC_WATCH_TABLE_BYTES` of zeroed memory */
+export function createSyncWatches(list: ArrayBuffer | SharedArrayBuffer): SyncWatches {
   const slots = new Int32Array(list);
 
   /**
@@ -41,9 +41,9 @@ export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
   }
   function isWatchOf(at: number, dir: number): boolean {
     const fd = Atomics.load(slots, at);
-    return fd !== 0 && isSame(fd, dir);
+    return fd !== 0 && isSameFile(fd, dir);
   }
-  function drop(isUnused: (fd: number) => boolean): void {
+  function closeWhere(isUnused: (fd: number) => boolean): void {
     for (let at = 0; at < slots.length; at++) {
       const fd = takeIf(at, isUnused);
       if (fd !== null) closeQuietly(fd);
@@ -52,7 +52,7 @@ export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
 
   return {
     add(dir) {
-      drop(isRemoved); // Close the descriptors of abandoned stages.
+      closeWhere(isRemoved); // Close the descriptors of abandoned stages.
       // Keep the older descriptor, which reports all errors since it was opened.
       if (slots.some((_, at) => isWatchOf(at, dir))) return;
       const fd = openat(dir, ".", FLAGS, 0);
@@ -61,28 +61,28 @@ export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
     },
     take(dir) {
       for (let at = 0; at < slots.length; at++) {
-        const fd = takeIf(at, (each) => isSame(each, dir));
+        const fd = takeIf(at, (each) => isSameFile(each, dir));
         if (fd === null) continue;
-        if (isSame(fd, dir)) return fd as Handle;
+        if (isSameFile(fd, dir)) return fd as Handle;
         closeQuietly(fd); // The descriptor number was reused for another directory between the check and the swap.
       }
       return undefined;
     },
-    closeAll: () => drop(() => true),
+    closeAll: () => closeWhere(() => true),
   };
 }
 
-function isSame(one: number, other: number): boolean {
-  const [a, b] = [lookAt(one), lookAt(other)];
+function isSameFile(one: number, other: number): boolean {
+  const [a, b] = [tryFstat(one), tryFstat(other)];
   return a !== null && b !== null && a.ino === b.ino && a.dev === b.dev;
 }
 
 function isRemoved(fd: number): boolean {
-  return lookAt(fd)?.nlink === 0n;
+  return tryFstat(fd)?.nlink === 0n;
 }
 
 /** Returns the descriptor's status, or null if another thread has closed it in the meantime. */
-function lookAt(fd: number): { readonly dev: bigint; readonly ino: bigint; readonly nlink: bigint } | null {
+function tryFstat(fd: number): { readonly dev: bigint; readonly ino: bigint; readonly nlink: bigint } | null {
   try {
     return fstatSync(fd, { bigint: true });
   } catch {

@@ -4,28 +4,28 @@
  */
 import { delimiter, isAbsolute, join } from "node:path";
 import type { HookRun } from "../../kernel/effect.ts";
-import type { HookEnd } from "../../kernel/hook-report.ts";
+import type { HookOutcome } from "../../kernel/hook-report.ts";
 import { nameOf, type OpId, suffixOf } from "../../kernel/ids.ts";
 import { stageName } from "../../kernel/storage/names.ts";
 import { bytesOf } from "../../kernel/text.ts";
 import { HOOK_OUTPUT_LENGTH_MAX } from "../../kernel/wire/limits.ts";
 import type { HookRunner } from "../port.ts";
-import { type Running, sendSignal, startPatiently } from "../program.ts";
+import { type RunningProcess, sendSignal, startProgramWithRetry } from "../program.ts";
 
-const PATIENCE_MS = 5_000;
-const GROUP_LOOK_MS = 100;
+const KILL_GRACE_MS = 5_000;
+const GROUP_POLL_MS = 100;
 /** How long to wait for remaining output after a hook exits. A background process may keep its pipes open. */
-const OUTPUT_MS = 200;
+const OUTPUT_DRAIN_MS = 200;
 /** In a hook's arguments, this is replaced with the image's directory. */
 const PLACEHOLDER = "{}";
 
-export type Hooks = HookRunner & {
+export type ClosableHookRunner = HookRunner & {
   /** Kills all running hooks at shutdown, without calling their callbacks. */
   close(): void;
 };
 
 /** Creates the runner. `stallTimeoutMs` is the grace period between SIGTERM and SIGKILL. */
-export function createHookRunner(patienceMs = PATIENCE_MS): Hooks {
+export function createHookRunner(killGraceMs = KILL_GRACE_MS): ClosableHookRunner {
   const running = new Map<OpId, AbortController>();
   let isClosed = false;
 
@@ -34,7 +34,7 @@ export function createHookRunner(patienceMs = PATIENCE_MS): Hooks {
       if (isClosed) return;
       const stop = new AbortController();
       running.set(op, stop);
-      void runHook(run, stop, patienceMs).then((end) => {
+      void runHook(run, stop, killGraceMs).then((end) => {
         running.delete(op);
         if (!isClosed) done(end);
       });
@@ -51,25 +51,34 @@ export function createHookRunner(patienceMs = PATIENCE_MS): Hooks {
 }
 
 /** Runs one hook to completion. Aborting `stop` kills it early, and the abort reason is reported as the cause. */
-async function runHook(run: HookRun, stop: AbortController, patienceMs: number): Promise<HookEnd> {
+async function runHook(run: HookRun, stop: AbortController, killGraceMs: number): Promise<HookOutcome> {
   const { command, timeoutMs, directory } = run.hook;
-  const folder = folderOf(run);
-  const words = command.map((word) => word.replaceAll(PLACEHOLDER, folder));
+  const imageDirectory = imageDirectoryOf(run);
+  const argv = command.map((word) => word.replaceAll(PLACEHOLDER, imageDirectory));
   const timer = setTimeout(() => stop.abort(`timed out after ${timeoutMs / 1_000} s`), timeoutMs);
   const options = {
-    cwd: directory ?? folder,
-    env: { ...process.env, ...(directory === undefined ? uploadLast() : {}), ...environmentOf(run, folder) },
+    cwd: directory ?? imageDirectory,
+    env: {
+      ...process.env,
+      ...(directory === undefined ? absolutePathsFirst() : {}),
+      ...environmentOf(run, imageDirectory),
+    },
     detached: true, // Starts a new process group.
   };
-  const started = await startPatiently(words, options, stop.signal);
-  const end: HookEnd = started.ok
-    ? await endOf(started.value, run.changes, stop.signal, patienceMs)
-    : { kind: "failed", how: `${words[0]} ${started.detail}`, output: "" };
+  const started = await startProgramWithRetry(argv, options, stop.signal);
+  const end: HookOutcome = started.ok
+    ? await awaitExit(started.value, run.changes, stop.signal, killGraceMs)
+    : { kind: "failed", how: `${argv[0]} ${started.detail}`, output: "" };
   clearTimeout(timer);
   return end;
 }
 
-function endOf(child: Running, changes: Uint8Array, stop: AbortSignal, patienceMs: number): Promise<HookEnd> {
+function awaitExit(
+  child: RunningProcess,
+  changes: Uint8Array,
+  stop: AbortSignal,
+  killGraceMs: number,
+): Promise<HookOutcome> {
   const { stdin, stdout, stderr } = child;
   let output = "";
   for (const stream of [stdout, stderr]) {
@@ -81,26 +90,26 @@ function endOf(child: Running, changes: Uint8Array, stop: AbortSignal, patienceM
   }
   stdin?.on("error", () => {}); // Ignores EPIPE: a hook need not read the list of changed files.
   stdin?.end(changes);
-  const end = (): void => endGroup(child.pid, patienceMs);
+  const end = (): void => killProcessGroup(child.pid, killGraceMs);
   if (stop.aborted) end();
   stop.addEventListener("abort", end);
   return new Promise((done) => {
     child.once("exit", (code, signal) => {
       stop.removeEventListener("abort", end);
-      const how = stop.aborted ? String(stop.reason) : howEnded(code, signal);
+      const how = stop.aborted ? String(stop.reason) : describeExit(code, signal);
       const kind = how === "" ? "ok" : stop.aborted || code === null ? "failed" : "refused";
       const ended = (): void => {
         for (const stream of [stdin, stdout, stderr]) stream?.destroy();
         done({ kind, how, output });
       };
       child.once("close", ended);
-      setTimeout(ended, OUTPUT_MS).unref();
+      setTimeout(ended, OUTPUT_DRAIN_MS).unref();
     });
   });
 }
 
 /** Describes how a process ended. Returns an empty string for a successful exit. */
-function howEnded(code: number | null, signal: string | null): string {
+function describeExit(code: number | null, signal: string | null): string {
   if (code === 0) return "";
   return code === null ? `killed by ${signal ?? "a signal"}` : `exit code ${code}`;
 }
@@ -108,38 +117,41 @@ function howEnded(code: number | null, signal: string | null): string {
 /**
  * Sends SIGTERM, then SIGKILL, to a process group. Polls until the group is gone, so that we never signal a reused ID.
  */
-function endGroup(first: number, patienceMs: number): void {
-  sendSignal(-first, "SIGTERM");
-  const forceAt = performance.now() + patienceMs;
+function killProcessGroup(leaderPid: number, killGraceMs: number): void {
+  sendSignal(-leaderPid, "SIGTERM");
+  const forceAt = performance.now() + killGraceMs;
   const timer = setInterval(() => {
-    const isLate = performance.now() >= forceAt;
-    if (!sendSignal(-first, isLate ? "SIGKILL" : 0) || isLate) clearInterval(timer);
-  }, GROUP_LOOK_MS);
+    const isOverdue = performance.now() >= forceAt;
+    if (!sendSignal(-leaderPid, isOverdue ? "SIGKILL" : 0) || isOverdue) clearInterval(timer);
+  }, GROUP_POLL_MS);
   timer.unref();
 }
 
 /** Moves empty and relative PATH entries to the end, so that uploaded files cannot shadow installed programs. */
-function uploadLast(): NodeJS.ProcessEnv {
-  const folders = process.env["PATH"]?.split(delimiter);
-  if (folders === undefined) return {};
+function absolutePathsFirst(): NodeJS.ProcessEnv {
+  const entries = process.env["PATH"]?.split(delimiter);
+  if (entries === undefined) return {};
   return {
-    PATH: [...folders.filter(isAbsolute), ...folders.filter((each) => !isAbsolute(each))].join(delimiter),
+    PATH: [...entries.filter(isAbsolute), ...entries.filter((each) => !isAbsolute(each))].join(delimiter),
   };
 }
 
 /** Returns the directory that the hook works on: the stage if there is one, otherwise the committed image. */
-function folderOf({ place: { root, path }, stage }: HookRun): string {
-  const folders = suffixOf(path).slice(0, -1);
+function imageDirectoryOf({ place: { root, path }, stage }: HookRun): string {
+  const parents = suffixOf(path).slice(0, -1);
   const name =
     stage === null ? nameOf(path) : Buffer.from(bytesOf(stageName(nameOf(path), stage))).toString();
-  return join(root, ...folders, name);
+  return join(root, ...parents, name);
 }
 
-function environmentOf({ event, place, image, old }: HookRun, folder: string): NodeJS.ProcessEnv {
+function environmentOf(
+  { event, place: location, image, old }: HookRun,
+  imageDirectory: string,
+): NodeJS.ProcessEnv {
   return {
     CIRUELA_EVENT: event,
-    CIRUELA_PATH: place.path,
-    CIRUELA_DIR: folder,
+    CIRUELA_PATH: location.path,
+    CIRUELA_DIR: imageDirectory,
     CIRUELA_IMAGE: image,
     CIRUELA_OLD_IMAGE: old ?? "",
     PYTHONDONTWRITEBYTECODE: "1", // Stray `.pyc` files would make the tree differ from its index.

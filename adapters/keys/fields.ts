@@ -5,7 +5,7 @@
  */
 const EMPTY = Buffer.alloc(0);
 
-export type Fields = {
+export type SshReader = {
   /** Reads a length-prefixed string. The result is a view of the input, not a copy. */
   string(): Buffer;
   uint32(): number;
@@ -18,12 +18,12 @@ export type Fields = {
   isTruncated(): boolean;
 };
 
-export function fieldsOf(bytes: Buffer): Fields {
+export function createSshReader(bytes: Buffer): SshReader {
   let at = 0;
-  let cut = false;
+  let truncated = false;
   const take = (length: number): Buffer => {
-    cut ||= length > bytes.length - at;
-    if (cut) return EMPTY;
+    truncated ||= length > bytes.length - at;
+    if (truncated) return EMPTY;
     at += length;
     return bytes.subarray(at - length, at);
   };
@@ -36,16 +36,16 @@ export function fieldsOf(bytes: Buffer): Fields {
     uint32,
     bytes: take,
     rest: () => take(bytes.length - at),
-    isTruncated: () => cut,
+    isTruncated: () => truncated,
   };
 }
 
-export function stringField(content: string | Uint8Array): Buffer {
+export function encodeSshString(content: string | Uint8Array): Buffer {
   const bytes = Buffer.from(content as string);
-  return Buffer.concat([uint32Field(bytes.length), bytes]);
+  return Buffer.concat([encodeSshUint32(bytes.length), bytes]);
 }
 
-export function uint32Field(value: number): Buffer {
+export function encodeSshUint32(value: number): Buffer {
   const word = Buffer.alloc(4);
   word.writeUInt32BE(value);
   return word;

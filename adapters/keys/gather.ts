@@ -5,65 +5,78 @@
  * use ssh-agent and prompt for passphrases. The agent's other keys are used only if the user named no key and the
  * default locations hold none.
  */
-import { PROTECTED } from "./advice.ts";
-import { agentKeys } from "./agent.ts";
-import { askPassphrase } from "./passphrase.ts";
-import { findPrivateKeys, type FoundKeys, type KeyChoice, type Means, type SigningKey } from "./private.ts";
+import { PASSPHRASE_PROTECTED } from "./advice.ts";
+import { listAgentKeys } from "./agent.ts";
+import { promptForPassphrase } from "./passphrase.ts";
+import {
+  findPrivateKeys,
+  type FoundKeys,
+  type KeySelection,
+  type KeyUnlockers,
+  type SigningKey,
+} from "./private.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-export async function gatherKeys(
-  choice: KeyChoice,
+export async function discoverSigningKeys(
+  choice: KeySelection,
   environment: Environment,
-  ask: Means["promptPassphrase"] = (where, again, rounds) => askPassphrase(where, again, rounds, environment),
+  promptPassphrase: KeyUnlockers["promptPassphrase"] = (where, isRetry, rounds) =>
+    promptForPassphrase(where, isRetry, rounds, environment),
 ): Promise<FoundKeys> {
-  const plain = findPrivateKeys(choice, environment);
-  if (plain.problems.length === 0 && plain.keys.length > 0) return plain;
+  const unencrypted = findPrivateKeys(choice, environment);
+  if (unencrypted.problems.length === 0 && unencrypted.keys.length > 0) return unencrypted;
   const socket = environment["SSH_AUTH_SOCK"] ?? "";
-  const listed = socket === "" ? [] : await agentKeys(socket, !isNamed(choice));
-  const own = typeof listed === "string" ? [] : listed;
+  const agentResult = socket === "" ? [] : await listAgentKeys(socket, !hasExplicitKeys(choice));
+  const keysInAgent = typeof agentResult === "string" ? [] : agentResult;
   const found = findPrivateKeys(choice, environment, {
-    findInAgent: (key) => own.find(({ publicKey }) => publicKey === key),
-    promptPassphrase: ask,
+    findInAgent: (key) => keysInAgent.find(({ publicKey }) => publicKey === key),
+    promptPassphrase,
   });
-  const silent =
-    typeof listed === "string"
+  const agentErrors =
+    typeof agentResult === "string"
       ? [
-          `SSH_AUTH_SOCK: cannot list the keys in ssh-agent (${listed}): restart the agent, or unset the variable`,
+          `SSH_AUTH_SOCK: cannot list the keys in ssh-agent (${agentResult}): restart the agent, or unset the variable`,
         ]
       : [];
-  if (found.problems.length > 0) return { ...found, problems: [...found.problems, ...silent] };
+  if (found.problems.length > 0) return { ...found, problems: [...found.problems, ...agentErrors] };
   if (found.keys.length > 0) return found;
-  return { keys: own, problems: [], warnings: [...found.warnings, ...silent] };
+  return { keys: keysInAgent, problems: [], warnings: [...found.warnings, ...agentErrors] };
 }
 
 /**
  * Returns the key errors that would abort a signing command, as far as they can be detected without prompting for a
  * passphrase.
  */
-export async function keyProblems(choice: KeyChoice, environment: Environment): Promise<readonly string[]> {
-  const { problems } = await gatherKeys(choice, environment, () => null);
-  return problems.filter((problem) => !problem.includes(`: ${PROTECTED}: `));
+export async function findKeyErrors(
+  choice: KeySelection,
+  environment: Environment,
+): Promise<readonly string[]> {
+  const { problems } = await discoverSigningKeys(choice, environment, () => null);
+  return problems.filter((problem) => !problem.includes(`: ${PASSPHRASE_PROTECTED}: `));
 }
 
 /**
  * Returns the keys, possibly none, that can sign without a passphrase. Errors in other keys are ignored until those
  * keys are needed.
  */
-export async function usableKeys(
-  choice: KeyChoice,
+export async function findUnlockedKeys(
+  choice: KeySelection,
   environment: Environment,
 ): Promise<readonly SigningKey[]> {
-  const plain = findPrivateKeys(choice, environment);
-  if (plain.problems.length === 0 && plain.keys.length > 0) return plain.keys;
+  const unencrypted = findPrivateKeys(choice, environment);
+  if (unencrypted.problems.length === 0 && unencrypted.keys.length > 0) return unencrypted.keys;
   const socket = environment["SSH_AUTH_SOCK"] ?? "";
-  const listed = socket === "" ? [] : await agentKeys(socket, !isNamed(choice));
-  const own = typeof listed === "string" ? [] : listed;
-  const means: Means = { findInAgent: (key) => own.find(({ publicKey }) => publicKey === key), promptPassphrase: () => null };
-  const { keys } = findPrivateKeys(choice, environment, means);
-  return keys.length > 0 || isNamed(choice) ? keys : own;
+  const agentResult = socket === "" ? [] : await listAgentKeys(socket, !hasExplicitKeys(choice));
+  const keysInAgent = typeof agentResult === "string" ? [] : agentResult;
+  const unlockers: KeyUnlockers = {
+    findInAgent: (key) => keysInAgent.find(({ publicKey }) => publicKey === key),
+    promptPassphrase: () => null,
+  };
+  const { keys } = findPrivateKeys(choice, environment, unlockers);
+  return keys.length > 0 || hasExplicitKeys(choice) ? keys : keysInAgent;
 }
 
-function isNamed({ files, variables }: KeyChoice): boolean {
+function hasExplicitKeys({ files, variables }: KeySelection): boolean {
   return files.length > 0 || variables.length > 0;
 }

@@ -9,7 +9,7 @@
  */
 import { createDecipheriv, type CipherGCMTypes } from "node:crypto";
 import bcrypt from "bcrypt-pbkdf";
-import { fieldsOf } from "./fields.ts";
+import { createSshReader } from "./fields.ts";
 
 const MAGIC = "openssh-key-v1\0";
 const GCM_TAG_BYTES = 16;
@@ -24,7 +24,7 @@ type Cipher = {
   readonly tagBytes: number;
 };
 
-const plain = (name: string, keyBytes: number, ivBytes: number): Cipher => ({
+const unauthenticatedCipher = (name: string, keyBytes: number, ivBytes: number): Cipher => ({
   name,
   keyBytes,
   ivBytes,
@@ -32,14 +32,14 @@ const plain = (name: string, keyBytes: number, ivBytes: number): Cipher => ({
 });
 
 const CIPHERS: Readonly<Record<string, Cipher>> = {
-  "3des-cbc": plain("des-ede3-cbc", 24, 8),
-  "aes128-cbc": plain("aes-128-cbc", 16, 16),
-  "aes192-cbc": plain("aes-192-cbc", 24, 16),
-  "aes256-cbc": plain("aes-256-cbc", 32, 16),
-  "rijndael-cbc@lysator.liu.se": plain("aes-256-cbc", 32, 16),
-  "aes128-ctr": plain("aes-128-ctr", 16, 16),
-  "aes192-ctr": plain("aes-192-ctr", 24, 16),
-  "aes256-ctr": plain("aes-256-ctr", 32, 16),
+  "3des-cbc": unauthenticatedCipher("des-ede3-cbc", 24, 8),
+  "aes128-cbc": unauthenticatedCipher("aes-128-cbc", 16, 16),
+  "aes192-cbc": unauthenticatedCipher("aes-192-cbc", 24, 16),
+  "aes256-cbc": unauthenticatedCipher("aes-256-cbc", 32, 16),
+  "rijndael-cbc@lysator.liu.se": unauthenticatedCipher("aes-256-cbc", 32, 16),
+  "aes128-ctr": unauthenticatedCipher("aes-128-ctr", 16, 16),
+  "aes192-ctr": unauthenticatedCipher("aes-192-ctr", 24, 16),
+  "aes256-ctr": unauthenticatedCipher("aes-256-ctr", 32, 16),
   "aes128-gcm@openssh.com": { name: "aes-128-gcm", keyBytes: 16, ivBytes: 12, tagBytes: GCM_TAG_BYTES },
   "aes256-gcm@openssh.com": { name: "aes-256-gcm", keyBytes: 32, ivBytes: 12, tagBytes: GCM_TAG_BYTES },
   // The second half of the key only encrypts packet lengths, so we do not use it.
@@ -65,25 +65,25 @@ export type OpenSshKey = {
 
 /** Parses an OpenSSH private key from its PEM block. Returns null if the block is malformed. */
 export function parseOpenSsh(block: string): OpenSshKey | null {
-  const fields = fieldsOf(Buffer.from(block.replace(/-----[^\n]*-----/g, ""), "base64"));
-  if (fields.bytes(MAGIC.length).toString("latin1") !== MAGIC) return null;
-  const cipher = fields.string().toString("latin1");
-  const kdf = fields.string().toString("latin1");
-  const options = fieldsOf(fields.string());
-  const keys = fields.uint32();
-  const publicBlob = fields.string();
-  const secret = fields.string();
-  const tag = fields.rest();
+  const reader = createSshReader(Buffer.from(block.replace(/-----[^\n]*-----/g, ""), "base64"));
+  if (reader.bytes(MAGIC.length).toString("latin1") !== MAGIC) return null;
+  const cipher = reader.string().toString("latin1");
+  const kdf = reader.string().toString("latin1");
+  const options = createSshReader(reader.string());
+  const keyCount = reader.uint32();
+  const publicBlob = reader.string();
+  const secret = reader.string();
+  const tag = reader.rest();
   // Like OpenSSH, we support only one key per file.
-  if (fields.isTruncated() || keys !== 1) return null;
-  const type = fieldsOf(publicBlob).string().toString("latin1");
+  if (reader.isTruncated() || keyCount !== 1) return null;
+  const type = createSshReader(publicBlob).string().toString("latin1");
   const [salt, rounds] = kdf === "bcrypt" ? [options.string(), options.uint32()] : [Buffer.alloc(0), 0];
   if (options.isTruncated() || type === "") return null;
   return { type, publicBlob, cipher, kdf, salt, rounds, secret, tag };
 }
 
 /** Returns true if we support the key's cipher and key derivation function. */
-export function isReadable({ cipher, kdf }: OpenSshKey): boolean {
+export function canDecrypt({ cipher, kdf }: OpenSshKey): boolean {
   return kdf === "bcrypt" && Object.hasOwn(CIPHERS, cipher);
 }
 
@@ -93,31 +93,42 @@ export function isReadable({ cipher, kdf }: OpenSshKey): boolean {
  *
  * @param passphrase  null for an unencrypted key
  */
-export function seedOf(
+export function extractSeed(
   key: OpenSshKey,
   passphrase: string | null,
 ): { readonly seed: Buffer; readonly comment: string } | "locked" | "damaged" {
   const bytes = passphrase === null ? key.secret : decrypt(key, passphrase);
   if (bytes === null) return "locked";
-  const fields = fieldsOf(bytes);
+  const reader = createSshReader(bytes);
   // The two check integers are equal if the passphrase was correct.
-  if (fields.uint32() !== fields.uint32()) return passphrase === null ? "damaged" : "locked";
-  fields.string(); // Skip the key type.
-  fields.string(); // Skip the public key.
-  const pair = fields.string();
-  if (fields.isTruncated() || pair.length !== 2 * ED25519_SEED_BYTES) return "damaged";
-  return { seed: pair.subarray(0, ED25519_SEED_BYTES), comment: fields.string().toString() };
+  if (reader.uint32() !== reader.uint32()) return passphrase === null ? "damaged" : "locked";
+  reader.string(); // Skip the key type.
+  reader.string(); // Skip the public key.
+  const pair = reader.string();
+  if (reader.isTruncated() || pair.length !== 2 * ED25519_SEED_BYTES) return "damaged";
+  return { seed: pair.subarray(0, ED25519_SEED_BYTES), comment: reader.string().toString() };
 }
 
 /** Decrypts the private section. Returns null if decryption fails, which usually means a wrong passphrase. */
 function decrypt({ cipher, salt, rounds, secret, tag }: OpenSshKey, passphrase: string): Buffer | null {
-  const how = CIPHERS[cipher];
-  if (how === undefined || tag.length !== how.tagBytes) return null;
-  const { name, keyBytes, ivBytes } = how;
-  const made = Buffer.alloc(keyBytes + ivBytes);
-  const words = Buffer.from(passphrase);
-  if (bcrypt.pbkdf(words, words.length, salt, salt.length, made, made.length, rounds) !== 0) return null;
-  const [key, iv] = [made.subarray(0, keyBytes), made.subarray(keyBytes)];
+  const cipherSpec = CIPHERS[cipher];
+  if (cipherSpec === undefined || tag.length !== cipherSpec.tagBytes) return null;
+  const { name, keyBytes, ivBytes } = cipherSpec;
+  const derived = Buffer.alloc(keyBytes + ivBytes);
+  const passphraseBytes = Buffer.from(passphrase);
+  if (
+    bcrypt.pbkdf(
+      passphraseBytes,
+      passphraseBytes.length,
+      salt,
+      salt.length,
+      derived,
+      derived.length,
+      rounds,
+    ) !== 0
+  )
+    return null;
+  const [key, iv] = [derived.subarray(0, keyBytes), derived.subarray(keyBytes)];
   try {
     if (name.endsWith("-gcm")) {
       const gcm = createDecipheriv(name as CipherGCMTypes, key, iv, { authTagLength: GCM_TAG_BYTES });

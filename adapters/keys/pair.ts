@@ -4,7 +4,7 @@
  * Source: OpenSSH, PROTOCOL.key.
  */
 import { createPrivateKey, createPublicKey, randomBytes } from "node:crypto";
-import { stringField } from "./fields.ts";
+import { encodeSshString } from "./fields.ts";
 
 export type KeyPair = {
   /** Text of a private key file. */
@@ -13,10 +13,10 @@ export type KeyPair = {
   readonly public: string;
 };
 
-const KIND = "ssh-ed25519";
+const KEY_TYPE = "ssh-ed25519";
 const SEED_BYTES = 32;
-const CIPHER_BLOCK = 8; // Block size of the cipher `none`.
-const LINE = 70;
+const CIPHER_BLOCK_BYTES = 8; // Block size of the cipher `none`.
+const BASE64_LINE_LENGTH = 70;
 /** PKCS #8 prefix that precedes an Ed25519 seed (RFC 8410 section 7). */
 const PKCS8_HEAD = Buffer.from("302e020100300506032b657004220420", "hex");
 
@@ -27,35 +27,35 @@ export function newKeyPair(comment = ""): KeyPair {
 /** @param seed  the 32-byte private key of RFC 8032 section 5.1.5 */
 export function keyPairOf(seed: Uint8Array, comment = ""): KeyPair {
   const key = createPrivateKey({ key: pkcs8Of(seed), format: "der", type: "pkcs8" });
-  const own = createPublicKey(key).export({ format: "der", type: "spki" }).subarray(-SEED_BYTES);
-  const blob = Buffer.concat([stringField(KIND), stringField(own)]);
+  const publicBytes = createPublicKey(key).export({ format: "der", type: "spki" }).subarray(-SEED_BYTES);
+  const blob = Buffer.concat([encodeSshString(KEY_TYPE), encodeSshString(publicBytes)]);
   const check = randomBytes(4);
   const secret = [
     check,
     check,
-    stringField(KIND),
-    stringField(own),
-    stringField(Buffer.concat([seed, own])),
-    stringField(comment),
+    encodeSshString(KEY_TYPE),
+    encodeSshString(publicBytes),
+    encodeSshString(Buffer.concat([seed, publicBytes])),
+    encodeSshString(comment),
   ];
   const length = secret.reduce((sum, part) => sum + part.length, 0);
-  const padding = Buffer.from(Array.from({ length: -length & (CIPHER_BLOCK - 1) }, (_, at) => at + 1));
-  const one = Buffer.from([0, 0, 0, 1]);
-  const whole = Buffer.concat([
+  const padding = Buffer.from(Array.from({ length: -length & (CIPHER_BLOCK_BYTES - 1) }, (_, at) => at + 1));
+  const keyCount = Buffer.from([0, 0, 0, 1]);
+  const encoded = Buffer.concat([
     Buffer.from("openssh-key-v1\0"),
-    ...["none", "none", ""].map(stringField),
-    one,
-    stringField(blob),
-    stringField(Buffer.concat([...secret, padding])),
+    ...["none", "none", ""].map(encodeSshString),
+    keyCount,
+    encodeSshString(blob),
+    encodeSshString(Buffer.concat([...secret, padding])),
   ]);
-  const lines = whole.toString("base64").match(new RegExp(`.{1,${LINE}}`, "g")) ?? [];
+  const lines = encoded.toString("base64").match(new RegExp(`.{1,${BASE64_LINE_LENGTH}}`, "g")) ?? [];
   const text = [
     "-----BEGIN OPENSSH PRIVATE KEY-----",
     ...lines,
     "-----END OPENSSH PRIVATE KEY-----",
     "",
   ].join("\n");
-  return { private: text, public: `${KIND} ${blob.toString("base64")} ${comment}`.trimEnd() };
+  return { private: text, public: `${KEY_TYPE} ${blob.toString("base64")} ${comment}`.trimEnd() };
 }
 
 /** Wraps a seed in PKCS #8, the format that Node's crypto module accepts. */

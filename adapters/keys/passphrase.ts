@@ -10,7 +10,7 @@
 import { spawnSync, type SpawnSyncReturns } from "node:child_process";
 import { openSync } from "node:fs";
 import { closeQuietly } from "../os-error.ts";
-import { escaped } from "../printable.ts";
+import { escapeForTerminal } from "../printable.ts";
 
 const SLOW_ROUNDS = 48; // This many KDF rounds take a second or two. ssh-keygen uses 16 or 24 by default.
 
@@ -21,7 +21,7 @@ const TERMINAL = "/dev/tty";
  * We read the passphrase in a shell so that Ctrl-C interrupts the prompt. The script always restores echo, and then
  * re-raises the signal.
  */
-const QUESTION = `saved=$(stty -g) || exit 1
+const PROMPT_SCRIPT = `saved=$(stty -g) || exit 1
 for signal in INT TERM HUP; do
   trap "stty $saved; echo >&2; trap - $signal; kill -$signal $$" $signal
 done
@@ -33,24 +33,24 @@ stty "$saved"; echo >&2
 printf %s "$answer"`;
 
 /** Prompts for a key's passphrase. Returns null if prompting is impossible or the user cancels. */
-export function askPassphrase(
-  where: string,
-  again: boolean,
+export function promptForPassphrase(
+  keyLocation: string,
+  isRetry: boolean,
   rounds: number,
   environment: Environment,
 ): string | null {
   const slow = rounds > SLOW_ROUNDS ? ` (${rounds} KDF rounds, which take a few seconds)` : "";
-  const prompt = `${again ? "Bad passphrase, try again" : "Enter passphrase"} for ${escaped(where)}${slow}: `;
-  const program = environment["SSH_ASKPASS"] ?? "";
+  const prompt = `${isRetry ? "Bad passphrase, try again" : "Enter passphrase"} for ${escapeForTerminal(keyLocation)}${slow}: `;
+  const askpass = environment["SSH_ASKPASS"] ?? "";
   const rule = environment["SSH_ASKPASS_REQUIRE"]?.toLowerCase() ?? "";
   const hasDisplay = ["DISPLAY", "WAYLAND_DISPLAY"].some((name) => (environment[name] ?? "") !== "");
   const preferred = rule === "force" || (rule === "prefer" && hasDisplay);
-  if (preferred && program !== "") return answerOf(program, prompt);
+  if (preferred && askpass !== "") return runAskpass(askpass, prompt);
   if (rule === "force") return null;
   const terminal = openTerminal();
-  if (terminal === null) return program === "" || rule === "never" ? null : answerOf(program, prompt);
+  if (terminal === null) return askpass === "" || rule === "never" ? null : runAskpass(askpass, prompt);
   try {
-    const shell = spawnSync("/bin/sh", ["-c", QUESTION, "sh", prompt], {
+    const shell = spawnSync("/bin/sh", ["-c", PROMPT_SCRIPT, "sh", prompt], {
       stdio: [terminal, "pipe", terminal],
       encoding: "utf8",
     });
@@ -60,9 +60,9 @@ export function askPassphrase(
   }
 }
 
-function answerOf(program: string, prompt: string): string | null {
-  const asked = spawnSync(program, [prompt], { stdio: ["ignore", "pipe", "inherit"], encoding: "utf8" });
-  return outputOf(asked)?.replace(/\r?\n$/, "") ?? null;
+function runAskpass(askpass: string, prompt: string): string | null {
+  const result = spawnSync(askpass, [prompt], { stdio: ["ignore", "pipe", "inherit"], encoding: "utf8" });
+  return outputOf(result)?.replace(/\r?\n$/, "") ?? null;
 }
 
 /**

@@ -1,12 +1,18 @@
 /** Parses the text of a private key file into usable keys, passphrase-protected keys, or an error message. */
 import { createPrivateKey, createPublicKey, type KeyObject, sign } from "node:crypto";
 import { type PublicKey, parsePublicKey } from "../../kernel/signature/public-key.ts";
-import { shown } from "../config/problem.ts";
+import { quoteForMessage } from "../config/problem.ts";
 import { errnoOf } from "../os-error.ts";
-import { damaged, encrypted, makeKey, unreadable, unsupported } from "./advice.ts";
-import { isReadable, type OpenSshKey, parseOpenSsh, seedOf } from "./openssh.ts";
+import {
+  damagedKeyMessage,
+  encryptedKeyMessage,
+  keygenCommand,
+  unsupportedCipherMessage,
+  unsupportedKeyTypeMessage,
+} from "./advice.ts";
+import { canDecrypt, type OpenSshKey, parseOpenSsh, extractSeed } from "./openssh.ts";
 import { pkcs8Of } from "./pair.ts";
-import { keyOfBlob } from "./public.ts";
+import { decodeKeyBlob } from "./public.ts";
 
 export type PrivateKey = {
   readonly publicKey: PublicKey;
@@ -29,46 +35,48 @@ export type LockedKey = {
 
 /** Matches ordinary PEM labels. Any other label is quoted in error messages. */
 const PLAIN_LABEL = /^[A-Z0-9 ]{1,40}$/;
-const BLOCKS = /-----BEGIN [^\n]*?-----[\s\S]*?(?:-----END [^\n]*?-----|$(?![\s\S]))/g;
+const PEM_BLOCKS = /-----BEGIN [^\n]*?-----[\s\S]*?(?:-----END [^\n]*?-----|$(?![\s\S]))/g;
 /** Base64 of the OpenSSH magic string. It identifies a key whose BEGIN and END lines are missing. */
-const BODY = "b3BlbnNzaC1rZXktdjEA";
+const OPENSSH_MAGIC_BASE64 = "b3BlbnNzaC1rZXktdjEA";
 /** OpenSSL's error code for an unsupported algorithm. */
-const NO_CIPHER = "ERR_OSSL_EVP_UNSUPPORTED";
+const UNSUPPORTED_CIPHER_CODE = "ERR_OSSL_EVP_UNSUPPORTED";
 
 /**
  * Returns all private keys in `text`, or an error message in the form `problem: remedy`.
  *
  * @param file    path to use in suggested commands
- * @param locked  unlocks an encrypted key; returns the key, an error message, or null if no passphrase is available
+ * @param unlock  unlocks an encrypted key; returns the key, an error message, or null if no passphrase is available
  */
 export function parsePrivateKeys<Locked = never>(
   text: string,
   file: string,
-  locked: (key: LockedKey) => Locked | string | null = () => null,
+  unlock: (key: LockedKey) => Locked | string | null = () => null,
 ): readonly (PrivateKey | Locked)[] | string {
   if (text.trim() === "")
-    return `empty: put an OpenSSH private key here, or create one with \`${makeKey(file)}\``;
+    return `empty: put an OpenSSH private key here, or create one with \`${keygenCommand(file)}\``;
   if (!text.includes("\n") && text.includes("\\n")) {
     return 'newlines are escaped as "\\n": use real newlines, as in `export VARIABLE="$(cat FILE)"`';
   }
   if (!text.trim().includes("\n") && text.includes("-----END "))
     return 'the key is on a single line: preserve its newlines, as in `export VARIABLE="$(cat FILE)"`';
-  const blocks = text.match(BLOCKS);
+  const blocks = text.match(PEM_BLOCKS);
   if (blocks === null) {
     const inner = Buffer.from(text, "base64").toString("latin1");
     // CI secrets are often stored base64-encoded.
-    if (inner.startsWith("-----BEGIN ")) return parsePrivateKeys(inner, file, locked);
-    if (text.trimStart().startsWith(BODY)) return "the BEGIN and END lines are missing: copy the whole file";
+    if (inner.startsWith("-----BEGIN ")) return parsePrivateKeys(inner, file, unlock);
+    if (text.trimStart().startsWith(OPENSSH_MAGIC_BASE64))
+      return "the BEGIN and END lines are missing: copy the whole file";
     return /^(?:ssh|ecdsa|sk)-\S+ /.test(text.trimStart())
       ? "this is a public key: use the file without .pub, or add that file to an agent with `ssh-add`"
-      : `not a private key: create one with \`${makeKey(file)}\``;
+      : `not a private key: create one with \`${keygenCommand(file)}\``;
   }
   const keys: (PrivateKey | Locked)[] = [];
   for (const block of blocks) {
     const key = parseBlock(block, file);
-    const own = typeof key === "object" && "open" in key ? (locked(key) ?? encrypted(file)) : key;
-    if (typeof own === "string") return own;
-    keys.push(own);
+    const parsed =
+      typeof key === "object" && "open" in key ? (unlock(key) ?? encryptedKeyMessage(file)) : key;
+    if (typeof parsed === "string") return parsed;
+    keys.push(parsed);
   }
   return keys;
 }
@@ -79,60 +87,68 @@ function parseBlock(block: string, file: string): PrivateKey | LockedKey | strin
   if (label.endsWith("PUBLIC KEY")) return "this is a public key: use the private key";
   switch (label) {
     case "OPENSSH PRIVATE KEY":
-      return ofOpenSsh(parseOpenSsh(block), file);
+      return fromOpenSsh(parseOpenSsh(block), file);
     case "PRIVATE KEY":
-      return ofPkcs8(block, file) ?? damaged("it is not a PKCS#8 key");
+      return fromPkcs8(block, file) ?? damagedKeyMessage("it is not a PKCS#8 key");
     case "ENCRYPTED PRIVATE KEY":
       return {
         publicKey: null,
         rounds: 0,
         unsupportedReason: null,
-        open: (passphrase) => ofPkcs8(block, file, passphrase),
+        open: (passphrase) => fromPkcs8(block, file, passphrase),
       };
     case "RSA PRIVATE KEY":
-      return unsupported("ssh-rsa", file);
+      return unsupportedKeyTypeMessage("ssh-rsa", file);
     default:
-      return unsupported(PLAIN_LABEL.test(label) ? label : shown(label), file);
+      return unsupportedKeyTypeMessage(PLAIN_LABEL.test(label) ? label : quoteForMessage(label), file);
   }
 }
 
-function ofOpenSsh(key: OpenSshKey | null, file: string): PrivateKey | LockedKey | string {
-  if (key === null) return damaged("it is truncated, or not an OpenSSH key");
+function fromOpenSsh(key: OpenSshKey | null, file: string): PrivateKey | LockedKey | string {
+  if (key === null) return damagedKeyMessage("it is truncated, or not an OpenSSH key");
   if (key.type !== "ssh-ed25519")
-    return unsupported(/^[\w@.-]{1,60}$/.test(key.type) ? key.type : shown(key.type), file);
-  const stored = keyOfBlob(key.publicBlob);
-  if (typeof stored === "string") return damaged(stored);
+    return unsupportedKeyTypeMessage(
+      /^[\w@.-]{1,60}$/.test(key.type) ? key.type : quoteForMessage(key.type),
+      file,
+    );
+  const stored = decodeKeyBlob(key.publicBlob);
+  if (typeof stored === "string") return damagedKeyMessage(stored);
   const open = (passphrase: string | null): PrivateKey | string | null => {
-    const secret = seedOf(key, passphrase);
+    const secret = extractSeed(key, passphrase);
     if (secret === "locked") return null;
-    if (secret === "damaged") return damaged("it is truncated");
-    const own = keyOf(createPrivateKey({ key: pkcs8Of(secret.seed), format: "der", type: "pkcs8" }));
+    if (secret === "damaged") return damagedKeyMessage("it is truncated");
+    const parsed = fromKeyObject(
+      createPrivateKey({ key: pkcs8Of(secret.seed), format: "der", type: "pkcs8" }),
+    );
     // Signing with a mismatched public key would leak the private key.
-    return own?.publicKey === stored.key
-      ? { ...own, comment: secret.comment }
-      : damaged("its public and private halves do not match");
+    return parsed?.publicKey === stored.key
+      ? { ...parsed, comment: secret.comment }
+      : damagedKeyMessage("its public and private halves do not match");
   };
-  if (key.cipher === "none") return open(null) ?? damaged("it is truncated");
-  const closed = isReadable(key) ? null : unreadable(key.cipher);
-  return { publicKey: stored.key, rounds: key.rounds, unsupportedReason: closed, open };
+  if (key.cipher === "none") return open(null) ?? damagedKeyMessage("it is truncated");
+  const unsupportedReason = canDecrypt(key) ? null : unsupportedCipherMessage(key.cipher);
+  return { publicKey: stored.key, rounds: key.rounds, unsupportedReason, open };
 }
 
 /**
  * Parses a PKCS #8 key. Returns null if the passphrase is wrong or, without a passphrase, if the block is not a key.
  */
-function ofPkcs8(block: string, file: string, passphrase?: string): PrivateKey | string | null {
+function fromPkcs8(block: string, file: string, passphrase?: string): PrivateKey | string | null {
   let key: KeyObject;
   try {
     key = createPrivateKey(passphrase === undefined ? block : { key: block, passphrase });
   } catch (error) {
-    return errnoOf(error) === NO_CIPHER ? unreadable("a legacy algorithm") : null;
+    return errnoOf(error) === UNSUPPORTED_CIPHER_CODE ? unsupportedCipherMessage("a legacy algorithm") : null;
   }
-  if (key.asymmetricKeyType !== "ed25519") return unsupported(String(key.asymmetricKeyType), file);
-  return keyOf(key) ?? damaged("an unsafe key");
+  if (key.asymmetricKeyType !== "ed25519")
+    return unsupportedKeyTypeMessage(String(key.asymmetricKeyType), file);
+  return fromKeyObject(key) ?? damagedKeyMessage("an unsafe key");
 }
 
-function keyOf(secret: KeyObject): PrivateKey | null {
+function fromKeyObject(secret: KeyObject): PrivateKey | null {
   const point = createPublicKey(secret).export({ format: "jwk" }).x ?? "";
-  const own = parsePublicKey(Buffer.from(point, "base64url"));
-  return own.ok ? { publicKey: own.value, sign: (bytes) => new Uint8Array(sign(null, bytes, secret)) } : null;
+  const parsed = parsePublicKey(Buffer.from(point, "base64url"));
+  return parsed.ok
+    ? { publicKey: parsed.value, sign: (bytes) => new Uint8Array(sign(null, bytes, secret)) }
+    : null;
 }

@@ -5,8 +5,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
-import { wideEncoding } from "../config/text-file.ts";
-import { makeKey, quoted } from "./advice.ts";
+import { utf16Problem } from "../config/text-file.ts";
+import { keygenCommand, quoteForShell } from "./advice.ts";
 import { readKeyFile } from "./piped.ts";
 import { type LockedKey, parsePrivateKeys } from "./private-text.ts";
 import { parsePublicKeys } from "./public.ts";
@@ -35,16 +35,16 @@ export class KeysWrong extends Error {
 }
 
 /** Ways to use an encrypted private key: through an ssh-agent, or by prompting for its passphrase. */
-export type Means = {
+export type KeyUnlockers = {
   readonly findInAgent: (key: PublicKey) => SigningKey | undefined;
   /**
    * Prompts for a passphrase. Returns null if there is no terminal or askpass program. More `rounds` make each attempt
    * slower.
    */
-  readonly promptPassphrase: (where: string, again: boolean, rounds: number) => string | null;
+  readonly promptPassphrase: (location: string, isRetry: boolean, rounds: number) => string | null;
 };
 
-export type KeyChoice = {
+export type KeySelection = {
   /** Key files given with `-i`, in order. */
   readonly files: readonly string[];
   /** Environment variables given with `-k`, in order. */
@@ -59,11 +59,11 @@ export type FoundKeys = {
   readonly warnings: readonly string[];
 };
 
-const VARIABLE = "CIRUELA_KEY";
+const DEFAULT_KEY_VARIABLE = "CIRUELA_KEY";
 /** Default key files, relative to $HOME, in search order. */
-const FILES = [".ssh/id_ed25519", ".ssh/id_ciruela", ".ciruela/id_ed25519"];
-const NO_MEANS: Means = { findInAgent: () => undefined, promptPassphrase: () => null };
-const TRIES = 3; // The same number as in ssh.
+const DEFAULT_KEY_FILES = [".ssh/id_ed25519", ".ssh/id_ciruela", ".ciruela/id_ed25519"];
+const NO_UNLOCKERS: KeyUnlockers = { findInAgent: () => undefined, promptPassphrase: () => null };
+const PASSPHRASE_ATTEMPTS = 3; // The same number as in ssh.
 const OTHERS_MAY_READ = 0o077;
 
 /**
@@ -71,28 +71,28 @@ const OTHERS_MAY_READ = 0o077;
  * locations.
  */
 export function findPrivateKeys(
-  choice: KeyChoice,
+  choice: KeySelection,
   environment: Readonly<Record<string, string | undefined>>,
-  means: Means = NO_MEANS,
+  unlockers: KeyUnlockers = NO_UNLOCKERS,
 ): FoundKeys {
   const found = new Map<PublicKey, SigningKey>();
   const problems: string[] = [];
   const warnings: string[] = [];
-  const add = (where: string, text: string, makeNew: string): void => {
-    const locked = (key: LockedKey) => openLocked(key, where, means);
-    const keys = parsePrivateKeys(text, makeNew, locked);
-    if (typeof keys === "string") problems.push(`${where}: ${keys}`);
+  const add = (location: string, text: string, suggestedFile: string): void => {
+    const unlock = (key: LockedKey) => unlockKey(key, location, unlockers);
+    const keys = parsePrivateKeys(text, suggestedFile, unlock);
+    if (typeof keys === "string") problems.push(`${location}: ${keys}`);
     else for (const key of keys) if (!found.has(key.publicKey)) found.set(key.publicKey, key);
   };
-  const addFile = (file: string, given: boolean): void => {
+  const addFile = (file: string, isExplicit: boolean): void => {
     const read = readKeyFile(file);
-    if (given) {
-      const ofAgent = agentKeysOf(read.kind === "missing" ? `${file}.pub` : file, means);
-      for (const key of ofAgent) if (!found.has(key.publicKey)) found.set(key.publicKey, key);
-      if (ofAgent.length > 0) return;
+    if (isExplicit) {
+      const fromAgent = agentKeysOf(read.kind === "missing" ? `${file}.pub` : file, unlockers);
+      for (const key of fromAgent) if (!found.has(key.publicKey)) found.set(key.publicKey, key);
+      if (fromAgent.length > 0) return;
     }
     if (read.kind === "missing") {
-      if (given) problems.push(`${file}: no such file: create a key with \`${makeKey(file)}\``);
+      if (isExplicit) problems.push(`${file}: no such file: create a key with \`${keygenCommand(file)}\``);
       return;
     }
     if (read.kind === "wrong") {
@@ -100,29 +100,31 @@ export function findPrivateKeys(
       return;
     }
     if ((read.mode & OTHERS_MAY_READ) !== 0) {
-      warnings.push(`${file}: this key is readable by other users: run \`chmod 600 ${quoted(file)}\``);
+      warnings.push(`${file}: this key is readable by other users: run \`chmod 600 ${quoteForShell(file)}\``);
     }
-    const wide = wideEncoding(file, read.bytes);
+    const wide = utf16Problem(file, read.bytes);
     if (wide === null) add(file, read.bytes.toString("utf8"), file);
     else problems.push(`${file}: ${wide.what}: ${wide.remedy}`);
   };
-  const addVariable = (name: string, given: boolean): void => {
+  const addVariable = (name: string, isExplicit: boolean): void => {
     const text = environment[name];
     if (text !== undefined && isFileName(text.trim()))
       problems.push(
         `variable ${name}: contains a file name instead of a key: pass the file with -i, or use \`export ${name}="$(cat FILE)"\``,
       );
     else if (text !== undefined) add(`variable ${name}`, text, "FILE");
-    else if (given) problems.push(`variable ${name}: not set: set it to the contents of a private key file`);
+    else if (isExplicit)
+      problems.push(`variable ${name}: not set: set it to the contents of a private key file`);
   };
-  const given = choice.files.length > 0 || choice.variables.length > 0;
-  if (given) {
+  const isExplicit = choice.files.length > 0 || choice.variables.length > 0;
+  if (isExplicit) {
     for (const file of choice.files) addFile(file, true);
     for (const name of choice.variables) addVariable(name, true);
   } else {
     const home = environment["HOME"];
-    addVariable(VARIABLE, false);
-    if (home !== undefined && home !== "") for (const file of FILES) addFile(join(home, file), false);
+    addVariable(DEFAULT_KEY_VARIABLE, false);
+    if (home !== undefined && home !== "")
+      for (const file of DEFAULT_KEY_FILES) addFile(join(home, file), false);
   }
   return { keys: [...found.values()], problems, warnings };
 }
@@ -137,22 +139,22 @@ function isFileName(text: string): boolean {
 }
 
 /** Unlocks an encrypted key: uses the ssh-agent if it holds the key, and otherwise prompts for the passphrase. */
-function openLocked(key: LockedKey, where: string, means: Means): SigningKey | string | null {
-  const ofAgent = key.publicKey === null ? undefined : means.findInAgent(key.publicKey);
-  if (ofAgent !== undefined) return ofAgent;
+function unlockKey(key: LockedKey, location: string, unlockers: KeyUnlockers): SigningKey | string | null {
+  const fromAgent = key.publicKey === null ? undefined : unlockers.findInAgent(key.publicKey);
+  if (fromAgent !== undefined) return fromAgent;
   if (key.unsupportedReason !== null) return key.unsupportedReason;
-  for (let tries = 0; tries < TRIES; tries++) {
-    const passphrase = means.promptPassphrase(where, tries > 0, key.rounds);
+  for (let tries = 0; tries < PASSPHRASE_ATTEMPTS; tries++) {
+    const passphrase = unlockers.promptPassphrase(location, tries > 0, key.rounds);
     if (passphrase === null) return tries === 0 ? null : "no passphrase was given";
     const opened = key.open(passphrase);
     if (opened !== null) return opened;
   }
-  return `the passphrase was wrong ${TRIES} times: run the command again with the correct passphrase`;
+  return `the passphrase was wrong ${PASSPHRASE_ATTEMPTS} times: run the command again with the correct passphrase`;
 }
 
 /** Returns the keys in a public key file for which the ssh-agent holds the private key. */
-function agentKeysOf(file: string, { findInAgent: inAgent }: Means): readonly SigningKey[] {
+function agentKeysOf(file: string, { findInAgent }: KeyUnlockers): readonly SigningKey[] {
   const read = readKeyFile(file);
   if (read.kind === "missing" || read.kind === "wrong") return [];
-  return parsePublicKeys(file, read.bytes).keys.flatMap((key) => inAgent(key) ?? []);
+  return parsePublicKeys(file, read.bytes).keys.flatMap((key) => findInAgent(key) ?? []);
 }

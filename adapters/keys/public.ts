@@ -9,9 +9,9 @@ import { createHash } from "node:crypto";
 import { type PublicKey, parsePublicKey } from "../../kernel/signature/public-key.ts";
 import { linesOf } from "../../kernel/text.ts";
 import { BoundedMap } from "../bounded-map.ts";
-import { type Problem, shown, wholeFile } from "../config/problem.ts";
-import { fenceProblem, foreignEncoding, strangeBlank } from "../config/text-file.ts";
-import { counted } from "../plural.ts";
+import { type ConfigProblem, quoteForMessage, fileProblem } from "../config/problem.ts";
+import { markdownFenceProblem, nonTextProblem, unusualWhitespaceProblem } from "../config/text-file.ts";
+import { pluralise } from "../plural.ts";
 
 export type PublicKeys = {
   /** Keys that never expire, without duplicates, in file order. */
@@ -20,18 +20,18 @@ export type PublicKeys = {
   readonly ending: readonly { readonly key: PublicKey; readonly until: number }[];
   /** The first non-empty comment of each key in the file. */
   readonly comments: ReadonlyMap<PublicKey, string>;
-  readonly problems: readonly Problem[];
-  readonly warnings: readonly Problem[];
+  readonly problems: readonly ConfigProblem[];
+  readonly warnings: readonly ConfigProblem[];
 };
 
 const COMMENT_CHARACTERS_MAX = 100;
 const ED25519 = "ssh-ed25519";
 const RSA = "ssh-rsa";
 /** Matches any OpenSSH key type, so that an unsupported type is not mistaken for an options field. */
-const TYPE = /^(ssh|ecdsa|sk)-[a-z0-9@.-]+$/;
-const OWN_KEY = "use the line from a .pub file created by `ssh-keygen -t ed25519`";
+const KEY_TYPE_PATTERN = /^(ssh|ecdsa|sk)-[a-z0-9@.-]+$/;
+const VALID_KEY_REMEDY = "use the line from a .pub file created by `ssh-keygen -t ed25519`";
 /** Matches the start of a public key of any type, as written in a .pub file. */
-const KEY_BEGINS =
+const KEY_START_PATTERN =
   /(?:(?:sk-)?(?:ssh-(?:ed25519|rsa|dss)|ecdsa-sha2-nistp\d{3})(?:@openssh\.com)?)[ \t]+AAAA[\w+/]{16}/g;
 /** The sshd options that restrict a key but that we ignore, each with the consequence that the warning states. */
 const IGNORED_RESTRICTIONS: ReadonlyMap<string, string> = new Map([
@@ -39,58 +39,61 @@ const IGNORED_RESTRICTIONS: ReadonlyMap<string, string> = new Map([
   ["command", "can deploy without that restriction"],
 ]);
 /** Warning for two keys on one line, which `cat a.pub >> FILE` produces if FILE has no trailing newline. */
-export const LINE_END_MISSING = "this key is ignored because there is no newline before it";
+export const MISSING_NEWLINE_WARNING = "this key is ignored because there is no newline before it";
 
 /** Parses a public key file. It takes bytes because comments may be in any encoding. */
 export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
   const none = { keys: [], ending: [], comments: new Map(), warnings: [] };
-  const foreign = foreignEncoding(file, bytes);
+  const foreign = nonTextProblem(file, bytes);
   if (foreign !== null) return { ...none, problems: [foreign] };
   const text = Buffer.from(bytes).toString("latin1");
   if (/^-----BEGIN /m.test(text)) {
-    const mend = "put the .pub file here, and treat the private key as compromised";
-    return { ...none, problems: [wholeFile(file, "expected a public key, but found a private key", mend)] };
+    const remedy = "put the .pub file here, and treat the private key as compromised";
+    return {
+      ...none,
+      problems: [fileProblem(file, "expected a public key, but found a private key", remedy)],
+    };
   }
   const keys = new Set<PublicKey>();
-  const ending = new Map<PublicKey, number>();
+  const expiring = new Map<PublicKey, number>();
   const comments = new Map<PublicKey, string>();
-  const problems: Problem[] = [];
-  const warnings: Problem[] = [];
-  for (const [index, whole] of linesOf(text.replace(/^\u00ef\u00bb\u00bf/, "")).entries()) {
-    const start = whole.search(/[^ \t]/);
+  const problems: ConfigProblem[] = [];
+  const warnings: ConfigProblem[] = [];
+  for (const [index, rawLine] of linesOf(text.replace(/^\u00ef\u00bb\u00bf/, "")).entries()) {
+    const start = rawLine.search(/[^ \t]/);
     if (start < 0) continue;
-    const line = whole.slice(start, endOf(whole));
-    warnings.push(...joinedKeys(file, index + 1, whole));
+    const line = rawLine.slice(start, trimmedLength(rawLine));
+    warnings.push(...joinedKeyWarnings(file, index + 1, rawLine));
     if (line.startsWith("#")) continue;
     const found = parseLine(line);
     if (found.kind === "key") {
       const { key, until, comment } = found;
       for (const name of found.ignored) {
         const what = `the option ${name}= is ignored, so this key ${IGNORED_RESTRICTIONS.get(name)}`;
-        const mend = "remove the option, and restrict access with a firewall and upload-keys";
-        warnings.push({ file, line: index + 1, col: start + 1, what, remedy: mend });
+        const remedy = "remove the option, and restrict access with a firewall and upload-keys";
+        warnings.push({ file, line: index + 1, col: start + 1, what, remedy });
       }
       if (comment !== "" && !comments.has(key)) comments.set(key, comment);
       if (until === null) keys.add(key);
-      else ending.set(key, Math.max(until, ending.get(key) ?? until));
+      else expiring.set(key, Math.max(until, expiring.get(key) ?? until));
       continue;
     }
-    const { what, remedy: mend } = found;
-    const place = { file, line: index + 1, col: start + found.offset + 1, what, remedy: mend };
-    const blank = strangeBlank(file, index + 1, 0, Buffer.from(whole, "latin1").toString());
-    if (found.kind === "never") warnings.push(place);
-    else problems.push(fenceProblem(file, index + 1, whole) ?? blank ?? place);
+    const { what, remedy } = found;
+    const problem = { file, line: index + 1, col: start + found.offset + 1, what, remedy };
+    const blank = unusualWhitespaceProblem(file, index + 1, 0, Buffer.from(rawLine, "latin1").toString());
+    if (found.kind === "never") warnings.push(problem);
+    else problems.push(markdownFenceProblem(file, index + 1, rawLine) ?? blank ?? problem);
   }
   return {
     keys: [...keys],
-    ending: [...ending].flatMap(([key, until]) => (keys.has(key) ? [] : [{ key, until }])),
+    ending: [...expiring].flatMap(([key, until]) => (keys.has(key) ? [] : [{ key, until }])),
     comments,
     problems,
     warnings,
   };
 }
 
-type Line =
+type ParsedLine =
   | {
       readonly kind: "key";
       readonly key: PublicKey;
@@ -109,7 +112,7 @@ type Line =
  * Returns the offset at which trailing blanks start. A regular expression would take quadratic time on a long run of
  * blanks.
  */
-function endOf(line: string): number {
+function trimmedLength(line: string): number {
   let end = line.length;
   while (" \t".includes(line[end - 1] ?? "-")) end--;
   return end;
@@ -119,11 +122,11 @@ function endOf(line: string): number {
  * Returns a warning if a missing newline has joined a key to the end of this line.
  * @param text  the line, with one character per byte
  */
-export function joinedKeys(file: string, line: number, text: string): readonly Problem[] {
+export function joinedKeyWarnings(file: string, line: number, text: string): readonly ConfigProblem[] {
   const start = Math.max(0, text.search(/[^ \t]/));
   const at = joinedKeyIn(text.slice(start));
-  const mend = "put each key on its own line";
-  return at === null ? [] : [{ file, line, col: start + at + 1, what: LINE_END_MISSING, remedy: mend }];
+  const remedy = "put each key on its own line";
+  return at === null ? [] : [{ file, line, col: start + at + 1, what: MISSING_NEWLINE_WARNING, remedy }];
 }
 
 /**
@@ -131,52 +134,64 @@ export function joinedKeys(file: string, line: number, text: string): readonly P
  * after `#` or a blank was disabled deliberately.
  */
 function joinedKeyIn(line: string): number | null {
-  const isNote = line.startsWith("#");
-  const from = isNote ? 0 : typeAt(line) + fieldAt(line, typeAt(line)).length;
-  for (const { index } of line.slice(from).matchAll(KEY_BEGINS))
-    if (!isNote || /[\w.\x80-\xff]/.test(line[index - 1] ?? "")) return from + index;
+  const isComment = line.startsWith("#");
+  const from = isComment ? 0 : typeAt(line) + fieldAt(line, typeAt(line)).length;
+  for (const { index } of line.slice(from).matchAll(KEY_START_PATTERN))
+    if (!isComment || /[\w.\x80-\xff]/.test(line[index - 1] ?? "")) return from + index;
   return null;
 }
 
 function typeAt(line: string): number {
-  return TYPE.test(fieldAt(line, 0)) ? 0 : afterOptions(line);
+  return KEY_TYPE_PATTERN.test(fieldAt(line, 0)) ? 0 : afterOptions(line);
 }
 
-function parseLine(line: string): Line {
+function parseLine(line: string): ParsedLine {
   const offset = typeAt(line);
   const type = fieldAt(line, offset);
   // These messages appear in the log and on the dashboard, so they must never quote a secret.
-  if (!TYPE.test(type) && line.includes("ciruela-cluster-key"))
+  if (!KEY_TYPE_PATTERN.test(type) && line.includes("ciruela-cluster-key"))
     return {
       kind: "wrong",
       offset: 0,
       what: "expected a public key, but found a cluster key",
       remedy: "move it to cluster.key in the configuration directory",
     };
-  if (!TYPE.test(type))
+  if (!KEY_TYPE_PATTERN.test(type))
     return {
       kind: "wrong",
       offset: 0,
-      what: `not a key: ${shown(Buffer.from(line, "latin1").toString())}`,
-      remedy: OWN_KEY,
+      what: `not a key: ${quoteForMessage(Buffer.from(line, "latin1").toString())}`,
+      remedy: VALID_KEY_REMEDY,
     };
   const blobAt = offset + type.length + (/^[ \t]*/.exec(line.slice(offset + type.length))?.[0].length ?? 0);
   if (type !== ED25519 && type !== RSA) {
-    return { kind: "wrong", offset, what: `unsupported key type ${shown(type)}`, remedy: OWN_KEY };
+    return {
+      kind: "wrong",
+      offset,
+      what: `unsupported key type ${quoteForMessage(type)}`,
+      remedy: VALID_KEY_REMEDY,
+    };
   }
-  const wrong = (what: string): Line => ({ kind: "wrong", offset: blobAt, what, remedy: OWN_KEY });
+  const invalid = (what: string): ParsedLine => ({
+    kind: "wrong",
+    offset: blobAt,
+    what,
+    remedy: VALID_KEY_REMEDY,
+  });
   const blob = decodeBase64(fieldAt(line, blobAt));
-  if (blob === null) return wrong("the key is not valid base64");
+  if (blob === null) return invalid("the key is not valid base64");
   const inner = readString(blob, 0);
-  if (inner === null) return wrong("the key is truncated");
+  if (inner === null) return invalid("the key is truncated");
   if (inner.toString("latin1") !== type) {
-    return wrong(`a key of type ${shown(inner.toString("latin1"))} on a line of type ${shown(type)}`);
+    return invalid(
+      `a key of type ${quoteForMessage(inner.toString("latin1"))} on a line of type ${quoteForMessage(type)}`,
+    );
   }
   if (type === RSA) {
-    return { kind: "never", offset, what: "an ssh-rsa key cannot sign uploads", remedy: OWN_KEY };
+    return { kind: "never", offset, what: "an ssh-rsa key cannot sign uploads", remedy: VALID_KEY_REMEDY };
   }
-  const key = keyOfBlob(blob);
-  if (typeof key === "string") return wrong(key);
+  const key = decodeKeyBlob(blob);
+  if (typeof key === "string") return invalid(key);
   const options = line.slice(0, offset);
   if (optionsIn(options).some(({ name }) => name === "cert-authority")) {
     const what = "the option cert-authority is not supported";
@@ -187,8 +202,8 @@ function parseLine(line: string): Line {
   const names = optionsIn(options).map(({ name }) => name);
   const ignored = [...IGNORED_RESTRICTIONS.keys()].filter((name) => names.includes(name));
   if (until !== "bad_date") return { kind: "key", key: key.key, until, comment, ignored };
-  const mend = 'use expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ", or omit the Z for local time';
-  return { kind: "wrong", offset: 0, what: "expiry-time is not a valid date", remedy: mend };
+  const remedy = 'use expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ", or omit the Z for local time';
+  return { kind: "wrong", offset: 0, what: "expiry-time is not a valid date", remedy };
 }
 
 /** Extracts a key's comment. The text is user input and is not sanitised here, but where it is displayed. */
@@ -231,23 +246,23 @@ function dateOf(text: string): number | null {
   const [, year, month, day, hour = "00", minute = "00", second = "00", zone] = DATE.exec(text) ?? [];
   if (zone === undefined) return null;
   const iso = `${year}-${month}-${day}T${hour}:${minute}:${second}`;
-  const sound = Date.parse(`${iso}Z`);
-  if (Number.isNaN(sound) || !new Date(sound).toISOString().startsWith(iso)) return null;
+  const utcMs = Date.parse(`${iso}Z`);
+  if (Number.isNaN(utcMs) || !new Date(utcMs).toISOString().startsWith(iso)) return null;
   return Date.parse(zone === "" ? iso : `${iso}Z`);
 }
 
 /** Decodes an `ssh-ed25519` key blob. Returns an error message if the blob is invalid. */
-export function keyOfBlob(blob: Buffer): { readonly key: PublicKey } | string {
+export function decodeKeyBlob(blob: Buffer): { readonly key: PublicKey } | string {
   const inner = readString(blob, 0);
   const bytes = inner === null ? null : readString(blob, 4 + inner.length);
   if (inner === null || bytes === null) return "the key is truncated";
   if (inner.toString("latin1") !== ED25519) return "not an ssh-ed25519 key";
   if (bytes.length !== 32) return `a key of ${bytes.length} bytes instead of 32`;
   const end = 4 + inner.length + 4 + bytes.length;
-  if (end !== blob.length) return `${counted(blob.length - end, "extra byte")} after the end of the key`;
+  if (end !== blob.length) return `${pluralise(blob.length - end, "extra byte")} after the end of the key`;
   const text = bytes.toString("hex");
-  const key = judged.get(text) ?? parsePublicKey(bytes);
-  judged.set(text, key);
+  const key = validationCache.get(text) ?? parsePublicKey(bytes);
+  validationCache.set(text, key);
   return key.ok ? { key: key.value } : `an unsafe key (${key.detail})`;
 }
 
@@ -255,8 +270,8 @@ export function keyOfBlob(blob: Buffer): { readonly key: PublicKey } | string {
  * Size of the validation cache, enough for the largest key file. Validating a curve point takes 0.3 ms, and any edit
  * reloads the whole file.
  */
-const JUDGED_MAX = 16_384;
-const judged = new BoundedMap<ReturnType<typeof parsePublicKey>>(JUDGED_MAX);
+const VALIDATION_CACHE_MAX = 16_384;
+const validationCache = new BoundedMap<ReturnType<typeof parsePublicKey>>(VALIDATION_CACHE_MAX);
 
 /** Formats a key as `ssh-ed25519 BASE64`, as in key files and the client's key list. */
 export function printPublicKey(key: PublicKey): string {
@@ -278,10 +293,10 @@ export function fingerprintOf(key: string): string {
 function blobOf(key: PublicKey): Buffer {
   const type = Buffer.from(ED25519);
   const bytes = Buffer.from(key, "hex");
-  return Buffer.concat([length(type), type, length(bytes), bytes]);
+  return Buffer.concat([lengthPrefix(type), type, lengthPrefix(bytes), bytes]);
 }
 
-function length(bytes: Buffer): Buffer {
+function lengthPrefix(bytes: Buffer): Buffer {
   const word = Buffer.alloc(4);
   word.writeUInt32BE(bytes.length);
   return word;
@@ -312,8 +327,8 @@ function endOfOption(text: string, start: number, ends: string): number {
 /** Decodes base64 strictly, with optional padding. Node's decoder would silently skip invalid characters. */
 function decodeBase64(text: string): Buffer | null {
   const bytes = Buffer.from(text, "base64");
-  const whole = bytes.toString("base64");
-  return text !== "" && (whole === text || whole.replace(/=+$/, "") === text) ? bytes : null;
+  const reencoded = bytes.toString("base64");
+  return text !== "" && (reencoded === text || reencoded.replace(/=+$/, "") === text) ? bytes : null;
 }
 
 function readString(blob: Buffer, at: number): Buffer | null {

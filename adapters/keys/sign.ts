@@ -35,9 +35,9 @@ export function createKeySigner(warn: (warning: AgentWarning) => void): KeySigne
       }
       if (signatures.length === 0 && refusals.size > 0)
         throw new AgentRefused([...refusals.values()].join("; "));
-      for (const [publicKey, why] of refusals) {
+      for (const [publicKey, reason] of refusals) {
         skipped.add(publicKey);
-        const message = `skipping a key that ssh-agent did not sign with (${why}); to use only one key, choose it with -i KEY.pub`;
+        const message = `skipping a key that ssh-agent did not sign with (${reason}); to use only one key, choose it with -i KEY.pub`;
         warn({ reason: "key_skipped", message });
       }
       return signatures;

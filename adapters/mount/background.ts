@@ -7,11 +7,11 @@
  */
 import { openSync, writeSync } from "node:fs";
 import koffi from "koffi";
-import { accepted, type Result } from "../../kernel/result.ts";
+import { okResult, type Result } from "../../kernel/result.ts";
 import { closeQuietly } from "../os-error.ts";
 import { startProgram } from "../program.ts";
 
-const READY = "MOUNT_READY";
+const BACKGROUND_VARIABLE = "MOUNT_READY";
 const READY_FD = 3;
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
@@ -21,7 +21,7 @@ const setsid = libc.func("int setsid()");
 
 /** Returns true in the background child process. */
 export function isBackground(): boolean {
-  return process.env[READY] !== undefined;
+  return process.env[BACKGROUND_VARIABLE] !== undefined;
 }
 
 /**
@@ -29,17 +29,17 @@ export function isBackground(): boolean {
  * message if it could not be spawned.
  */
 export async function runInBackground(): Promise<Result<number, string>> {
-  const [program = "", ...words] = process.argv.slice(1);
-  const started = await startProgram([process.execPath, ...process.execArgv, program, ...words], {
+  const [program = "", ...args] = process.argv.slice(1);
+  const started = await startProgram([process.execPath, ...process.execArgv, program, ...args], {
     stdio: ["inherit", "inherit", "inherit", "pipe"],
-    env: { ...process.env, [READY]: "1" },
+    env: { ...process.env, [BACKGROUND_VARIABLE]: "1" },
   });
   if (!started.ok) return started;
   const child = started.value;
   for (const signal of SIGNALS) process.on(signal, () => child.kill(signal));
   return new Promise((done) => {
-    child.stdio[READY_FD]?.once("data", () => done(accepted(0)));
-    child.once("exit", (status, signal) => done(accepted(status ?? (signal === null ? 1 : 128))));
+    child.stdio[READY_FD]?.once("data", () => done(okResult(0)));
+    child.once("exit", (status, signal) => done(okResult(status ?? (signal === null ? 1 : 128))));
   });
 }
 
@@ -47,14 +47,14 @@ export async function runInBackground(): Promise<Result<number, string>> {
  * Signals to the parent that the mount is ready, detaches from the terminal, and redirects further output to the log
  * file.
  */
-export function goOnAlone(log: string): void {
-  const nothing = openSync("/dev/null", "r+");
+export function detachFromTerminal(log: string): void {
+  const devNull = openSync("/dev/null", "r+");
   const file = openLog(log);
   writeSync(READY_FD, "ready");
   closeQuietly(READY_FD);
-  dup2(nothing, 0);
-  for (const fd of [1, 2]) dup2(file ?? nothing, fd);
-  closeQuietly(nothing);
+  dup2(devNull, 0);
+  for (const fd of [1, 2]) dup2(file ?? devNull, fd);
+  closeQuietly(devNull);
   if (file !== null) closeQuietly(file);
   setsid();
   process.chdir("/"); // Avoid keeping another file system busy.

@@ -7,8 +7,8 @@
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { createBlake2b } from "../blake2b.ts";
-import { cacheFolder } from "../cli/steps/shelves.ts";
-import { createSegments, type Given } from "./cache/segments.ts";
+import { clientCacheDirectory } from "../cli/steps/shelves.ts";
+import { createCacheSegments, type CachedBlockCallback } from "./cache/segments.ts";
 import { HASH_BYTES } from "./cache/table.ts";
 import { createCacheWriter } from "./cache/writer.ts";
 
@@ -18,7 +18,7 @@ export type BlockCache = {
    * bytes, or null if they are missing or corrupted.
    * @param at  offset of the block's hash in `hashes`, which the caller must not modify
    */
-  read(hashes: Uint8Array, at: number, given: Given): boolean;
+  read(hashes: Uint8Array, at: number, callback: CachedBlockCallback): boolean;
   put(hashes: Uint8Array, at: number, bytes: Uint8Array): void;
   /** Resolves once all blocks added so far are on disk, where later reads can find them. */
   flush(): Promise<void>;
@@ -29,15 +29,15 @@ export type BlockCache = {
 };
 
 const SEGMENT_BYTES = 64 * 1024 * 1024;
-const LOOK_MS = 2_000; // Minimum interval between scans for blocks that other mounts have written.
+const RESCAN_INTERVAL_MS = 2_000; // Minimum interval between scans for blocks that other mounts have written.
 
 /**
  * Returns a reference-counted handle to this process's block cache. Each version that uses the cache must close its
  * handle.
  */
-export async function shareBlockCache(bytesMax: number): Promise<BlockCache | null> {
+export async function acquireBlockCache(bytesMax: number): Promise<BlockCache | null> {
   if (bytesMax <= 0) return null;
-  users += 1;
+  refCount += 1;
   const isNew = shared === null;
   shared ??= openBlockCache(bytesMax);
   const cache = await shared;
@@ -46,8 +46,8 @@ export async function shareBlockCache(bytesMax: number): Promise<BlockCache | nu
   const close = async (): Promise<void> => {
     if (isClosed) return;
     isClosed = true;
-    users -= 1;
-    if (users > 0) return;
+    refCount -= 1;
+    if (refCount > 0) return;
     shared = null;
     await cache?.close();
   };
@@ -55,48 +55,51 @@ export async function shareBlockCache(bytesMax: number): Promise<BlockCache | nu
   return cache === null ? null : { ...cache, close };
 }
 let shared: Promise<BlockCache | null> | null = null;
-let users = 0;
+let refCount = 0;
 
 /** Opens the block cache. Returns null if there is no usable cache directory. */
-export async function openBlockCache(bytesMax: number, parent = cacheFolder()): Promise<BlockCache | null> {
+export async function openBlockCache(
+  bytesMax: number,
+  parent = clientCacheDirectory(),
+): Promise<BlockCache | null> {
   if (parent === null) return null;
-  const folder = join(parent, "blocks");
-  for (const each of [dirname(parent), parent, folder]) {
+  const directory = join(parent, "blocks");
+  for (const each of [dirname(parent), parent, directory]) {
     try {
       mkdirSync(each, { mode: 0o700 }); // Not recursive, so that a missing home directory is not created.
     } catch {
       // Either the directory already exists, or the check below disables the cache.
     }
   }
-  if (!existsSync(folder)) return null;
-  const segments = createSegments(folder, await createBlake2b());
+  if (!existsSync(directory)) return null;
+  const segments = createCacheSegments(directory, await createBlake2b());
   const segmentBytes = Math.min(SEGMENT_BYTES, Math.ceil(bytesMax / 8));
-  let lookedAt = 0;
-  const look = (): void => {
+  let scannedAt = 0;
+  const rescan = (): void => {
     segments.rescan();
-    lookedAt = performance.now();
+    scannedAt = performance.now();
   };
-  look();
+  rescan();
   const writer = createCacheWriter({
-    directory: folder,
+    directory,
     segmentBytes,
     evict: () => segments.evict(segmentBytes, bytesMax),
   });
   return {
-    read(hashes, at, given) {
+    read(hashes, at, callback) {
       if (!segments.has(hashes, at)) {
-        if (performance.now() - lookedAt < LOOK_MS) return false;
-        look();
+        if (performance.now() - scannedAt < RESCAN_INTERVAL_MS) return false;
+        rescan();
         if (!segments.has(hashes, at)) return false;
       }
-      segments.read(hashes, at, given);
+      segments.read(hashes, at, callback);
       return true;
     },
     put(hashes, at, bytes) {
       writer.put(hashes.subarray(at, at + HASH_BYTES), bytes);
     },
     flush: () => writer.flush(),
-    rescan: look,
+    rescan,
     close() {
       segments.close();
       return writer.close();

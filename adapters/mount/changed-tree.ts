@@ -18,11 +18,11 @@ import {
 import { firstBlockOf, hashesOf, pathOf, sizeOf } from "../../kernel/index/view.ts";
 import { byteString, type ByteString } from "../../kernel/text.ts";
 import { createBlake2b } from "../blake2b.ts";
-import type { Draft, DraftEntry, Piece } from "./draft.ts";
-import type { Version } from "./version.ts";
+import type { Draft, DraftEntry, DataRange } from "./draft.ts";
+import type { VersionReader } from "./version.ts";
 
 /** A range of blocks that is contiguous both in a file of the tree and in a local data file. */
-export type LocalRun = {
+export type LocalBlockRange = {
   readonly path: ByteString;
   /** Number of the first block, counted from the start of the file in the tree. */
   readonly block: number;
@@ -33,12 +33,12 @@ export type LocalRun = {
 };
 export type ChangedTree = {
   readonly tree: IndexBody;
-  readonly localRanges: readonly LocalRun[];
+  readonly localRanges: readonly LocalBlockRange[];
   /** Renamed files, whose unchanged blocks come from a file at another path in the version. */
   readonly moved: readonly { readonly path: ByteString; readonly base: number }[];
 };
 
-export type Place = {
+export type ChangedTreeOptions = {
   /** The directory that stores the mount's local changes. */
   readonly changes: string;
   /**
@@ -50,11 +50,11 @@ export type Place = {
   readonly onProgress: (bytes: number, bytesTotal: number) => void;
 };
 
-type Readable = Pick<Version, "index" | "read">;
+type ReadableVersion = Pick<VersionReader, "index" | "read">;
 type FileEntry = Extract<DraftEntry, { kind: "file" }>;
-type Changed = { readonly entry: FileEntry; readonly first: number };
+type ChangedFile = { readonly entry: FileEntry; readonly first: number };
 /** A block that no single source holds in full, so it must be assembled before it is hashed. */
-type Partial = { readonly changed: Changed; readonly block: number };
+type PartialBlock = { readonly changed: ChangedFile; readonly block: number };
 
 const BLOCKS_AT_ONCE = 32;
 
@@ -62,10 +62,14 @@ const BLOCKS_AT_ONCE = 32;
  * Builds and hashes the changed tree. Rejects with an `ErrnoError` if the version cannot be read, and with a Node error
  * if a local file cannot.
  */
-export async function changedTree(version: Readable, draft: Draft, place: Place): Promise<ChangedTree> {
+export async function computeChangedTree(
+  version: ReadableVersion,
+  draft: Draft,
+  options: ChangedTreeOptions,
+): Promise<ChangedTree> {
   const { index } = version;
   const builder = createBuilder(index.hashName, index.blockBytes);
-  const files: Changed[] = [];
+  const files: ChangedFile[] = [];
   const moved: ChangedTree["moved"][number][] = [];
   for (const entry of draft.entries) {
     if (entry.kind === "directory") {
@@ -84,50 +88,50 @@ export async function changedTree(version: Readable, draft: Draft, place: Place)
       builder.hashes.set(hashes.subarray(0, (builder.blockCount - first) * 32), first * 32);
       if (pathOf(index, base.entry) !== entry.path) moved.push({ path: entry.path, base: base.entry });
     }
-    const isWhole = base !== null && base.size === entry.size && sizeOf(index, base.entry) === entry.size;
-    if (entry.local !== null || !isWhole) files.push({ entry, first });
+    const isSameSize = base !== null && base.size === entry.size && sizeOf(index, base.entry) === entry.size;
+    if (entry.local !== null || !isSameSize) files.push({ entry, first });
   }
   const tree = build(builder);
-  return { tree, localRanges: await digestChanged(version, tree, files, place), moved };
+  return { tree, localRanges: await digestChanged(version, tree, files, options), moved };
 }
 
 async function digestChanged(
-  version: Readable,
+  version: ReadableVersion,
   tree: IndexBody,
-  files: readonly Changed[],
-  place: Place,
-): Promise<readonly LocalRun[]> {
+  files: readonly ChangedFile[],
+  options: ChangedTreeOptions,
+): Promise<readonly LocalBlockRange[]> {
   const { blockBytes } = tree;
   const blake2b = await createBlake2b();
-  const localRuns: LocalRun[] = [];
-  const partial: Partial[] = [];
+  const localRanges: LocalBlockRange[] = [];
+  const partial: PartialBlock[] = [];
   const bytesTotal = files.reduce((sum, { entry }) => sum + localBytes(entry), 0);
   let bytes = 0;
   for (const changed of files) {
     const { entry, first } = changed;
-    const whole: Piece[] = [];
+    const localSpans: DataRange[] = [];
     for (let block = 0; block * blockBytes < entry.size; block++) {
       const kind = kindOfBlock(version, entry, block);
       if (kind === "partial") partial.push({ changed, block });
       if (kind !== "local") continue;
-      const last = whole.at(-1);
-      if (last?.to === block) whole[whole.length - 1] = { from: last.from, to: block + 1 };
-      else whole.push({ from: block, to: block + 1 });
+      const last = localSpans.at(-1);
+      if (last?.to === block) localSpans[localSpans.length - 1] = { from: last.from, to: block + 1 };
+      else localSpans.push({ from: block, to: block + 1 });
     }
-    if (entry.local === null || whole.length === 0) continue;
+    if (entry.local === null || localSpans.length === 0) continue;
     const { file } = entry.local;
-    const name = nameIn(place.changes, file);
-    await using(file, "r", async (handle) => {
-      for (const { from, to } of whole) {
+    const name = uploaderPathOf(options.changes, file);
+    await withFileHandle(file, "r", async (handle) => {
+      for (const { from, to } of localSpans) {
         for (let block = from; block < to; block += BLOCKS_AT_ONCE) {
           const end = Math.min(entry.size, Math.min(to, block + BLOCKS_AT_ONCE) * blockBytes);
-          const some = await readWhole(handle, block * blockBytes, end - block * blockBytes);
-          for (let at = 0; at < some.length; at += blockBytes)
-            blake2b(some.subarray(at, at + blockBytes), tree.hashes, (first + block + at / blockBytes) * 32);
-          bytes += some.length;
-          place.onProgress(bytes, bytesTotal);
+          const chunk = await readZeroPadded(handle, block * blockBytes, end - block * blockBytes);
+          for (let at = 0; at < chunk.length; at += blockBytes)
+            blake2b(chunk.subarray(at, at + blockBytes), tree.hashes, (first + block + at / blockBytes) * 32);
+          bytes += chunk.length;
+          options.onProgress(bytes, bytesTotal);
         }
-        localRuns.push({
+        localRanges.push({
           path: entry.path,
           block: from,
           count: to - from,
@@ -137,47 +141,47 @@ async function digestChanged(
       }
     });
   }
-  const { changes, completed } = place;
-  if (partial.length === 0 || completed === null) return localRuns;
-  return [...localRuns, ...(await complete(version, tree, partial, { changes, completed }))];
+  const { changes, completed } = options;
+  if (partial.length === 0 || completed === null) return localRanges;
+  return [...localRanges, ...(await completePartialBlocks(version, tree, partial, { changes, completed }))];
 }
 
 /** Assembles the partly modified blocks, hashes them, and writes them consecutively to the scratch file. */
-async function complete(
-  version: Readable,
+async function completePartialBlocks(
+  version: ReadableVersion,
   tree: IndexBody,
-  partial: readonly Partial[],
+  partial: readonly PartialBlock[],
   { changes, completed }: { readonly changes: string; readonly completed: string },
-): Promise<readonly LocalRun[]> {
+): Promise<readonly LocalBlockRange[]> {
   const { blockBytes } = tree;
   const blake2b = await createBlake2b();
-  const localRuns: LocalRun[] = [];
-  const file = nameIn(changes, completed);
+  const localRanges: LocalBlockRange[] = [];
+  const file = uploaderPathOf(changes, completed);
   /** Hashes of all-zero blocks, cached by length, because a sparse file may have many. */
   const zeros = new Map<number, Uint8Array>();
-  await using(completed, "w", async (into) => {
+  await withFileHandle(completed, "w", async (into) => {
     for (let at = 0; at < partial.length; at += BLOCKS_AT_ONCE) {
-      const some = partial.slice(at, at + BLOCKS_AT_ONCE);
-      const all = await Promise.all(some.map((each) => bytesOfBlock(version, each)));
-      for (const [nth, { changed, block }] of some.entries()) {
+      const chunk = partial.slice(at, at + BLOCKS_AT_ONCE);
+      const all = await Promise.all(chunk.map((each) => bytesOfBlock(version, each)));
+      for (const [nth, { changed, block }] of chunk.entries()) {
         const bytes = all[nth];
         const start = (changed.first + block) * 32;
         const length = Math.min(blockBytes, changed.entry.size - block * blockBytes);
-        const known = bytes === null ? zeros.get(length) : undefined;
-        if (known !== undefined) {
-          tree.hashes.set(known, start);
+        const zeroHash = bytes === null ? zeros.get(length) : undefined;
+        if (zeroHash !== undefined) {
+          tree.hashes.set(zeroHash, start);
           continue;
         }
         const written = bytes ?? new Uint8Array(length);
         blake2b(written, tree.hashes, start);
         if (bytes === null) zeros.set(length, tree.hashes.slice(start, start + 32));
-        const offset = localRuns.length * blockBytes;
+        const offset = localRanges.length * blockBytes;
         await into.write(written, 0, written.length, offset);
-        localRuns.push({ path: changed.entry.path, block, count: 1, file, offset });
+        localRanges.push({ path: changed.entry.path, block, count: 1, file, offset });
       }
     }
   });
-  return localRuns;
+  return localRanges;
 }
 
 /**
@@ -185,14 +189,14 @@ async function complete(
  * (`partial`).
  */
 function kindOfBlock(
-  { index }: Readable,
+  { index }: ReadableVersion,
   { size, base, local }: FileEntry,
   block: number,
 ): "same" | "local" | "partial" {
   const from = block * index.blockBytes;
   const to = Math.min(size, from + index.blockBytes);
-  const touched = touching(local?.pieces ?? [], from, to);
-  const [only] = touched;
+  const overlapping = overlappingRanges(local?.pieces ?? [], from, to);
+  const [only] = overlapping;
   if (only !== undefined) return only.from <= from && only.to >= to ? "local" : "partial";
   if (base === null || to > base.size) return "partial";
   return Math.min(sizeOf(index, base.entry), from + index.blockBytes) === to ? "same" : "partial";
@@ -200,35 +204,35 @@ function kindOfBlock(
 
 /** Assembles a block from the version and the data file. Returns null if the whole block is a hole. */
 async function bytesOfBlock(
-  version: Readable,
-  { changed: { entry }, block }: Partial,
+  version: ReadableVersion,
+  { changed: { entry }, block }: PartialBlock,
 ): Promise<Uint8Array | null> {
   const { index } = version;
   const { size, base, local } = entry;
   const from = block * index.blockBytes;
   const to = Math.min(size, from + index.blockBytes);
-  const touched = touching(local?.pieces ?? [], from, to);
-  const kept = base === null ? 0 : Math.min(base.size, to) - from;
-  if (touched.length === 0 && kept <= 0) return null;
+  const overlapping = overlappingRanges(local?.pieces ?? [], from, to);
+  const baseBytes = base === null ? 0 : Math.min(base.size, to) - from;
+  if (overlapping.length === 0 && baseBytes <= 0) return null;
   const bytes = new Uint8Array(to - from);
-  if (base !== null && kept > 0) {
+  if (base !== null && baseBytes > 0) {
     const number = firstBlockOf(index, base.entry) + block;
-    const [found] = await version.read(number, 1, number + 1);
-    assert(found !== undefined && found.length >= kept, "the version returns whole blocks");
-    bytes.set(found.subarray(0, kept));
+    const [baseBlock] = await version.read(number, 1, number + 1);
+    assert(baseBlock !== undefined && baseBlock.length >= baseBytes, "the version returns whole blocks");
+    bytes.set(baseBlock.subarray(0, baseBytes));
   }
-  if (local !== null && touched.length > 0)
-    await using(local.file, "r", async (handle) => {
-      for (const piece of touched) {
+  if (local !== null && overlapping.length > 0)
+    await withFileHandle(local.file, "r", async (handle) => {
+      for (const piece of overlapping) {
         const [start, end] = [Math.max(from, piece.from), Math.min(to, piece.to)];
-        bytes.set(await readWhole(handle, start, end - start), start - from);
+        bytes.set(await readZeroPadded(handle, start, end - start), start - from);
       }
     });
   return bytes;
 }
 
 /** Returns the byte ranges that overlap `from` to `to`. The input must be sorted and disjoint. */
-function touching(pieces: readonly Piece[], from: number, to: number): readonly Piece[] {
+function overlappingRanges(pieces: readonly DataRange[], from: number, to: number): readonly DataRange[] {
   let low = 0;
   let high = pieces.length;
   while (low < high) {
@@ -245,7 +249,11 @@ function localBytes({ local }: FileEntry): number {
   return (local?.pieces ?? []).reduce((sum, { from, to }) => sum + to - from, 0);
 }
 
-async function using<T>(file: string, flags: string, use: (handle: FileHandle) => Promise<T>): Promise<T> {
+async function withFileHandle<T>(
+  file: string,
+  flags: string,
+  use: (handle: FileHandle) => Promise<T>,
+): Promise<T> {
   const handle = await open(file, flags);
   try {
     return await use(handle);
@@ -255,7 +263,7 @@ async function using<T>(file: string, flags: string, use: (handle: FileHandle) =
 }
 
 /** Reads a range of a data file. Data that was lost in a power failure reads as zeros, as it does through the mount. */
-async function readWhole(handle: FileHandle, from: number, length: number): Promise<Uint8Array> {
+async function readZeroPadded(handle: FileHandle, from: number, length: number): Promise<Uint8Array> {
   const bytes = new Uint8Array(length);
   for (let end = 0; end < length; ) {
     const { bytesRead } = await handle.read(bytes, end, length - end, from + end);
@@ -266,6 +274,6 @@ async function readWhole(handle: FileHandle, from: number, length: number): Prom
 }
 
 /** Returns the path of `file` relative to `folder`, in the form that the uploader expects. */
-function nameIn(folder: string, file: string): ByteString {
-  return byteString(Buffer.from(`/${relative(folder, file)}`));
+function uploaderPathOf(directory: string, file: string): ByteString {
+  return byteString(Buffer.from(`/${relative(directory, file)}`));
 }

@@ -13,7 +13,7 @@ import type { ImageId } from "../../kernel/ids.ts";
 import { closeQuietly, removeQuietly } from "../os-error.ts";
 
 /** A control request. On the wire, the field `ask` holds the request type. */
-export type Demand =
+export type ControlRequest =
   /** Blocks writes to the mount until the connection closes or another request follows. */
   | { readonly ask: "hold" }
   /** Notifies the mount that its changes were uploaded as this image. */
@@ -25,37 +25,37 @@ export type Demand =
 /**
  * A control response. `trouble` is the error message, or null on success. `note` is an additional message for the user.
  */
-export type Reply = { readonly trouble: string | null; readonly note?: string };
+export type ControlResponse = { readonly trouble: string | null; readonly note?: string };
 
-export type Control = {
+export type ControlServer = {
   /**
    * Stops accepting commands. Resolves once the last command has finished, because that command owns the changes until
    * then.
    */
   close(): Promise<void>;
 };
-export type Talk = {
-  request(demand: Demand): Promise<Reply>;
+export type ControlClient = {
+  request(request: ControlRequest): Promise<ControlResponse>;
   close(): void;
   /** Resolves when either side closes the connection. */
   readonly closed: Promise<void>;
 };
 
 /** File name of the control socket, which exists while the directory is mounted. */
-export const CONTROL = "control";
+export const CONTROL_SOCKET_NAME = "control";
 /** Error for a command that arrives just after an unmount. */
-export const ENDED = "the mount process has exited";
-export const BUSY = "another command is uploading its changes: try again when it has finished";
+export const MOUNT_EXITED_MESSAGE = "the mount process has exited";
+export const MOUNT_BUSY_MESSAGE = "another command is uploading its changes: try again when it has finished";
 
 /**
  * Builds a short path to the socket through a descriptor of its directory, because socket paths are limited to 107
  * bytes.
  * @param use  called with that path
  */
-function withSocketName<T>(folder: string, use: (name: string, close: () => void) => T): T {
-  const fd = openSync(folder, "r");
+function withSocketPath<T>(stateDirectory: string, use: (name: string, close: () => void) => T): T {
+  const fd = openSync(stateDirectory, "r");
   let isOpen = true;
-  return use(`/proc/self/fd/${fd}/${CONTROL}`, () => {
+  return use(`/proc/self/fd/${fd}/${CONTROL_SOCKET_NAME}`, () => {
     if (isOpen) closeQuietly(fd);
     isOpen = false; // Avoid a double close if the connection fails after it was established.
   });
@@ -65,7 +65,7 @@ function withSocketName<T>(folder: string, use: (name: string, close: () => void
  * Parses each line as JSON, and destroys the socket on invalid JSON, which a killed peer can leave. Socket errors are
  * ignored because `close` follows them.
  */
-function onMessage(socket: Socket, take: (message: unknown) => void): void {
+function onMessage(socket: Socket, handle: (message: unknown) => void): void {
   createInterface(socket)
     .on("error", () => {})
     .on("line", (line) => {
@@ -76,42 +76,42 @@ function onMessage(socket: Socket, take: (message: unknown) => void): void {
         socket.destroy();
         return;
       }
-      take(message);
+      handle(message);
     });
 }
 
 /**
  * Starts the control server. Only one command at a time can hold the mount, and the others are refused meanwhile.
- * @param answer   handles a request; `isAwaited` returns true while the command is still connected
- * @param dropped  called when the holding command disconnects without an upload
+ * @param handleRequest   handles a request; `isConnected` returns true while the command is still connected
+ * @param onHoldDropped  called when the holding command disconnects without an upload
  */
-export function openControl(
-  folder: string,
-  answer: (demand: Demand, isAwaited: () => boolean) => Promise<Reply>,
-  dropped: () => void,
-): Promise<Control> {
-  rmSync(join(folder, CONTROL), { force: true });
+export function startControlServer(
+  stateDirectory: string,
+  handleRequest: (request: ControlRequest, isConnected: () => boolean) => Promise<ControlResponse>,
+  onHoldDropped: () => void,
+): Promise<ControlServer> {
+  rmSync(join(stateDirectory, CONTROL_SOCKET_NAME), { force: true });
   const sockets = new Set<Socket>();
   let holder: Socket | null = null;
   /**
    * True while the mount is switching versions or discarding changes, which leaves the changes directory temporarily
    * inconsistent.
    */
-  let isAnswering = false;
-  let closed: (() => void) | null = null;
+  let isHandling = false;
+  let onClosed: (() => void) | null = null;
 
   function closeIfFree(): void {
-    if (closed === null || holder !== null || isAnswering) return;
+    if (onClosed === null || holder !== null || isHandling) return;
     for (const socket of sockets) socket.end();
-    closed();
+    onClosed();
   }
 
-  async function reply(socket: Socket, demand: Demand): Promise<Reply> {
-    if (closed !== null && holder !== socket) return { trouble: ENDED };
-    if (isAnswering || (holder !== null && holder !== socket)) return { trouble: BUSY };
-    holder = demand.ask === "hold" ? socket : null;
-    isAnswering = holder === null;
-    return answer(demand, () => sockets.has(socket)).finally(() => (isAnswering = false));
+  async function reply(socket: Socket, request: ControlRequest): Promise<ControlResponse> {
+    if (onClosed !== null && holder !== socket) return { trouble: MOUNT_EXITED_MESSAGE };
+    if (isHandling || (holder !== null && holder !== socket)) return { trouble: MOUNT_BUSY_MESSAGE };
+    holder = request.ask === "hold" ? socket : null;
+    isHandling = holder === null;
+    return handleRequest(request, () => sockets.has(socket)).finally(() => (isHandling = false));
   }
 
   const server = createServer((socket) => {
@@ -121,17 +121,17 @@ export function openControl(
       sockets.delete(socket);
       if (holder !== socket) return;
       holder = null;
-      dropped();
+      onHoldDropped();
       closeIfFree();
     });
     onMessage(socket, (message) => {
-      void reply(socket, message as Demand).then((said) => {
-        socket.write(`${JSON.stringify(said)}\n`);
+      void reply(socket, message as ControlRequest).then((response) => {
+        socket.write(`${JSON.stringify(response)}\n`);
         closeIfFree();
       });
     });
   });
-  return withSocketName(folder, (name, close) => {
+  return withSocketPath(stateDirectory, (name, close) => {
     return new Promise((done, fail) => {
       server.on("error", fail); // After `listen` succeeds, an error affects only one accept.
       server.listen(name, () => {
@@ -139,9 +139,9 @@ export function openControl(
         done({
           close() {
             server.close();
-            removeQuietly(join(folder, CONTROL));
-            return new Promise((isFree) => {
-              closed = isFree;
+            removeQuietly(join(stateDirectory, CONTROL_SOCKET_NAME));
+            return new Promise((resolveClosed) => {
+              onClosed = resolveClosed;
               closeIfFree();
             });
           },
@@ -152,18 +152,18 @@ export function openControl(
 }
 
 /** Connects to a mount's control socket. Resolves with null if no process is serving the mount. */
-export function talkTo(folder: string): Promise<Talk | null> {
+export function connectToMount(stateDirectory: string): Promise<ControlClient | null> {
   return new Promise((done) => {
     let opened: { readonly name: string; readonly close: () => void };
     try {
-      opened = withSocketName(folder, (name, close) => ({ name, close }));
+      opened = withSocketPath(stateDirectory, (name, close) => ({ name, close }));
     } catch {
       return done(null); // The state directory does not exist.
     }
     const socket = connect(opened.name);
-    const waiting: ((reply: Reply) => void)[] = [];
-    const end = (): void => {
-      for (const give of waiting.splice(0)) give({ trouble: ENDED });
+    const waiting: ((reply: ControlResponse) => void)[] = [];
+    const failPending = (): void => {
+      for (const respond of waiting.splice(0)) respond({ trouble: MOUNT_EXITED_MESSAGE });
     };
     socket.once("error", () => {
       opened.close();
@@ -171,18 +171,18 @@ export function talkTo(folder: string): Promise<Talk | null> {
     });
     socket.once("connect", () => {
       opened.close();
-      onMessage(socket, (message) => waiting.shift()?.(message as Reply));
+      onMessage(socket, (message) => waiting.shift()?.(message as ControlResponse));
       done({
-        closed: new Promise((ended) => socket.once("close", () => ended())),
-        request: (demand) =>
-          new Promise((give) => {
-            if (!socket.writable) return give({ trouble: ENDED });
-            waiting.push(give);
-            socket.write(`${JSON.stringify(demand)}\n`);
+        closed: new Promise((resolveClosed) => socket.once("close", () => resolveClosed())),
+        request: (request) =>
+          new Promise((respond) => {
+            if (!socket.writable) return respond({ trouble: MOUNT_EXITED_MESSAGE });
+            waiting.push(respond);
+            socket.write(`${JSON.stringify(request)}\n`);
           }),
         close: () => socket.end(),
       });
     });
-    socket.on("close", end);
+    socket.on("close", failPending);
   });
 }

@@ -29,8 +29,8 @@ export type DraftEntry =
        */
       readonly base: { readonly entry: number; readonly size: number } | null;
       /** The local data file and the ranges of it that are valid, sorted and disjoint. */
-      readonly local: { readonly file: string; readonly pieces: readonly Piece[] } | null;
+      readonly local: { readonly file: string; readonly pieces: readonly DataRange[] } | null;
     };
 
 /** A byte range, including `from` and excluding `to`. */
-export type Piece = { readonly from: number; readonly to: number };
+export type DataRange = { readonly from: number; readonly to: number };

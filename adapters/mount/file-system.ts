@@ -9,15 +9,15 @@ import type { ByteString } from "../../kernel/text.ts";
  * another version.
  */
 export type Ino = number;
-export const ROOT: Ino = 1;
+export const ROOT_INO: Ino = 1;
 
 /**
  * A result that is returned synchronously when possible, because allocating a promise would cost more than most
  * operations.
  */
-export type Answer<T> = T | Promise<T>;
+export type MaybePromise<T> = T | Promise<T>;
 
-export type Attributes = {
+export type InodeAttributes = {
   readonly ino: Ino;
   readonly kind: "directory" | "file" | "link";
   /** Size in bytes of a file, or of a symbolic link's target. */
@@ -32,39 +32,39 @@ export type Attributes = {
   readonly modifiedNs: bigint;
 };
 
-export type Listed = { readonly name: ByteString; readonly attributes: Attributes };
+export type DirectoryEntry = { readonly name: ByteString; readonly attributes: InodeAttributes };
 
-export type FileSystem = {
+export type MountFileSystem = {
   /** Looks up a name in a directory. */
-  find(directory: Ino, name: ByteString): Attributes;
-  attributesOf(ino: Ino): Attributes;
+  find(directory: Ino, name: ByteString): InodeAttributes;
+  attributesOf(ino: Ino): InodeAttributes;
   /** Lists a directory in byte order of the names, without `.` and `..`. */
-  list(directory: Ino): readonly Listed[];
+  list(directory: Ino): readonly DirectoryEntry[];
   targetOf(link: Ino): ByteString;
   /**
    * Reads a byte range as consecutive buffers. Their total length is less than `length` only at the end of the file.
    */
-  read(file: Ino, offset: number, length: number): Answer<readonly Uint8Array[]>;
+  read(file: Ino, offset: number, length: number): MaybePromise<readonly Uint8Array[]>;
   /** Increments the inode's FUSE lookup count. */
   recordLookup(ino: Ino): void;
   /** Decrements the inode's FUSE lookup count by `times`. An inode with no lookups and no names can be freed. */
   forget(ino: Ino, times: number): void;
   /** The write operations, or null if the mount is read-only. */
-  readonly changes: Changes | null;
+  readonly changes: WriteOperations | null;
 };
 
 /**
  * The write operations of a mount. Once an operation returns, its effect survives a process crash, but not necessarily
  * a power failure.
  */
-export type Changes = {
-  createFile(directory: Ino, name: ByteString, mode: number): Attributes;
-  createDirectory(directory: Ino, name: ByteString, mode: number): Attributes;
-  createLink(directory: Ino, name: ByteString, target: ByteString): Attributes;
+export type WriteOperations = {
+  createFile(directory: Ino, name: ByteString, mode: number): InodeAttributes;
+  createDirectory(directory: Ino, name: ByteString, mode: number): InodeAttributes;
+  createLink(directory: Ino, name: ByteString, target: ByteString): InodeAttributes;
   /**
    * Creates a hard link to a file or symbolic link. After the changes are uploaded, each name becomes a separate file.
    */
-  addName(ino: Ino, directory: Ino, name: ByteString): Attributes;
+  addName(ino: Ino, directory: Ino, name: ByteString): InodeAttributes;
   removeFile(directory: Ino, name: ByteString): void;
   removeDirectory(directory: Ino, name: ByteString): void;
   rename(

@@ -22,9 +22,9 @@ import type { ImageId, VPath } from "../../kernel/ids.ts";
 import { removeRecursively } from "../disk/remove-directory.ts";
 import { removeQuietly } from "../os-error.ts";
 import { readUtf8, writeUtf8 } from "../utf8-file.ts";
-import { CONTROL } from "./control.ts";
-import { type FolderLock, openLock } from "./lock.ts";
-import { openSent, type SentNotes } from "./sent.ts";
+import { CONTROL_SOCKET_NAME } from "./control.ts";
+import { type StateDirectoryLock, openStateLock } from "./lock.ts";
+import { openUploadLog, type UploadLog } from "./sent.ts";
 import { readJournal } from "./tree/journal.ts";
 
 /**
@@ -66,14 +66,14 @@ export type MountRecord = {
 };
 
 /** The content of kept.json: the reason why changes were kept locally instead of being uploaded at unmount. */
-export type KeptWhy = { readonly reason: string; readonly message: string };
+export type KeepReason = { readonly reason: string; readonly message: string };
 
-export type MountFolder = FolderLock & {
+export type MountStateDirectory = StateDirectoryLock & {
   readonly path: string;
-  /** Path of the changes directory, to pass to `createTree`. */
+  /** Path of the changes directory, to pass to `createOverlayTree`. */
   readonly changes: string;
   /** Log of the attempts to upload these changes. */
-  readonly uploadLog: SentNotes;
+  readonly uploadLog: UploadLog;
   /** Path of the log file, which receives the process's output after it detaches from the terminal. */
   readonly log: string;
   read(): { readonly record: MountRecord; readonly text: Uint8Array } | null;
@@ -83,27 +83,27 @@ export type MountFolder = FolderLock & {
    * @param text  the index as the server sent it
    */
   prepare(record: MountRecord, text: Uint8Array): () => void;
-  /** Records why the changes were kept locally, or clears the reason if `why` is null. */
-  writeKeepReason(why: KeptWhy | null): void;
-  readKeepReason(): KeptWhy | null;
+  /** Records why the changes were kept locally, or clears the reason if `reason` is null. */
+  writeKeepReason(reason: KeepReason | null): void;
+  readKeepReason(): KeepReason | null;
   remove(): void;
   /** Returns true if the control socket exists, as it does while a process serves the mount. */
   isMounted(): boolean;
 };
 
 const NAME_DIGITS = 16;
-const [RECORD, INDEX, WHY] = ["mount.json", "index", "kept.json"] as const;
+const [RECORD_FILE, INDEX_FILE, KEEP_REASON_FILE] = ["mount.json", "index", "kept.json"] as const;
 /** Suffix of a state directory that is being deleted. */
-const GONE = ".gone";
+const DELETED_SUFFIX = ".gone";
 /** Suffix of temporary files that will replace the current ones. */
-const NEW = ".new";
+const NEW_SUFFIX = ".new";
 
 /**
  * Returns the parent of all state directories, or null if the user has neither a home directory nor `XDG_STATE_HOME`.
  */
-function mountsFolder(): string | null {
-  const { XDG_STATE_HOME: given = "" } = process.env;
-  const state = isAbsolute(given) ? given : join(homedir(), ".local", "state");
+function mountsDirectory(): string | null {
+  const { XDG_STATE_HOME: stateHome = "" } = process.env;
+  const state = isAbsolute(stateHome) ? stateHome : join(homedir(), ".local", "state");
   return isAbsolute(state) ? join(state, "ciruela", "mounts") : null;
 }
 
@@ -113,54 +113,56 @@ const LINKS_MAX = 40; // The same symbolic link limit as in Linux.
  * Returns the canonical path of a mount point, on which all processes agree. The mount may be dead, so we only resolve
  * its parent and read it as a link, neither of which sends a request to the mount.
  */
-export function placeOf(directory: string): string {
-  let given = resolve(directory);
+export function canonicalMountPoint(directory: string): string {
+  let path = resolve(directory);
   for (let links = 0; links < LINKS_MAX; links++) {
     try {
-      given = join(realpathSync(dirname(given)), basename(given));
+      path = join(realpathSync(dirname(path)), basename(path));
     } catch {
-      return given; // The parent directory does not exist yet.
+      return path; // The parent directory does not exist yet.
     }
     try {
-      given = resolve(dirname(given), readlinkSync(given));
+      path = resolve(dirname(path), readlinkSync(path));
     } catch {
-      return given; // The path is not a symbolic link.
+      return path; // The path is not a symbolic link.
     }
   }
-  return given;
+  return path;
 }
 
 /**
  * Returns the state directory for a mount point.
  * @param directory  a canonical path from `positionOf`
  */
-export function folderOf(directory: string): MountFolder | null {
-  const mounts = mountsFolder();
+export function stateDirectoryOf(directory: string): MountStateDirectory | null {
+  const mounts = mountsDirectory();
   if (mounts === null) return null;
   const name = createHash("sha256").update(directory).digest("hex").slice(0, NAME_DIGITS);
-  return folderAt(join(mounts, name));
+  return openStateDirectory(join(mounts, name));
 }
 
 /** Returns the state directories of this user's active mounts, and of former mounts that left changes behind. */
-export function allFolders(): readonly MountFolder[] {
-  const mounts = mountsFolder();
+export function listStateDirectories(): readonly MountStateDirectory[] {
+  const mounts = mountsDirectory();
   if (mounts === null) return [];
   try {
-    const names = readdirSync(mounts).filter((name) => !name.endsWith(GONE));
-    return names.map((name) => folderAt(join(mounts, name)));
+    const names = readdirSync(mounts).filter((name) => !name.endsWith(DELETED_SUFFIX));
+    return names.map((name) => openStateDirectory(join(mounts, name)));
   } catch {
     return []; // No state directory has been created yet.
   }
 }
 
-function folderAt(path: string): MountFolder {
+function openStateDirectory(path: string): MountStateDirectory {
   const changes = join(path, "changes");
-  const isThere = (name: string): boolean => existsSync(join(path, name));
+  const exists = (name: string): boolean => existsSync(join(path, name));
 
-  function read(ofRecord: string, ofIndex: string): ReturnType<MountFolder["read"]> {
+  function read(recordSuffix: string, indexSuffix: string): ReturnType<MountStateDirectory["read"]> {
     try {
-      const record = JSON.parse(readUtf8(join(path, `${RECORD}${ofRecord}`))) as MountRecord;
-      return record.format === 1 ? { record, text: readFileSync(join(path, `${INDEX}${ofIndex}`)) } : null;
+      const record = JSON.parse(readUtf8(join(path, `${RECORD_FILE}${recordSuffix}`))) as MountRecord;
+      return record.format === 1
+        ? { record, text: readFileSync(join(path, `${INDEX_FILE}${indexSuffix}`)) }
+        : null;
     } catch {
       return null; // There is no mount, or its process was killed during startup.
     }
@@ -170,49 +172,50 @@ function folderAt(path: string): MountFolder {
    * Crash recovery: returns the temporary record and index if the journal already belongs to their version, but they
    * were not yet renamed.
    */
-  function prepared(): ReturnType<MountFolder["read"]> {
-    if (!isThere(`${RECORD}${NEW}`)) return null;
-    const next = read(NEW, isThere(`${INDEX}${NEW}`) ? NEW : "");
+  function readPrepared(): ReturnType<MountStateDirectory["read"]> {
+    if (!exists(`${RECORD_FILE}${NEW_SUFFIX}`)) return null;
+    const next = read(NEW_SUFFIX, exists(`${INDEX_FILE}${NEW_SUFFIX}`) ? NEW_SUFFIX : "");
     return next !== null && imageOfJournal(changes) === next.record.image ? next : null;
   }
 
   return {
     path,
     changes,
-    uploadLog: openSent(join(path, "sent")),
+    uploadLog: openUploadLog(join(path, "sent")),
     log: join(path, "log"),
-    read: () => prepared() ?? read("", ""),
+    read: () => readPrepared() ?? read("", ""),
     prepare(record, text) {
-      writeFileSync(join(path, `${INDEX}${NEW}`), text, { flush: true });
-      writeUtf8(join(path, `${RECORD}${NEW}`), `${JSON.stringify(record)}\n`, { flush: true });
+      writeFileSync(join(path, `${INDEX_FILE}${NEW_SUFFIX}`), text, { flush: true });
+      writeUtf8(join(path, `${RECORD_FILE}${NEW_SUFFIX}`), `${JSON.stringify(record)}\n`, { flush: true });
       return () => {
         try {
           // Rename the record last, so that its presence implies that the index is in place.
-          for (const name of [INDEX, RECORD]) renameSync(join(path, `${name}${NEW}`), join(path, name));
+          for (const name of [INDEX_FILE, RECORD_FILE])
+            renameSync(join(path, `${name}${NEW_SUFFIX}`), join(path, name));
         } catch {
-          // Some file systems need free space for a rename. `prepared` then reads the temporary files.
+          // Some file systems need free space for a rename. `readPrepared` then reads the temporary files.
         }
       };
     },
-    writeKeepReason(why) {
-      const file = join(path, WHY);
+    writeKeepReason(reason) {
+      const file = join(path, KEEP_REASON_FILE);
       try {
-        if (why === null) rmSync(file, { force: true });
-        else writeUtf8(file, `${JSON.stringify(why)}\n`);
+        if (reason === null) rmSync(file, { force: true });
+        else writeUtf8(file, `${JSON.stringify(reason)}\n`);
       } catch {
         // If the disk is full, the next command reports the reason again.
       }
     },
     readKeepReason() {
       try {
-        return JSON.parse(readUtf8(join(path, WHY))) as KeptWhy;
+        return JSON.parse(readUtf8(join(path, KEEP_REASON_FILE))) as KeepReason;
       } catch {
         return null;
       }
     },
-    remove: () => removeAtOnce(path),
-    isMounted: () => isThere(CONTROL),
-    ...openLock(path),
+    remove: () => removeAtomically(path),
+    isMounted: () => exists(CONTROL_SOCKET_NAME),
+    ...openStateLock(path),
   };
 }
 
@@ -220,14 +223,14 @@ function folderAt(path: string): MountFolder {
  * Removes a state directory atomically, by renaming it first. A process waiting for the lock recreates the directory
  * immediately, and must not see leftovers.
  */
-function removeAtOnce(path: string): void {
-  removeQuietly(`${path}${GONE}`); // Clean up after a process that was killed during removal.
+function removeAtomically(path: string): void {
+  removeQuietly(`${path}${DELETED_SUFFIX}`); // Clean up after a process that was killed during removal.
   try {
-    renameSync(path, `${path}${GONE}`);
+    renameSync(path, `${path}${DELETED_SUFFIX}`);
   } catch {
     return removeRecursively(path); // Some file systems need free space for a rename.
   }
-  removeQuietly(`${path}${GONE}`);
+  removeQuietly(`${path}${DELETED_SUFFIX}`);
 }
 
 function imageOfJournal(changes: string): ImageId | null {

@@ -8,31 +8,31 @@
 import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Rank } from "../../kernel/client/reader.ts";
+import type { VersionRank } from "../../kernel/client/reader.ts";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
 import { KIND_DIRECTORY } from "../../kernel/index/packed.ts";
 import { kindOf } from "../../kernel/index/view.ts";
-import { indexOfText } from "../cli/steps/local-index.ts";
-import { cacheFolder } from "../cli/steps/shelves.ts";
+import { parseTrustedIndex } from "../cli/steps/local-index.ts";
+import { clientCacheDirectory } from "../cli/steps/shelves.ts";
 import { readUtf8 } from "../utf8-file.ts";
-import { nanoseconds } from "./nanoseconds.ts";
-import { showing } from "./tree/nodes.ts";
-import { carryTimes, timesOfSignature } from "./tree/times.ts";
-import type { Version } from "./version.ts";
+import { msToNanoseconds } from "./nanoseconds.ts";
+import { createMountedVersion } from "./tree/nodes.ts";
+import { inheritMtimes, timesOfSignature } from "./tree/times.ts";
+import type { VersionReader } from "./version.ts";
 
-export type KeptTimes = {
+export type MtimeCache = {
   /**
    * Returns the mtime of each entry, in nanoseconds since the Unix epoch.
    * @param signedMs  fallback time for files that are not in the cache and for which no server reports a time
    */
-  timesOf(version: Version, signedMs?: number | null): Promise<BigInt64Array>;
+  timesOf(version: VersionReader, signedMs?: number | null): Promise<BigInt64Array>;
   /** The times to request from a server: always (`true`), or only if its version differs from this cached one. */
-  readonly wanted: true | Rank;
+  readonly wanted: true | VersionRank;
   /** Stores the times with which a version is being served. */
-  store(version: Version, times: BigInt64Array): void;
+  store(version: VersionReader, times: BigInt64Array): void;
 };
 
-type Note = {
+type MtimeCacheRecord = {
   readonly format: 2;
   /** Identifies the cluster by the entry points that the user named and by machine IDs. */
   readonly cluster: readonly string[];
@@ -48,23 +48,28 @@ type Note = {
 
 const NAME_DIGITS = 16;
 /** Margin for versions that are published faster than one per second, whose timestamps run ahead of the clock. */
-const AHEAD_MS = 2_000;
+const CLOCK_AHEAD_MS = 2_000;
 
-export function openKeptTimes(path: VPath, entryPoints: readonly string[]): KeptTimes {
-  const parent = cacheFolder();
-  const folder = parent === null ? null : join(parent, "times");
+export function openMtimeCache(path: VPath, entryPoints: readonly string[]): MtimeCache {
+  const parent = clientCacheDirectory();
+  const directory = parent === null ? null : join(parent, "times");
   const prefix = createHash("sha256").update(path).digest("hex").slice(0, NAME_DIGITS);
-  const clusterOf = ({ origin }: Version): readonly string[] => [...entryPoints, ...origin.hosts.keys()];
+  const clusterOf = ({ origin }: VersionReader): readonly string[] => [
+    ...entryPoints,
+    ...origin.hosts.keys(),
+  ];
 
   /** Finds the cache entry for this directory and cluster. */
-  function find(cluster: readonly string[]): { readonly name: string; readonly note: Note } | null {
-    if (folder === null) return null;
+  function find(
+    cluster: readonly string[],
+  ): { readonly name: string; readonly note: MtimeCacheRecord } | null {
+    if (directory === null) return null;
     try {
-      for (const file of readdirSync(folder)) {
+      for (const file of readdirSync(directory)) {
         if (!file.startsWith(prefix) || !file.endsWith(".json")) continue;
-        const note = JSON.parse(readUtf8(join(folder, file))) as Note;
-        if (note.format === 2 && note.cluster.some((each) => cluster.includes(each)))
-          return { name: file.slice(0, -".json".length), note };
+        const record = JSON.parse(readUtf8(join(directory, file))) as MtimeCacheRecord;
+        if (record.format === 2 && record.cluster.some((each) => cluster.includes(each)))
+          return { name: file.slice(0, -".json".length), note: record };
       }
     } catch {
       // There is no cache entry, or another mount is writing it right now.
@@ -74,35 +79,42 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
 
   return {
     async timesOf(version, signedMs = version.origin.timestamp) {
-      const { index, times: told } = version;
+      const { index, times: serverTimes } = version;
       const times = timesOfSignature(index, signedMs);
-      if (told !== null) tell(version, told, times);
+      if (serverTimes !== null) applyServerTimes(version, serverTimes, times);
       const found = find(clusterOf(version));
-      if (found === null || folder === null) return times;
+      if (found === null || directory === null) return times;
       try {
-        const text = readFileSync(join(folder, `${found.name}.index`));
-        const bytes = readFileSync(join(folder, `${found.name}.times`));
-        const before = await indexOfText(text);
-        const shown = new BigInt64Array(new Uint8Array(bytes).buffer);
-        if (shown.length !== before.entryCount) return times;
-        if (told === null && before.image === index.image) return shown;
+        const text = readFileSync(join(directory, `${found.name}.index`));
+        const bytes = readFileSync(join(directory, `${found.name}.times`));
+        const cachedIndex = await parseTrustedIndex(text);
+        const cachedTimes = new BigInt64Array(new Uint8Array(bytes).buffer);
+        if (cachedTimes.length !== cachedIndex.entryCount) return times;
+        if (serverTimes === null && cachedIndex.image === index.image) return cachedTimes;
         // A server that joined later gives all its initial files a later time, which does not mean that any of them
         // changed.
-        const until = told === null ? Infinity : Math.max(found.note.until, leastOf(version, told));
-        const isSame = (entry: number): boolean => (told?.[entry] ?? 0) <= until;
-        carryTimes(showing(before, null, 2, shown), showing(index, null, 2, times), isSame);
+        const until =
+          serverTimes === null
+            ? Infinity
+            : Math.max(found.note.until, earliestFileTime(version, serverTimes));
+        const isSame = (entry: number): boolean => (serverTimes?.[entry] ?? 0) <= until;
+        inheritMtimes(
+          createMountedVersion(cachedIndex, null, 2, cachedTimes),
+          createMountedVersion(index, null, 2, times),
+          isSame,
+        );
       } catch {
         // Fall back to the servers' times, which are also valid.
       }
       return times;
     },
     get wanted() {
-      const note = find(entryPoints)?.note;
-      if (note === undefined || note.signed === null) return true;
-      return { image: note.image, timestamp: note.signed };
+      const record = find(entryPoints)?.note;
+      if (record === undefined || record.signed === null) return true;
+      return { image: record.image, timestamp: record.signed };
     },
     store(version, times) {
-      if (folder === null) return;
+      if (directory === null) return;
       const cluster = clusterOf(version);
       const found = find(cluster);
       const { image } = version.index;
@@ -111,15 +123,16 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
       const name =
         found?.name ??
         `${prefix}${createHash("sha256").update(cluster.join()).digest("hex").slice(0, NAME_DIGITS)}`;
-      const until = version.times?.reduce((last, time) => Math.max(last, time), 0) ?? Date.now() + AHEAD_MS;
-      const note: Note = { format: 2, cluster, image, signed, until };
+      const until =
+        version.times?.reduce((last, time) => Math.max(last, time), 0) ?? Date.now() + CLOCK_AHEAD_MS;
+      const record: MtimeCacheRecord = { format: 2, cluster, image, signed, until };
       const bytes = new Uint8Array(times.buffer, times.byteOffset, times.byteLength);
-      const files = { index: version.text, times: bytes, json: Buffer.from(`${JSON.stringify(note)}\n`) };
+      const files = { index: version.text, times: bytes, json: Buffer.from(`${JSON.stringify(record)}\n`) };
       try {
-        mkdirSync(folder, { recursive: true, mode: 0o700 });
-        rmSync(join(folder, `${name}.json`), { force: true });
+        mkdirSync(directory, { recursive: true, mode: 0o700 });
+        rmSync(join(directory, `${name}.json`), { force: true });
         for (const [kind, content] of Object.entries(files)) {
-          const file = join(folder, `${name}.${kind}`);
+          const file = join(directory, `${name}.${kind}`);
           writeFileSync(`${file}.new`, content, { mode: 0o600 });
           renameSync(`${file}.new`, file);
         }
@@ -131,26 +144,26 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
 }
 
 /** Applies the file times that a server reported. Each directory gets the latest time of the files in it. */
-function tell({ index }: Version, told: Float64Array, times: BigInt64Array): void {
+function applyServerTimes({ index }: VersionReader, serverTimes: Float64Array, times: BigInt64Array): void {
   const latest = new Float64Array(index.directoryStarts.length);
   for (let entry = 0; entry < index.entryCount; entry++) {
-    const ms = told[entry] ?? 0;
+    const ms = serverTimes[entry] ?? 0;
     if (ms === 0 || kindOf(index, entry) === KIND_DIRECTORY) continue;
-    times[entry] = nanoseconds(ms);
-    const own = index.directoryOf[entry] ?? 0;
-    latest[own] = Math.max(latest[own] ?? 0, ms);
+    times[entry] = msToNanoseconds(ms);
+    const parent = index.directoryOf[entry] ?? 0;
+    latest[parent] = Math.max(latest[parent] ?? 0, ms);
   }
   for (let entry = 0; entry < index.entryCount; entry++) {
     const ms = latest[index.directoryOf[entry] ?? 0] ?? 0;
-    if (kindOf(index, entry) === KIND_DIRECTORY && ms > 0) times[entry] = nanoseconds(ms);
+    if (kindOf(index, entry) === KIND_DIRECTORY && ms > 0) times[entry] = msToNanoseconds(ms);
   }
 }
 
-function leastOf({ index }: Version, told: Float64Array): number {
-  let least = Infinity;
+function earliestFileTime({ index }: VersionReader, serverTimes: Float64Array): number {
+  let earliest = Infinity;
   for (let entry = 0; entry < index.entryCount; entry++) {
-    const ms = told[entry] ?? 0;
-    if (ms > 0 && kindOf(index, entry) !== KIND_DIRECTORY) least = Math.min(least, ms);
+    const ms = serverTimes[entry] ?? 0;
+    if (ms > 0 && kindOf(index, entry) !== KIND_DIRECTORY) earliest = Math.min(earliest, ms);
   }
-  return least;
+  return earliest;
 }

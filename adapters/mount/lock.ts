@@ -10,7 +10,7 @@ import { dirname, join } from "node:path";
 import { flockExclusive, flockShared } from "../disk/libc.ts";
 import { closeQuietly, osErrorName } from "../os-error.ts";
 
-export type FolderLock = {
+export type StateDirectoryLock = {
   /**
    * Takes the lock until this process exits. Returns false if another process is serving the mount or uploading its
    * changes.
@@ -25,19 +25,19 @@ export type FolderLock = {
   isLocked(): boolean;
 };
 
-export function openLock(folder: string): FolderLock {
-  const path = join(folder, "lock");
+export function openStateLock(stateDirectory: string): StateDirectoryLock {
+  const path = join(stateDirectory, "lock");
   return {
     lock() {
-      createDirectory(folder);
-      return locked(path, [flockExclusive, flockShared]) !== null;
+      createDirectory(stateDirectory);
+      return tryLock(path, [flockExclusive, flockShared]) !== null;
     },
     joinLock() {
-      const file = locked(path, [flockShared]);
+      const file = tryLock(path, [flockShared]);
       return file === null ? null : () => closeQuietly(file);
     },
     isLocked() {
-      const file = locked(path, [flockExclusive]);
+      const file = tryLock(path, [flockExclusive]);
       if (file !== null) closeQuietly(file);
       return file === null;
     },
@@ -61,7 +61,7 @@ function createDirectory(directory: string): void {
  * Locks a file and returns the descriptor that holds the lock. Returns null if another process holds it or has just
  * removed the directory.
  */
-function locked(path: string, steps: readonly ((file: number) => void)[]): number | null {
+function tryLock(path: string, steps: readonly ((file: number) => void)[]): number | null {
   let file: number | null = null;
   try {
     file = openSync(path, "a+");

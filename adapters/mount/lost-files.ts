@@ -6,26 +6,26 @@ import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { KIND_DIRECTORY } from "../../kernel/index/packed.ts";
 import { kindOf, pathOf } from "../../kernel/index/view.ts";
 import { printable, quoted } from "../cli/output/text.ts";
-import { counted } from "../plural.ts";
+import { pluralise } from "../plural.ts";
 import type { Draft } from "./draft.ts";
 
 /** File counts for the error message. `hidden` counts the remaining dotfiles, which `rm -rf ./site/*` leaves behind. */
-export type Loss = { readonly before: number; readonly hidden: number };
+export type EmptiedTree = { readonly before: number; readonly hidden: number };
 
-type Counts = { readonly all: number; readonly visible: number };
+type FileCounts = { readonly all: number; readonly visible: number };
 
 /** Returns the file counts if the changes empty the directory, or null if it still has files or never had any. */
-export function lossOf(index: PackedIndex, { entries }: Draft): Loss | null {
-  const left = countsOf(entries.filter(({ kind }) => kind !== "directory").map(({ path }) => path));
-  if (left.visible > 0) return null;
-  const before = countsOf(pathsIn(index));
-  if (before.visible === 0 && (left.all > 0 || before.all === 0)) return null;
-  return { before: before.all, hidden: left.all };
+export function detectEmptiedTree(index: PackedIndex, { entries }: Draft): EmptiedTree | null {
+  const remaining = countFiles(entries.filter(({ kind }) => kind !== "directory").map(({ path }) => path));
+  if (remaining.visible > 0) return null;
+  const before = countFiles(pathsIn(index));
+  if (before.visible === 0 && (remaining.all > 0 || before.all === 0)) return null;
+  return { before: before.all, hidden: remaining.all };
 }
 
-export function lossSentence(directory: string, path: string, { before, hidden }: Loss): string {
-  const what = hidden === 0 ? "has no files left" : `has only ${counted(hidden, "hidden file")} left`;
-  return `${quoted(directory)} ${what}, but ${printable(path)} has ${counted(before, "file")}`;
+export function emptiedTreeMessage(directory: string, path: string, { before, hidden }: EmptiedTree): string {
+  const state = hidden === 0 ? "has no files left" : `has only ${pluralise(hidden, "hidden file")} left`;
+  return `${quoted(directory)} ${state}, but ${printable(path)} has ${pluralise(before, "file")}`;
 }
 
 function* pathsIn(index: PackedIndex): Generator<string> {
@@ -33,11 +33,11 @@ function* pathsIn(index: PackedIndex): Generator<string> {
     if (kindOf(index, entry) !== KIND_DIRECTORY) yield pathOf(index, entry);
 }
 
-function countsOf(paths: Iterable<string>): Counts {
-  let [all, shown] = [0, 0];
+function countFiles(paths: Iterable<string>): FileCounts {
+  let [all, visible] = [0, 0];
   for (const path of paths) {
     all += 1;
-    if (!path.includes("/.")) shown += 1;
+    if (!path.includes("/.")) visible += 1;
   }
-  return { all, visible: shown };
+  return { all, visible };
 }

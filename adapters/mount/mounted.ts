@@ -3,22 +3,31 @@
  */
 import { statfsSync } from "node:fs";
 import type { ImageId } from "../../kernel/ids.ts";
-import { type Result, accepted } from "../../kernel/result.ts";
+import { type Result, okResult } from "../../kernel/result.ts";
 import { describeOsError } from "../os-error.ts";
-import { type Control, type Demand, openControl, type Reply } from "./control.ts";
-import type { FileSystem } from "./file-system.ts";
-import { attach } from "./fuse/attach.ts";
-import { openChannel } from "./fuse/channel.ts";
-import { outdatedDirectory, outdatedName, type Room } from "./fuse/protocol.ts";
-import { createRequests, type Requests } from "./fuse/requests.ts";
-import type { Outdated } from "./tree/move-on.ts";
+import {
+  type ControlServer,
+  type ControlRequest,
+  startControlServer,
+  type ControlResponse,
+} from "./control.ts";
+import type { MountFileSystem } from "./file-system.ts";
+import { mountFuse } from "./fuse/attach.ts";
+import { openFuseChannel } from "./fuse/channel.ts";
+import {
+  encodeDirectoryInvalidation,
+  encodeEntryInvalidation,
+  type FileSystemUsage,
+} from "./fuse/protocol.ts";
+import { createFuseDispatcher, type FuseDispatcher } from "./fuse/requests.ts";
+import type { StaleEntries } from "./tree/move-on.ts";
 
-export type Discarded = { readonly outdated: Outdated; readonly note?: string };
+export type DiscardResult = { readonly outdated: StaleEntries; readonly note?: string };
 
-export type MountedOptions = {
+export type MountSessionOptions = {
   readonly directory: string;
   readonly isShared: boolean;
-  readonly tree: FileSystem;
+  readonly tree: MountFileSystem;
   /** The mount's state directory, which holds the control socket and the changes. */
   readonly stateDirectory: string;
   /** True if the mount never switches to another version. */
@@ -29,40 +38,40 @@ export type MountedOptions = {
   /** Returns the total size of the version in bytes. */
   readonly totalBytes: () => number;
   /** Switches to the version that contains the uploaded changes, and drops the local copy of them. */
-  readonly settle: (image: ImageId) => Promise<Outdated>;
+  readonly settle: (image: ImageId) => Promise<StaleEntries>;
   /**
    * Discards the changes. Returns null if the command disconnects before the servers respond. `note` explains why the
    * newest version is not being served.
    */
-  readonly discard: (isAwaited: () => boolean) => Promise<Discarded | null>;
+  readonly discard: (isConnected: () => boolean) => Promise<DiscardResult | null>;
   /** Called when an upload or discard has finished and writes resume. */
   readonly released: () => void;
   readonly crashed: (error: unknown) => void;
 };
 
-export type Mounted = {
+export type MountSession = {
   /** Unmounts the directory, after which `gone` resolves. */
   readonly detach: () => void;
   /** Resolves once the directory is unmounted and no command is uploading or discarding its changes. */
   readonly unmounted: Promise<void>;
   /** Invalidates Linux's caches after a version switch, so that applications see the change immediately. */
-  readonly invalidateCaches: (outdated: Outdated) => Promise<void>;
+  readonly invalidateCaches: (stale: StaleEntries) => Promise<void>;
 };
 
 /** Margin added to the tree's own timeout, so that the tree fails first with a more specific error. */
-const LATE_MS = 10_000;
-const PINNED_MS = 86_400_000;
-const CHANGING_MS = 1_000;
-const NOTICES_MAX = 1_000;
+const TIMEOUT_MARGIN_MS = 10_000;
+const PINNED_CACHE_TIMEOUT_MS = 86_400_000;
+const CACHE_TIMEOUT_MS = 1_000;
+const INVALIDATIONS_MAX = 1_000;
 
 export async function mountTree(
-  options: MountedOptions,
-): Promise<Result<Mounted, "destination" | "local_disk">> {
+  options: MountSessionOptions,
+): Promise<Result<MountSession, "destination" | "local_disk">> {
   const {
     directory,
     isShared,
     tree,
-    stateDirectory: folder,
+    stateDirectory,
     isPinned,
     catchUp,
     accessMs,
@@ -72,65 +81,71 @@ export async function mountTree(
     released,
     crashed,
   } = options;
-  const attached = await attach({ directory, isShared, isReadOnly: tree.changes === null });
-  if (!attached.ok) return attached;
-  const { fd, close } = attached.value;
-  let ended = (): void => {};
+  const fuseMount = await mountFuse({ directory, isShared, isReadOnly: tree.changes === null });
+  if (!fuseMount.ok) return fuseMount;
+  const { fd, close } = fuseMount.value;
+  let resolveUnmounted = (): void => {};
   let isOpen = true;
-  const gone = new Promise<void>((done) => (ended = done));
-  const channel = openChannel(fd, {
+  const unmounted = new Promise<void>((done) => (resolveUnmounted = done));
+  const channel = openFuseChannel(fd, {
     handle: (request) => requests.handle(request),
     isWaiting: () => requests.isWaiting(),
     onUnmounted() {
       requests.fail();
-      const free = control?.close();
+      const controlClosed = control?.close();
       isOpen = false;
       close();
-      void Promise.resolve(free).then(ended);
+      void Promise.resolve(controlClosed).then(resolveUnmounted);
     },
   });
   const detach = (): void => {
-    attached.value.detach();
+    fuseMount.value.detach();
     channel.end();
   };
   const [uid, gid] = [process.geteuid?.() ?? 0, process.getegid?.() ?? 0];
-  const requests: Requests = createRequests(channel, {
+  const requests: FuseDispatcher = createFuseDispatcher(channel, {
     files: tree,
-    defaults: { uid, gid, validMs: isPinned ? PINNED_MS : CHANGING_MS },
-    usage: () => (tree.changes === null ? { totalBytes: totalBytes(), freeBytes: 0 } : roomAt(folder)),
-    deadlineMs: accessMs + LATE_MS,
+    defaults: { uid, gid, validMs: isPinned ? PINNED_CACHE_TIMEOUT_MS : CACHE_TIMEOUT_MS },
+    usage: () =>
+      tree.changes === null ? { totalBytes: totalBytes(), freeBytes: 0 } : diskUsageAt(stateDirectory),
+    deadlineMs: accessMs + TIMEOUT_MARGIN_MS,
     catchUp,
     crashed,
   });
-  const renew = async ({ names, directories }: Outdated): Promise<void> => {
-    // Too many to notify. Linux's caches expire after `CHANGING_MS` anyway.
-    if (names.length + directories.length > NOTICES_MAX) return;
-    const ofNames = names.map(({ directory: own, name }) => outdatedName(own, name));
+  const invalidateCaches = async ({ names, directories }: StaleEntries): Promise<void> => {
+    // Too many to notify. Linux's caches expire after `CACHE_TIMEOUT_MS` anyway.
+    if (names.length + directories.length > INVALIDATIONS_MAX) return;
+    const entryInvalidations = names.map(({ directory: parent, name }) =>
+      encodeEntryInvalidation(parent, name),
+    );
     // After an unmount, the descriptor number may belong to another file.
-    for (const notice of [...ofNames, ...directories.map(outdatedDirectory)])
-      if (isOpen) await channel.notify(notice);
+    for (const notification of [...entryInvalidations, ...directories.map(encodeDirectoryInvalidation)])
+      if (isOpen) await channel.notify(notification);
   };
   const release = (): void => {
     released();
     requests.release();
   };
-  const answer = async (demand: Demand, isAwaited: () => boolean): Promise<Reply> => {
-    switch (demand.ask) {
+  const handleControlRequest = async (
+    controlRequest: ControlRequest,
+    isConnected: () => boolean,
+  ): Promise<ControlResponse> => {
+    switch (controlRequest.ask) {
       case "hold":
         requests.hold();
         break;
       case "settle":
         try {
-          await renew(await settle(demand.image));
+          await invalidateCaches(await settle(controlRequest.image));
         } finally {
           release(); // Resume writes even if no server provides the version, in which case the changes remain.
         }
         break;
       case "discard": {
-        const discarded = await discard(isAwaited);
+        const discarded = await discard(isConnected);
         if (discarded === null) break;
-        const { outdated, ...more } = discarded;
-        await renew(outdated);
+        const { outdated: stale, ...more } = discarded;
+        await invalidateCaches(stale);
         released();
         return { trouble: null, ...more };
       }
@@ -140,18 +155,18 @@ export async function mountTree(
     }
     return { trouble: null };
   };
-  const control: Control | null = await openControl(
-    folder,
-    (demand, isAwaited) =>
-      answer(demand, isAwaited).catch((error: unknown) => ({
+  const control: ControlServer | null = await startControlServer(
+    stateDirectory,
+    (controlRequest, isConnected) =>
+      handleControlRequest(controlRequest, isConnected).catch((error: unknown) => ({
         trouble: describeOsError(error) ?? (error instanceof Error ? error.message : String(error)),
       })),
     release,
   );
-  return accepted({ detach, unmounted: gone, invalidateCaches: renew });
+  return okResult({ detach, unmounted, invalidateCaches });
 }
 
-function roomAt(folder: string): Room {
-  const { bsize, blocks, bavail } = statfsSync(folder);
+function diskUsageAt(stateDirectory: string): FileSystemUsage {
+  const { bsize, blocks, bavail } = statfsSync(stateDirectory);
   return { totalBytes: blocks * bsize, freeBytes: bavail * bsize };
 }

@@ -2,23 +2,23 @@
 
 const NS_PER_MS = 1_000_000n;
 /** The range of a signed 64-bit timestamp: the years 1677 to 2262. */
-const [LEAST, MOST] = [-(2n ** 63n), 2n ** 63n - 1n];
+const [TIME_NS_MIN, TIME_NS_MAX] = [-(2n ** 63n), 2n ** 63n - 1n];
 
 /**
  * Converts milliseconds to a timestamp in nanoseconds.
- * @param more  additional nanoseconds
+ * @param extraNs  additional nanoseconds
  */
-export function nanoseconds(ms: number, more = 0): bigint {
-  return clampedTime(BigInt(ms) * NS_PER_MS + BigInt(more));
+export function msToNanoseconds(ms: number, extraNs = 0): bigint {
+  return clampedTime(BigInt(ms) * NS_PER_MS + BigInt(extraNs));
 }
 
-export function now(): bigint {
-  return nanoseconds(Date.now());
+export function nowNs(): bigint {
+  return msToNanoseconds(Date.now());
 }
 
 /** Clamps a timestamp to the range that we can store. */
 export function clampedTime(ns: bigint): bigint {
-  return ns < LEAST ? LEAST : ns > MOST ? MOST : ns;
+  return ns < TIME_NS_MIN ? TIME_NS_MIN : ns > TIME_NS_MAX ? TIME_NS_MAX : ns;
 }
 
 /** Splits a timestamp into whole milliseconds and the remaining nanoseconds. */

@@ -5,26 +5,26 @@
 import { randomBytes } from "node:crypto";
 import {
   createReader,
-  openedBy,
-  readingOf,
+  openedIndexOf,
+  readResultOf,
   step,
   wakeAt,
-  type Rank,
-  type ReadingCode,
+  type VersionRank,
+  type ReadErrorCode,
 } from "../../kernel/client/reader.ts";
 import type { VPath } from "../../kernel/ids.ts";
-import { type Result, accepted } from "../../kernel/result.ts";
-import { drive } from "../cli/steps/drive.ts";
-import { remembering } from "../cli/steps/last-indexes.ts";
-import { type From, reasonOf, withSigner } from "../cli/steps/read.ts";
-import type { Trust } from "../cli/steps/trust.ts";
-import { refusalAt } from "../cli/output/unreachable.ts";
+import { type Result, okResult } from "../../kernel/result.ts";
+import { runClientMachine } from "../cli/steps/drive.ts";
+import { openIndexCache } from "../cli/steps/last-indexes.ts";
+import { type ReadSource, refineReadFailure, withSignerDetail } from "../cli/steps/read.ts";
+import type { TrustPolicy } from "../cli/steps/trust.ts";
+import { authFailureAt } from "../cli/output/unreachable.ts";
 import { now } from "../clock.ts";
-import { shareBlockCache } from "./block-cache.ts";
-import { type Ask, type BlockStore, createBlockStore } from "./block-store.ts";
-import type { Version } from "./version.ts";
+import { acquireBlockCache } from "./block-cache.ts";
+import { type RequestBlocks, type BlockStore, createBlockStore } from "./block-store.ts";
+import type { VersionReader } from "./version.ts";
 
-export type VersionOptions = {
+export type OpenVersionOptions = {
   /** Time limit for fetching one block from the servers. */
   readonly deadlineMs?: number;
   /**
@@ -33,15 +33,15 @@ export type VersionOptions = {
    */
   readonly text?: Uint8Array;
   /**
-   * Whether to request file modification times from a server. A `Rank` requests them unless the server has exactly that
+   * Whether to request file modification times from a server. A `VersionRank` requests them unless the server has exactly that
    * version.
    */
-  readonly times?: boolean | Rank;
+  readonly times?: boolean | VersionRank;
   /** Size limit of the local disk cache. If omitted, no blocks are cached on disk. */
   readonly cacheBytes?: number;
 };
 
-const BLOCK_MS = 30_000;
+const BLOCK_TIMEOUT_MS = 30_000;
 
 /**
  * @param from if its `version` is set, opens that current or retained version. The image ID identifies the content, so
@@ -49,20 +49,20 @@ const BLOCK_MS = 30_000;
  */
 export async function openVersion(
   path: VPath,
-  from: From,
-  trust: Trust,
-  options: VersionOptions = {},
-): Promise<Result<Version, ReadingCode>> {
+  from: ReadSource,
+  trust: TrustPolicy,
+  options: OpenVersionOptions = {},
+): Promise<Result<VersionReader, ReadErrorCode>> {
   const { entryPoints, deadlineMs, port, features, asksOthers = true, version = null } = from;
-  const keeps = options.text === undefined && (options.cacheBytes ?? 0) > 0;
-  const { last, storage } = await remembering(path, keeps);
+  const usesCache = options.text === undefined && (options.cacheBytes ?? 0) > 0;
+  const { last, storage } = await openIndexCache(path, usesCache);
   const config = {
     ...last,
     path,
     version,
     wanted: {
       kind: "blocks",
-      blockMs: options.deadlineMs ?? BLOCK_MS,
+      blockMs: options.deadlineMs ?? BLOCK_TIMEOUT_MS,
       times: options.times ?? false,
       ...(options.text === undefined ? {} : { text: options.text }),
     },
@@ -76,14 +76,14 @@ export async function openVersion(
   const startedAt = performance.now();
   const state = createReader(config, randomBytes(16).toString("hex"), now());
   const stop = new AbortController();
-  const cache = await shareBlockCache(options.cacheBytes ?? 0);
+  const cache = await acquireBlockCache(options.cacheBytes ?? 0);
   let store: BlockStore | null = null;
   const close = (): void => {
     store?.close();
     void cache?.close();
   };
-  const opened = await new Promise<Version | null>((done, failed) => {
-    const ended = drive(
+  const opened = await new Promise<VersionReader | null>((done, failed) => {
+    const ended = runClientMachine(
       { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
       {
         port,
@@ -94,20 +94,21 @@ export async function openVersion(
         stop: stop.signal,
         taker: { take: (block, given) => store?.deliver(block, given) },
         ready(feed) {
-          const found = openedBy(state);
+          const found = openedIndexOf(state);
           if (found === null) return;
           const { index } = found;
-          const ask: Ask = (first, count, isAhead) => feed({ kind: "want_blocks", first, count, isAhead });
-          const blocks = createBlockStore(index, cache, ask, () => {
+          const requestBlocks: RequestBlocks = (first, count, isAhead) =>
+            feed({ kind: "want_blocks", first, count, isAhead });
+          const blocks = createBlockStore(index, cache, requestBlocks, () => {
             const known = state.blockSources?.known ?? [];
-            const refusing = known.filter((address) => refusalAt(address) === "key_not_allowed");
+            const refusing = known.filter((address) => authFailureAt(address) === "key_not_allowed");
             if (refusing.length > 0 && refusing.length === known.length) return "all";
             // Only the first server is known to have accepted our key, because it sent the index. The others may never
             // have known it.
             return refusing.length > 0 && refusing[0] === known[0] ? "some" : "none";
           });
           store = blocks;
-          done({ ...found, read: (...which) => blocks.read(...which), close: () => stop.abort() });
+          done({ ...found, read: (...range) => blocks.read(...range), close: () => stop.abort() });
         },
       },
     );
@@ -123,9 +124,9 @@ export async function openVersion(
       },
     );
   });
-  if (opened !== null) return accepted(opened);
-  const reading = readingOf(state);
+  if (opened !== null) return okResult(opened);
+  const reading = readResultOf(state);
   const failure = reading?.ok === false ? reading : ({ ok: false, code: "unreachable", detail: "" } as const);
-  if (failure.code === "not_signed") return withSigner(failure, path, from, trust);
-  return (await reasonOf(failure, startedAt)) ?? openVersion(path, from, trust, options);
+  if (failure.code === "not_signed") return withSignerDetail(failure, path, from, trust);
+  return (await refineReadFailure(failure, startedAt)) ?? openVersion(path, from, trust, options);
 }

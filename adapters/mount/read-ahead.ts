@@ -17,44 +17,44 @@ export type ReadAhead = {
  * A sequential read stream. `files` counts the files that it has covered, and `end` is the end block of the latest
  * file.
  */
-type Run = { blocksRead: number; next: number; prefetchedTo: number; files: number; end: number };
+type ReadStream = { blocksRead: number; next: number; prefetchedTo: number; files: number; end: number };
 
-const AHEAD_MAX = 256; // 256 blocks are 8 MiB.
-const RUNS_MAX = 64; // Number of concurrent sequential readers that we track.
-const SLACK = 32; // Tolerated gap in blocks, because Linux issues several reads at once and in any order.
+const WINDOW_BLOCKS_MAX = 256; // 256 blocks are 8 MiB.
+const STREAMS_MAX = 64; // Number of concurrent sequential readers that we track.
+const REORDER_BLOCKS_MAX = 32; // Tolerated gap in blocks, because Linux issues several reads at once and in any order.
 /** Read-ahead crosses a file boundary only after this many consecutive files have been read. */
 const FILES_MIN = 4;
 
 /** @param blocks  the number of blocks in the whole version */
 export function createReadAhead(blocks: number): ReadAhead {
   /** Streams in LRU order, with the most recently read last. */
-  const runs: Run[] = [];
+  const streams: ReadStream[] = [];
   return {
     next(first, count, end) {
-      const behind = first + count;
-      const at = runs.findLastIndex((run) =>
-        end === run.end ? Math.abs(first - run.next) <= SLACK : first === run.end,
+      const readEnd = first + count;
+      const at = streams.findLastIndex((stream) =>
+        end === stream.end ? Math.abs(first - stream.next) <= REORDER_BLOCKS_MAX : first === stream.end,
       );
-      const [run] = at < 0 ? [] : runs.splice(at, 1);
-      if (run === undefined) {
-        runs.push({ blocksRead: count, next: behind, prefetchedTo: behind, files: 1, end });
-        if (runs.length > RUNS_MAX) runs.shift();
+      const [stream] = at < 0 ? [] : streams.splice(at, 1);
+      if (stream === undefined) {
+        streams.push({ blocksRead: count, next: readEnd, prefetchedTo: readEnd, files: 1, end });
+        if (streams.length > STREAMS_MAX) streams.shift();
         return null;
       }
-      runs.push(run);
-      run.blocksRead += count;
-      if (end > run.end) {
-        run.files += 1;
-        run.end = end;
+      streams.push(stream);
+      stream.blocksRead += count;
+      if (end > stream.end) {
+        stream.files += 1;
+        stream.end = end;
       }
-      run.next = Math.max(run.next, behind);
-      const limit = run.files < FILES_MIN ? end : blocks;
-      const window = Math.min(AHEAD_MAX, run.blocksRead >> 2);
-      const from = Math.max(run.prefetchedTo, run.next);
-      const to = Math.min(limit, run.next + window);
+      stream.next = Math.max(stream.next, readEnd);
+      const limit = stream.files < FILES_MIN ? end : blocks;
+      const window = Math.min(WINDOW_BLOCKS_MAX, stream.blocksRead >> 2);
+      const from = Math.max(stream.prefetchedTo, stream.next);
+      const to = Math.min(limit, stream.next + window);
       // Prefetch in large batches, because one request per block would be slower.
       if (to <= from || (to < limit && to - from < window / 2)) return null;
-      run.prefetchedTo = to;
+      stream.prefetchedTo = to;
       return { first: from, count: to - from };
     },
   };

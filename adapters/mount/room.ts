@@ -8,10 +8,10 @@
 import { constants, fstatSync, ftruncateSync, openSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { closeQuietly } from "../os-error.ts";
-import type { Changes, FileSystem } from "./file-system.ts";
+import type { WriteOperations, MountFileSystem } from "./file-system.ts";
 import { shrinkQuietly, syscall, writeAll } from "./tree/syscall.ts";
 
-export type Room = {
+export type SpaceReservation = {
   /** Grows the reservation by `bytes`. Throws `ENOSPC` if the disk is too full. */
   reserve(bytes: number): void;
   /** Resets the reservation after an upload, given the size of the new index. */
@@ -19,42 +19,44 @@ export type Room = {
   close(): void;
 };
 
-const NAME = "room";
+const RESERVATION_FILE = "room";
 const STEP_BYTES = 262_144;
 /** Space needed besides the index, for partly modified blocks, the mount record and the journal. */
-const LEAST_BYTES = 262_144;
+const BASE_RESERVATION_BYTES = 262_144;
 /** Space to reserve for each new entry, in addition to its name. */
 const ENTRY_BYTES = 256;
 /** Reserve one byte per this many bytes written. Each of the two index copies takes 65 bytes per 32 KiB of data. */
-const SHARE = 250;
+const DATA_BYTES_PER_RESERVED_BYTE = 250;
 
-export function openRoom(folder: string, indexBytes: number): Room {
-  const file = syscall(() => openSync(join(folder, NAME), constants.O_RDWR | constants.O_CREAT, 0o600));
+export function openSpaceReservation(stateDirectory: string, indexBytes: number): SpaceReservation {
+  const file = syscall(() =>
+    openSync(join(stateDirectory, RESERVATION_FILE), constants.O_RDWR | constants.O_CREAT, 0o600),
+  );
   let needed = 0;
   /** Last known size of the reservation file. An upload may have truncated it since. */
-  let kept = 0;
+  let reserved = 0;
 
   function grow(): void {
-    if (needed <= kept) return;
-    kept = fstatSync(file).size;
+    if (needed <= reserved) return;
+    reserved = fstatSync(file).size;
     const wanted = Math.ceil(needed / STEP_BYTES) * STEP_BYTES;
-    if (wanted <= kept) return;
+    if (wanted <= reserved) return;
     try {
-      for (let at = kept; at < wanted; at += STEP_BYTES) writeAll(file, at, new Uint8Array(STEP_BYTES));
-      kept = wanted;
+      for (let at = reserved; at < wanted; at += STEP_BYTES) writeAll(file, at, new Uint8Array(STEP_BYTES));
+      reserved = wanted;
     } catch (error) {
-      shrinkQuietly(file, kept);
+      shrinkQuietly(file, reserved);
       throw error;
     }
   }
 
-  function renew(bytes: number): void {
-    needed = 2 * bytes + LEAST_BYTES;
-    kept = 0;
+  function reset(bytes: number): void {
+    needed = 2 * bytes + BASE_RESERVATION_BYTES;
+    reserved = 0;
     if (fstatSync(file).size > needed + STEP_BYTES) ftruncateSync(file, needed);
     grow();
   }
-  renew(indexBytes);
+  reset(indexBytes);
 
   return {
     reserve(bytes) {
@@ -66,47 +68,47 @@ export function openRoom(folder: string, indexBytes: number): Room {
         throw error;
       }
     },
-    reset: renew,
+    reset,
     close: () => closeQuietly(file),
   };
 }
 
 /** Releases the reserved space to an upload that is about to start. */
-export function takeRoom(folder: string): void {
+export function releaseReservedSpace(stateDirectory: string): void {
   try {
-    truncateSync(join(folder, NAME), 0);
+    truncateSync(join(stateDirectory, RESERVATION_FILE), 0);
   } catch {
     // Older releases create no reservation file.
   }
 }
 
 /** Wraps a tree so that each write first reserves the space that its upload will need. Removals reserve nothing. */
-export function keepingRoom(tree: FileSystem, room: Room): FileSystem {
+export function withSpaceReservation(tree: MountFileSystem, reservation: SpaceReservation): MountFileSystem {
   const { changes } = tree;
   if (changes === null) return tree;
-  const named = (name: string): void => room.reserve(2 * name.length + ENTRY_BYTES);
-  const keeping: Changes = {
+  const reserveForName = (name: string): void => reservation.reserve(2 * name.length + ENTRY_BYTES);
+  const wrapped: WriteOperations = {
     ...changes,
-    createFile(directory, name, ...more) {
-      named(name);
-      return changes.createFile(directory, name, ...more);
+    createFile(directory, name, ...args) {
+      reserveForName(name);
+      return changes.createFile(directory, name, ...args);
     },
-    createDirectory(directory, name, ...more) {
-      named(name);
-      return changes.createDirectory(directory, name, ...more);
+    createDirectory(directory, name, ...args) {
+      reserveForName(name);
+      return changes.createDirectory(directory, name, ...args);
     },
     createLink(directory, name, target) {
-      named(name + target);
+      reserveForName(name + target);
       return changes.createLink(directory, name, target);
     },
     addName(ino, directory, name) {
-      named(name);
+      reserveForName(name);
       return changes.addName(ino, directory, name);
     },
     write(file, offset, bytes) {
-      room.reserve(Math.ceil(bytes.length / SHARE));
+      reservation.reserve(Math.ceil(bytes.length / DATA_BYTES_PER_RESERVED_BYTE));
       changes.write(file, offset, bytes);
     },
   };
-  return { ...tree, changes: keeping };
+  return { ...tree, changes: wrapped };
 }

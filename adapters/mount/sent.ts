@@ -8,26 +8,26 @@
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ImageId } from "../../kernel/ids.ts";
-import { indexOfText, type Printed } from "../cli/steps/local-index.ts";
+import { parseTrustedIndex, type SerialisedIndex } from "../cli/steps/local-index.ts";
 import { removeRecursively } from "../disk/remove-directory.ts";
 import { osErrorName } from "../os-error.ts";
 import { readUtf8, writeUtf8 } from "../utf8-file.ts";
-import { syncFolder } from "./tree/journal.ts";
+import { fsyncDirectory } from "./tree/journal.ts";
 
-export type Sent = Printed & {
+export type UploadAttempt = SerialisedIndex & {
   /** The images uploaded for this tree. There are several if it was merged with other people's changes. */
   readonly images: readonly ImageId[];
   /** True if one of the images reached at least half of the servers. */
   readonly hasArrived: boolean;
 };
 
-export type SentNotes = {
+export type UploadLog = {
   /** Returns true if any upload of changes to version `base` was attempted. */
   hasAttempts(base: ImageId): boolean;
   /** Returns the attempts for version `base`, newest first. */
-  read(base: ImageId): Promise<readonly Sent[]>;
+  read(base: ImageId): Promise<readonly UploadAttempt[]>;
   /** Logs the tree of a new attempt, and returns a handle for adding its images. */
-  begin(base: ImageId, own: Printed): SentNote;
+  begin(base: ImageId, own: SerialisedIndex): UploadLogEntry;
   has(base: ImageId, image: ImageId): boolean;
   /** Records that at least half of the servers have this image. */
   markArrived(base: ImageId, image: ImageId): void;
@@ -35,14 +35,14 @@ export type SentNotes = {
   clear(): void;
 };
 
-export type SentNote = {
+export type UploadLogEntry = {
   /** Durably records an image. Call this before sending it. */
   add(image: ImageId): void;
   /** Removes an image that the servers will no longer accept, because they have agreed on another. */
   drop(image: ImageId): void;
 };
 
-type Note = {
+type UploadLogRecord = {
   readonly format: 1;
   /** The version on which the changes are based. */
   readonly base: ImageId;
@@ -53,25 +53,25 @@ type Note = {
 };
 
 /** Maximum number of attempts to keep. Each commit with an unknown outcome leaves one. */
-const NOTES_MAX = 3;
+const RECORDS_MAX = 3;
 
-/** @param folder  the log's directory, which is created on first use */
-export function openSent(folder: string): SentNotes {
-  const fileOf = (number: number, kind: "json" | "index"): string => join(folder, `${number}.${kind}`);
+/** @param directory  the log's directory, which is created on first use */
+export function openUploadLog(directory: string): UploadLog {
+  const fileOf = (number: number, kind: "json" | "index"): string => join(directory, `${number}.${kind}`);
 
   /** Returns the records for version `base`, newest first. */
-  function notes(base: ImageId): readonly { readonly number: number; readonly note: Note }[] {
-    return numbersIn(folder).flatMap((number) => {
-      const note = noteIn(fileOf(number, "json"));
-      return note?.base === base ? [{ number, note }] : [];
+  function recordsFor(base: ImageId): readonly { readonly number: number; readonly note: UploadLogRecord }[] {
+    return recordNumbersIn(directory).flatMap((number) => {
+      const record = readRecord(fileOf(number, "json"));
+      return record?.base === base ? [{ number, note: record }] : [];
     });
   }
 
-  function write(number: number, note: Note): void {
+  function write(number: number, record: UploadLogRecord): void {
     const path = fileOf(number, "json");
-    writeUtf8(`${path}.new`, `${JSON.stringify(note)}\n`, { flush: true });
+    writeUtf8(`${path}.new`, `${JSON.stringify(record)}\n`, { flush: true });
     renameSync(`${path}.new`, path);
-    syncFolder(folder);
+    fsyncDirectory(directory);
   }
 
   function drop(number: number): void {
@@ -79,50 +79,50 @@ export function openSent(folder: string): SentNotes {
   }
 
   return {
-    hasAttempts: (base) => notes(base).some(({ note }) => note.images.length > 0),
+    hasAttempts: (base) => recordsFor(base).some(({ note: record }) => record.images.length > 0),
     async read(base) {
-      const all: Sent[] = [];
-      for (const { number, note } of notes(base)) {
-        const { images, hasArrived = false } = note;
+      const all: UploadAttempt[] = [];
+      for (const { number, note: record } of recordsFor(base)) {
+        const { images, hasArrived = false } = record;
         if (images.length === 0) continue;
         const text = readFileSync(fileOf(number, "index"));
-        all.push({ index: await indexOfText(text), text, images, hasArrived });
+        all.push({ index: await parseTrustedIndex(text), text, images, hasArrived });
       }
       return all;
     },
     begin(base, { index, text }) {
-      mkdirSync(folder, { recursive: true, mode: 0o700 });
-      const known = notes(base);
-      const [last] = known;
+      mkdirSync(directory, { recursive: true, mode: 0o700 });
+      const existing = recordsFor(base);
+      const [last] = existing;
       const isSame = last?.note.own === index.image; // True when the same changes are being sent again.
-      const number = isSame ? last.number : (numbersIn(folder)[0] ?? 0) + 1;
-      let note: Note = isSame ? last.note : { format: 1, base, own: index.image, images: [] };
-      for (const each of numbersIn(folder))
-        if (!known.slice(0, NOTES_MAX - 1).some((other) => other.number === each)) drop(each);
+      const number = isSame ? last.number : (recordNumbersIn(directory)[0] ?? 0) + 1;
+      let record: UploadLogRecord = isSame ? last.note : { format: 1, base, own: index.image, images: [] };
+      for (const each of recordNumbersIn(directory))
+        if (!existing.slice(0, RECORDS_MAX - 1).some((other) => other.number === each)) drop(each);
       if (!isSame) {
         writeFileSync(fileOf(number, "index"), text, { flush: true });
-        write(number, note);
+        write(number, record);
       }
-      const put = (images: readonly ImageId[]): void => {
-        note = { ...note, images };
-        write(number, note);
+      const saveImages = (images: readonly ImageId[]): void => {
+        record = { ...record, images };
+        write(number, record);
       };
       return {
         add(image) {
-          if (!note.images.includes(image)) put([...note.images, image]);
+          if (!record.images.includes(image)) saveImages([...record.images, image]);
         },
-        drop: (image) => put(note.images.filter((each) => each !== image)),
+        drop: (image) => saveImages(record.images.filter((each) => each !== image)),
       };
     },
-    has: (base, image) => notes(base).some(({ note }) => note.images.includes(image)),
+    has: (base, image) => recordsFor(base).some(({ note: record }) => record.images.includes(image)),
     markArrived(base, image) {
-      const found = notes(base).find(({ note }) => note.images.includes(image));
+      const found = recordsFor(base).find(({ note: record }) => record.images.includes(image));
       if (found !== undefined && found.note.hasArrived !== true)
         write(found.number, { ...found.note, hasArrived: true });
     },
     clear() {
       try {
-        removeRecursively(folder);
+        removeRecursively(directory);
       } catch {
         // Leftover records are harmless, because they belong to another version.
       }
@@ -131,9 +131,9 @@ export function openSent(folder: string): SentNotes {
 }
 
 /** Returns the record numbers in descending order. */
-function numbersIn(folder: string): readonly number[] {
+function recordNumbersIn(directory: string): readonly number[] {
   try {
-    const names = readdirSync(folder).filter((name) => name.endsWith(".json"));
+    const names = readdirSync(directory).filter((name) => name.endsWith(".json"));
     return names.map((name) => Number.parseInt(name, 10)).toSorted((a, b) => b - a);
   } catch (error) {
     if (osErrorName(error) === "ENOENT") return []; // No upload has been attempted.
@@ -142,10 +142,10 @@ function numbersIn(folder: string): readonly number[] {
 }
 
 /** Reads a record. Returns null if it is incomplete, which means that the upload never started. */
-function noteIn(path: string): Note | null {
+function readRecord(path: string): UploadLogRecord | null {
   try {
-    const note = JSON.parse(readUtf8(path)) as Note;
-    return note.format === 1 ? note : null;
+    const record = JSON.parse(readUtf8(path)) as UploadLogRecord;
+    return record.format === 1 ? record : null;
   } catch (error) {
     if (error instanceof SyntaxError || osErrorName(error) === "ENOENT") return null;
     throw error;

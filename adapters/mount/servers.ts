@@ -1,34 +1,34 @@
 /** The cluster operations that committing a mount's changes needs, behind an interface that tests can replace. */
 import { join, resolve } from "node:path";
-import { releasesAt } from "../../kernel/client/releases.ts";
-import { isOnHalf, replacedAt, wasOnHalf } from "../../kernel/client/settle.ts";
-import type { Run } from "../../kernel/client/uploader.ts";
+import { mergeReleaseHistories } from "../../kernel/client/releases.ts";
+import { isServedByHalf, serversThatReplaced, wasServedByHalf } from "../../kernel/client/settle.ts";
+import type { SourceBlockRange } from "../../kernel/client/uploader.ts";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
 import type { IndexBody } from "../../kernel/index/builder.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
-import { requestedOf } from "../../kernel/index/requested.ts";
-import type { Report } from "../../kernel/report.ts";
+import { legacyRequestsOf } from "../../kernel/index/requested.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { byteString } from "../../kernel/text.ts";
-import { refusalOfRead } from "../cli/steps/build-on.ts";
-import { type Printed, printTree } from "../cli/steps/local-index.ts";
-import { atServers, readForChange, readingSentence, survey } from "../cli/steps/read.ts";
-import { replaceVersion, type Replaced } from "../cli/steps/replace-version.ts";
-import { leaveAfter } from "../cli/steps/temporary.ts";
-import { scopeOf, trustOf } from "../cli/steps/trust.ts";
-import { areAllOld, copyFromVersion } from "../cli/steps/version-blocks.ts";
-import { EXIT_OF_READING, SYSEXIT } from "../cli/exit.ts";
-import { newestOf } from "../cli/output/origin.ts";
-import type { Reason } from "../cli/output/reasons.ts";
-import type { Voice } from "../cli/output/voice.ts";
+import { checkSignerOfRead } from "../cli/steps/build-on.ts";
+import { type SerialisedIndex, serialiseTree } from "../cli/steps/local-index.ts";
+import { withEntryPoints, readBaseVersion, formatReadError, surveyCluster } from "../cli/steps/read.ts";
+import { replaceVersion, type ReplaceResult } from "../cli/steps/replace-version.ts";
+import { runWithCleanup } from "../cli/steps/temporary.ts";
+import { trustScopeOf, loadTrustPolicy } from "../cli/steps/trust.ts";
+import { areAllServersLegacy, copyFromVersion } from "../cli/steps/version-blocks.ts";
+import { EXIT_BY_READ_ERROR, SYSEXIT } from "../cli/exit.ts";
+import { newestTimestampOf } from "../cli/output/origin.ts";
+import type { ClientErrorCode } from "../cli/output/reasons.ts";
+import type { Reporter } from "../cli/output/voice.ts";
 import type { ClusterOptions } from "../cli/words/options.ts";
 import { ErrnoError } from "../disk/libc.ts";
 import type { SigningKey } from "../keys/private.ts";
 import { removeQuietly } from "../os-error.ts";
 import type { Storage } from "../port.ts";
-import { localBlocks, withBlocksIn } from "./client-blocks.ts";
+import { localBlocks, withDownloadedBlocks } from "./client-blocks.ts";
 
-const READ_MS = 60_000;
+const SURVEY_TIMEOUT_MS = 60_000;
 
 export type CommitOptions = ClusterOptions & {
   readonly path: VPath;
@@ -39,7 +39,7 @@ export type CommitOptions = ClusterOptions & {
 };
 
 /** The version on the servers that an upload will replace. */
-export type Present = {
+export type CurrentVersion = {
   readonly index: PackedIndex;
   /** The time that our signature must be later than, in milliseconds since the Unix epoch. */
   readonly newest?: number;
@@ -49,21 +49,25 @@ export type Present = {
   readonly entryPoints?: readonly string[];
 };
 
-export type Trouble = { readonly code: Reason; readonly message: string; readonly status: number };
-
-export type Replacing = {
-  readonly tree: IndexBody;
-  readonly printed: Printed;
-  readonly runs: readonly Run[];
-  readonly there: Present;
+export type CommitError = {
+  readonly code: ClientErrorCode;
+  readonly message: string;
+  readonly status: number;
 };
 
-export type Servers = {
+export type Replacement = {
+  readonly tree: IndexBody;
+  readonly printed: SerialisedIndex;
+  readonly runs: readonly SourceBlockRange[];
+  readonly there: CurrentVersion;
+};
+
+export type CommitCluster = {
   /**
    * Reads the newest version's index.
    * @param ahead  if not empty, the servers to query instead of the entry points
    */
-  newest(ahead: readonly string[]): Promise<Present | Trouble>;
+  newest(ahead: readonly string[]): Promise<CurrentVersion | CommitError>;
   /** Returns the servers that have a different image, or an empty list if they are fewer than half. */
   replacedAt(image: ImageId): Promise<readonly string[]>;
   /** Returns true if one of these images reached half of the servers and was not rolled back. */
@@ -72,103 +76,107 @@ export type Servers = {
   isOnHalf(image: ImageId): Promise<boolean>;
   /**
    * Uploads a tree as a conditional replace.
-   * @param left  how many more times the changes may be reapplied on top of a newer version
+   * @param retriesLeft  how many more times the changes may be reapplied on top of a newer version
    */
-  replace(next: Replacing, left: number): Promise<Replaced>;
+  replace(next: Replacement, retriesLeft: number): Promise<ReplaceResult>;
 };
 
-export type FromHere = {
+export type CommitClusterContext = {
   /** The directory that stores the mount's local changes. */
   readonly changes: string;
-  readonly reporter: Voice;
+  readonly reporter: Reporter;
   readonly keys: readonly SigningKey[];
   /** Wraps the storage port from which the upload reads its blocks. */
   readonly storage: (disk: Storage) => Storage;
   /** Adapts a report before it is displayed to the user. */
-  readonly adaptReport: (report: Report) => Report;
+  readonly adaptReport: (report: UploaderReport) => UploaderReport;
 };
 
-export function serversOf(
+export function createCommitCluster(
   options: CommitOptions,
-  { changes, reporter: voice, keys, storage, adaptReport: shown }: FromHere,
-): Servers {
+  { changes, reporter, keys, storage, adaptReport }: CommitClusterContext,
+): CommitCluster {
   const { path, port, clusters } = options;
   const entryPoints = clusters[0]?.entryPoints ?? [];
-  const look = (): ReturnType<typeof survey> => survey(path, { port, entryPoints, deadlineMs: READ_MS });
+  const surveyServers = (): ReturnType<typeof surveyCluster> =>
+    surveyCluster(path, { port, entryPoints, deadlineMs: SURVEY_TIMEOUT_MS });
   return {
     async newest(ahead) {
-      const trust = await trustOf(options, path, keys);
+      const trust = await loadTrustPolicy(options, path, keys);
       if (!trust.ok) return { code: "keys", message: trust.detail, status: SYSEXIT.config };
-      const asked = ahead.length > 0 ? atServers(options, ahead) : options;
-      const reading = await readForChange(asked, { kind: "index" }, trust.value, voice);
+      const readOptions = ahead.length > 0 ? withEntryPoints(options, ahead) : options;
+      const reading = await readBaseVersion(readOptions, { kind: "index" }, trust.value, reporter);
       if (!reading.ok) {
         const { code } = reading;
-        return { code, message: readingSentence(path, reading), status: EXIT_OF_READING[code] };
+        return { code, message: formatReadError(path, reading), status: EXIT_BY_READ_ERROR[code] };
       }
       const { index, origin } = reading;
-      const message = await refusalOfRead(scopeOf(options, path), reading, trust.value, voice);
+      const message = await checkSignerOfRead(trustScopeOf(options, path), reading, trust.value, reporter);
       if (message !== null) return { code: "not_signed", message, status: SYSEXIT.data };
       const arriving = origin.arriving?.image ?? null;
-      return { index, newest: newestOf(origin), arriving, entryPoints: reading.entryPoints };
+      return { index, newest: newestTimestampOf(origin), arriving, entryPoints: reading.entryPoints };
     },
-    isOnHalf: async (image) => isOnHalf(await look(), image),
-    replacedAt: async (image) => replacedAt(await look(), image),
+    isOnHalf: async (image) => isServedByHalf(await surveyServers(), image),
+    replacedAt: async (image) => serversThatReplaced(await surveyServers(), image),
     async wasCommitted(images) {
-      const all = await look();
-      const { versions } = releasesAt(all.filter(({ answered }) => answered));
+      const all = await surveyServers();
+      const { versions } = mergeReleaseHistories(all.filter(({ answered }) => answered));
       return versions.some(
-        ({ image, isTakenBack }) => images.includes(image) && !isTakenBack && wasOnHalf(all, image),
+        ({ image, isTakenBack }) => images.includes(image) && !isTakenBack && wasServedByHalf(all, image),
       );
     },
-    async replace({ tree, printed, runs, there }, left) {
-      const { index, newest, arriving } = there;
-      const given = join(changes, GIVEN);
-      const own = atServers(options, there.entryPoints ?? entryPoints);
-      const prepared = { tree, runs: await withRequested(tree, runs, there, own, given) };
+    async replace({ tree, printed, runs, there: target }, retriesLeft) {
+      const { index, newest, arriving } = target;
+      const downloadFile = join(changes, DOWNLOADED_BLOCKS_FILE);
+      const targetOptions = withEntryPoints(options, target.entryPoints ?? entryPoints);
+      const prepared = {
+        tree,
+        runs: await downloadLegacyBlocks(tree, runs, target, targetOptions, downloadFile),
+      };
       const source = { source: resolve(changes) as RootName, prepared, oldImage: index.image };
-      return leaveAfter(
+      return runWithCleanup(
         () =>
-          replaceVersion(own, { ...source, ...(newest === undefined ? {} : { newest }) }, keys, {
-            reporter: voice,
-            redosLeft: left,
+          replaceVersion(targetOptions, { ...source, ...(newest === undefined ? {} : { newest }) }, keys, {
+            reporter,
+            redosLeft: retriesLeft,
             arriving,
-            storage: (disk) => withPrinted(storage(disk), tree, printed),
-            rewriteReport: shown,
+            storage: (disk) => withEncodedIndex(storage(disk), tree, printed),
+            rewriteReport: adaptReport,
           }),
-        () => removeQuietly(given),
+        () => removeQuietly(downloadFile),
       );
     },
   };
 }
 
 /** Name of a temporary file in the changes directory that holds blocks downloaded from the version being replaced. */
-const GIVEN = "given";
+const DOWNLOADED_BLOCKS_FILE = "given";
 
 /**
  * Downloads unchanged blocks in advance if all servers run 0.6.12, which requests every block of a changed file from
  * the client.
  */
-async function withRequested(
+async function downloadLegacyBlocks(
   tree: IndexBody,
-  runs: readonly Run[],
-  { index }: Present,
+  runs: readonly SourceBlockRange[],
+  { index }: CurrentVersion,
   options: CommitOptions,
   file: string,
-): Promise<readonly Run[]> {
-  const blocks = requestedOf(tree, index).flatMap((each) => each.blocks);
+): Promise<readonly SourceBlockRange[]> {
+  const blocks = legacyRequestsOf(tree, index).flatMap((each) => each.blocks);
   const local = localBlocks(runs);
   const missing = blocks.filter(({ block }) => !local.has(block));
   const entryPoints = options.clusters[0]?.entryPoints ?? [];
   const before = { path: options.path, index, entryPoints };
-  if (missing.length === 0 || !(await areAllOld(before, options))) return runs;
-  const { text } = await printTree(index);
+  if (missing.length === 0 || !(await areAllServersLegacy(before, options))) return runs;
+  const { text } = await serialiseTree(index);
   const numbers = missing.map((each) => each.before);
-  const isRead = await copyFromVersion({ ...before, text }, options, (copy) => copy(file, numbers));
-  if (!isRead) throw new ErrnoError("EIO");
-  return withBlocksIn(
+  const isDownloaded = await copyFromVersion({ ...before, text }, options, (copy) => copy(file, numbers));
+  if (!isDownloaded) throw new ErrnoError("EIO");
+  return withDownloadedBlocks(
     runs,
     missing.map(({ block }) => block),
-    byteString(Buffer.from(`/${GIVEN}`)),
+    byteString(Buffer.from(`/${DOWNLOADED_BLOCKS_FILE}`)),
     tree.blockBytes,
   );
 }
@@ -177,7 +185,7 @@ async function withRequested(
  * Wraps a storage port to reuse the already encoded index. Encoding an index of a million files again would take
  * seconds.
  */
-function withPrinted(disk: Storage, tree: IndexBody, printed: Printed): Storage {
+function withEncodedIndex(disk: Storage, tree: IndexBody, printed: SerialisedIndex): Storage {
   return {
     run(request, done) {
       if (request.kind !== "seal_index" || request.tree !== tree) return disk.run(request, done);

@@ -2,20 +2,20 @@
 import { execFile } from "node:child_process";
 
 /** Commands that report a shutdown, each with a pattern for its output in that case. */
-const SIGNS = [
+const SHUTDOWN_PROBES = [
   { program: "systemctl", args: ["is-system-running"], pattern: /^stopping$/m },
   { program: "runlevel", args: [], pattern: / [06]$/m }, // System V init.
 ] as const;
-const ANSWER_MS = 2_000;
+const PROBE_TIMEOUT_MS = 2_000;
 
-export async function isStopping(): Promise<boolean> {
-  const answers = await Promise.all(
-    SIGNS.map(
-      ({ program, args: words, pattern: says }) =>
+export async function isHostShuttingDown(): Promise<boolean> {
+  const results = await Promise.all(
+    SHUTDOWN_PROBES.map(
+      ({ program, args, pattern }) =>
         new Promise<boolean>((done) => {
-          execFile(program, words, { timeout: ANSWER_MS }, (_, said) => done(says.test(said)));
+          execFile(program, args, { timeout: PROBE_TIMEOUT_MS }, (_, output) => done(pattern.test(output)));
         }),
     ),
   );
-  return answers.includes(true);
+  return results.includes(true);
 }

@@ -1,15 +1,15 @@
 /**
  * The interface through which a mount reads one version of a directory: the whole index up front, and blocks on demand.
  */
-import type { Origin } from "../../kernel/client/reader.ts";
+import type { IndexOrigin } from "../../kernel/client/reader.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
-import type { Answer } from "./file-system.ts";
+import type { MaybePromise } from "./file-system.ts";
 
-export type Version = {
+export type VersionReader = {
   readonly index: PackedIndex;
   /** The encoded index, as the server sent it. */
   readonly text: Uint8Array;
-  readonly origin: Origin;
+  readonly origin: IndexOrigin;
   /**
    * The mtime of each entry on the server that sent the index, in milliseconds since the Unix epoch. It is 0 for
    * directories and missing files, and the root has the latest time. Null if the times were not requested, or no server
@@ -22,7 +22,7 @@ export type Version = {
    * the servers reject the user's keys, or `EIO`.
    * @param end  the number of the block after the file's last block, which limits read-ahead
    */
-  read(first: number, count: number, end: number): Answer<readonly Uint8Array[]>;
+  read(first: number, count: number, end: number): MaybePromise<readonly Uint8Array[]>;
   /** Stops all reads and closes the version's connections. */
   close(): void;
 };

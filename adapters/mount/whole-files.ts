@@ -3,23 +3,23 @@
  * servers may drop its blocks, and the user could then no longer read their own edited file.
  */
 import { osErrorName } from "../os-error.ts";
-import type { Changes, FileSystem, Ino } from "./file-system.ts";
+import type { WriteOperations, MountFileSystem, Ino } from "./file-system.ts";
 
 /** Larger files are not prefetched, so that appending to them stays cheap. */
-const BYTES_MAX = 16 * 1024 * 1024;
+const PREFETCH_BYTES_MAX = 16 * 1024 * 1024;
 
-export function keepingWhole(files: FileSystem): FileSystem {
+export function withPrefetchOnWrite(files: MountFileSystem): MountFileSystem {
   const { changes } = files;
   if (changes === null) return files;
   /** Files that were already prefetched, or were created locally. */
-  const whole = new Set<Ino>();
+  const prefetched = new Set<Ino>();
 
-  function fetch(file: Ino): void {
-    if (whole.has(file)) return;
-    whole.add(file);
+  function prefetch(file: Ino): void {
+    if (prefetched.has(file)) return;
+    prefetched.add(file);
     const { size } = files.attributesOf(file);
-    if (size > BYTES_MAX) return;
-    const retryLater = (): void => void whole.delete(file); // The next write tries again.
+    if (size > PREFETCH_BYTES_MAX) return;
+    const retryLater = (): void => void prefetched.delete(file); // The next write tries again.
     try {
       const bytes = files.read(file, 0, size);
       if (bytes instanceof Promise) bytes.catch(retryLater);
@@ -29,23 +29,23 @@ export function keepingWhole(files: FileSystem): FileSystem {
     }
   }
 
-  const keeping: Changes = {
+  const wrapped: WriteOperations = {
     ...changes,
-    createFile(...more) {
-      const made = changes.createFile(...more);
-      whole.add(made.ino);
-      return made;
+    createFile(...args) {
+      const created = changes.createFile(...args);
+      prefetched.add(created.ino);
+      return created;
     },
     write(file, offset, bytes) {
       changes.write(file, offset, bytes);
-      fetch(file);
+      prefetch(file);
     },
   };
   return {
     ...files,
-    changes: keeping,
+    changes: wrapped,
     forget(file, times) {
-      whole.delete(file);
+      prefetched.delete(file);
       files.forget(file, times);
     },
   };

@@ -5,59 +5,59 @@
  */
 import { type Server, Socket } from "node:net";
 import { closeQuietly } from "../os-error.ts";
-import { plainHost } from "./address.ts";
-import type { Admission, Guest } from "./admission.ts";
+import { unmapIPv4 } from "./address.ts";
+import type { ConnectionLimiter, ConnectionSlot } from "./admission.ts";
 import { descriptorOf } from "./descriptor.ts";
 import { accept } from "../disk/libc.ts";
 
-const TURN_MS = 2; // Longest time that accepting may delay existing connections.
+const BATCH_MS = 2; // Longest time that accepting may delay existing connections.
 
 /**
- * Passes each admitted connection to `welcome`, marked as idle. The server's `connection` listeners are called as
+ * Passes each admitted connection to `onAccepted`, marked as idle. The server's `connection` listeners are called as
  * usual.
  */
-export function admitAll(
+export function acceptInBatches(
   server: Server,
-  admission: Admission,
-  welcome: (socket: Socket, guest: Guest) => void,
+  limiter: ConnectionLimiter,
+  onAccepted: (socket: Socket, slot: ConnectionSlot) => void,
 ): void {
-  const ours = new WeakSet<Socket>();
+  const acceptedByUs = new WeakSet<Socket>();
   server.on("connection", (first: Socket) => {
-    if (ours.has(first)) return;
+    if (acceptedByUs.has(first)) return;
     ignoreErrors(first);
-    const guest = admission.acquire(plainHost(first.remoteAddress ?? ""));
-    if (guest === null) first.destroy();
-    else take(first, guest);
-    acceptOthers();
+    const slot = limiter.acquire(unmapIPv4(first.remoteAddress ?? ""));
+    if (slot === null) first.destroy();
+    else register(first, slot);
+    drainAcceptQueue();
   });
 
-  function acceptOthers(): void {
+  function drainAcceptQueue(): void {
     const listener = descriptorOf(server);
     if (listener === null) return;
-    for (const end = performance.now() + TURN_MS; performance.now() < end; ) {
+    for (const end = performance.now() + BATCH_MS; performance.now() < end; ) {
       const next = accept(listener);
       if (next === null) return;
-      const guest = admission.acquire(plainHost(next.host));
-      if (guest === null) {
+      const slot = limiter.acquire(unmapIPv4(next.host));
+      if (slot === null) {
         closeQuietly(next.fd);
         continue;
       }
       const socket = socketOf(next.fd);
       if (socket === null) {
-        guest.release();
+        slot.release();
         continue;
       }
       socket.setNoDelay(true);
-      ours.add(socket);
-      take(socket, guest);
+      acceptedByUs.add(socket);
+      register(socket, slot);
       server.emit("connection", socket);
     }
   }
 
-  function take(socket: Socket, guest: Guest): void {
-    socket.once("close", () => guest.release());
-    guest.markIdle(() => socket.destroy());
-    welcome(socket, guest);
+  function register(socket: Socket, slot: ConnectionSlot): void {
+    socket.once("close", () => slot.release());
+    slot.markIdle(() => socket.destroy());
+    onAccepted(socket, slot);
   }
 }
 

@@ -17,39 +17,39 @@ export function isIPv6(text: string): boolean {
 
 /** Formats an address. `host` must already be in the form that sockets report. */
 export function formatAddress(host: string, port: number): Address {
-  const plain = plainHost(host);
+  const plain = unmapIPv4(host);
   return (plain.includes(":") ? `[${plain}]:${port}` : `${plain}:${port}`) as Address;
 }
 
 /** Formats an address, normalising `host`, which may be an IP address in any notation. */
-export function writtenAddress(host: string, port: number): Address {
-  return formatAddress(normalHost(host), port);
+export function normaliseAddress(host: string, port: number): Address {
+  return formatAddress(normaliseHost(host), port);
 }
 
 /** Converts an IPv4-mapped IPv6 address to plain IPv4, and returns any other host unchanged. */
-export function plainHost(host: string): string {
+export function unmapIPv4(host: string): string {
   return host.startsWith("::ffff:") && host.includes(".") ? host.slice("::ffff:".length) : host;
 }
 
 const LINK_LOCAL = /^fe[89ab]/; // A zone ID matters only for link-local addresses (RFC 4291, section 2.5.6).
 
 /** Normalises an IP address in any notation to the form that sockets report. */
-export function normalHost(host: string): string {
+export function normaliseHost(host: string): string {
   if (!isIPv6(host)) return host;
   const { address } = new SystemAddress({ address: host.replace(/%.*/, ""), family: "ipv6" });
-  return LINK_LOCAL.test(address) ? address + host.replace(/^[^%]*/, "") : plainHost(address);
+  return LINK_LOCAL.test(address) ? address + host.replace(/^[^%]*/, "") : unmapIPv4(address);
 }
 
 /**
  * Returns true for a numeric host that is not a standard IPv4 address. The system resolver misreads these: it takes
  * `10.0.0.010` for 10.0.0.8, and `10.1` for 10.0.0.1.
  */
-export function isOddAddress(host: string): boolean {
+export function isMalformedIPv4(host: string): boolean {
   return host !== "" && !isIPv4(host) && host.split(".").every((part) => /^(?:\d*|0x[0-9a-f]*)$/i.test(part));
 }
 
 /** Normalises a host name for comparison: DNS ignores case and a trailing dot. */
-export function normalName(name: string): string {
+export function normaliseDnsName(name: string): string {
   return name.toLowerCase().replace(/\.$/, "");
 }
 

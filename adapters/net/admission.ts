@@ -11,100 +11,100 @@
 import { assert } from "../../kernel/assert.ts";
 import { networkOf } from "./address.ts";
 
-export type Admission = {
+export type ConnectionLimiter = {
   /** Reserves a slot for a new connection from `host`. Returns null if the connection must be refused. */
-  acquire(host: string): Guest | null;
+  acquire(host: string): ConnectionSlot | null;
 };
 
-export type Guest = {
+export type ConnectionSlot = {
   /** Marks the connection as idle. If its slot is needed, `evict` is called and must close the connection. */
-  markIdle(giveWay: () => void): void;
+  markIdle(evict: () => void): void;
   markBusy(): void;
   /** Releases the slot when the connection has closed. Safe to call more than once. */
   release(): void;
 };
 
 /** Reserved per peer, which dials one connection, and another while the old one is silent. */
-const PEER_CONNECTIONS_MAX = 8;
+const RESERVED_PEER_CONNECTIONS = 8;
 /** Gives a new client time to send its request, and slows down clients that reconnect in a loop. */
 const IDLE_MS_MIN = 500;
 
-export type AdmissionOptions = {
+export type ConnectionLimiterOptions = {
   readonly connectionsMax: number;
   readonly perAddressMax: number;
   /** Returns true if an IP address is in the current peer list. */
   readonly isPeer: ((host: string) => boolean) | undefined;
 };
 
-type Party = {
+type AddressConnections = {
   count: number;
   /** The idle connections from this address, longest idle first. */
-  readonly idle: Map<Guest, { readonly since: number; readonly evict: () => void }>;
+  readonly idle: Map<ConnectionSlot, { readonly since: number; readonly evict: () => void }>;
 };
 
-export function createAdmission(options: AdmissionOptions): Admission {
+export function createConnectionLimiter(options: ConnectionLimiterOptions): ConnectionLimiter {
   const { connectionsMax, perAddressMax, isPeer = () => false } = options;
-  const parties = new Map<string, Party>();
-  let all = 0;
+  const groups = new Map<string, AddressConnections>();
+  let total = 0;
 
   /** Returns how many of an address's connections count towards the shared limit. */
-  const strange = (address: string, count: number): number =>
-    isPeer(address) ? Math.max(0, count - PEER_CONNECTIONS_MAX) : count;
+  const unreservedCount = (address: string, count: number): number =>
+    isPeer(address) ? Math.max(0, count - RESERVED_PEER_CONNECTIONS) : count;
 
   function isFull(): boolean {
-    if (all < connectionsMax) return false; // Fast path: even the total is below the limit.
-    let strangers = 0;
-    for (const [address, { count }] of parties) strangers += strange(address, count);
-    return strangers >= connectionsMax;
+    if (total < connectionsMax) return false; // Fast path: even the total is below the limit.
+    let unreserved = 0;
+    for (const [address, { count }] of groups) unreserved += unreservedCount(address, count);
+    return unreserved >= connectionsMax;
   }
 
   /** Evicts the longest-idle connection of an address. Returns false if none has been idle long enough. */
-  function displace(party: Party): boolean {
-    const [oldest] = party.idle;
+  function evictOldestIdle(group: AddressConnections): boolean {
+    const [oldest] = group.idle;
     if (oldest === undefined) return false;
-    const [guest, { since, evict: giveWay }] = oldest;
+    const [slot, { since, evict }] = oldest;
     if (performance.now() - since < IDLE_MS_MIN) return false;
-    guest.release();
-    giveWay();
+    slot.release();
+    evict();
     return true;
   }
 
-  function mostIdle(own: Party): Party {
-    return [...parties.values()].reduce((most, each) => (each.idle.size > most.idle.size ? each : most), own);
+  function groupWithMostIdle(own: AddressConnections): AddressConnections {
+    return [...groups.values()].reduce((most, each) => (each.idle.size > most.idle.size ? each : most), own);
   }
 
-  function admit(address: string, party: Party): Guest {
-    parties.set(address, party);
-    party.count += 1;
-    all += 1;
-    let isHere = true;
-    const guest: Guest = {
-      markIdle(giveWay) {
-        party.idle.delete(guest);
-        if (isHere) party.idle.set(guest, { since: performance.now(), evict: giveWay });
+  function admit(address: string, group: AddressConnections): ConnectionSlot {
+    groups.set(address, group);
+    group.count += 1;
+    total += 1;
+    let isOpen = true;
+    const slot: ConnectionSlot = {
+      markIdle(evict) {
+        group.idle.delete(slot);
+        if (isOpen) group.idle.set(slot, { since: performance.now(), evict });
       },
-      markBusy: () => void party.idle.delete(guest),
+      markBusy: () => void group.idle.delete(slot),
       release() {
-        if (!isHere) return;
-        isHere = false;
-        party.idle.delete(guest);
-        party.count -= 1;
-        all -= 1;
-        assert(party.count >= 0, "each connection slot is released at most once");
-        if (party.count === 0 && parties.get(address) === party) parties.delete(address);
+        if (!isOpen) return;
+        isOpen = false;
+        group.idle.delete(slot);
+        group.count -= 1;
+        total -= 1;
+        assert(group.count >= 0, "each connection slot is released at most once");
+        if (group.count === 0 && groups.get(address) === group) groups.delete(address);
       },
     };
-    return guest;
+    return slot;
   }
 
   return {
     acquire(host) {
       const address = isPeer(host) ? host : networkOf(host);
-      const party = parties.get(address) ?? { count: 0, idle: new Map() };
-      const asStranger = strange(address, party.count + 1);
-      if (asStranger > perAddressMax && !displace(party)) return null;
-      if (asStranger > 0 && isFull() && !displace(mostIdle(party))) return null;
-      return admit(address, party);
+      const group = groups.get(address) ?? { count: 0, idle: new Map() };
+      const unreservedAfter = unreservedCount(address, group.count + 1);
+      if (unreservedAfter > perAddressMax && !evictOldestIdle(group)) return null;
+      if (unreservedAfter > 0 && isFull() && !evictOldestIdle(groupWithMostIdle(group))) return null;
+      return admit(address, group);
     },
   };
 }

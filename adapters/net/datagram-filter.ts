@@ -21,15 +21,15 @@ const JUMP = 0x05;
 const JUMP_EQUAL = 0x15;
 const RETURN = 0x06;
 
-type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, value: number];
-const PASS: Instruction = [RETURN, 0, 0, 0xffff_ffff]; // The value is the number of bytes to accept.
-const DROP: Instruction = [RETURN, 0, 0, 0];
+type BpfInstruction = readonly [code: number, ifTrue: number, ifFalse: number, value: number];
+const PASS: BpfInstruction = [RETURN, 0, 0, 0xffff_ffff]; // The value is the number of bytes to accept.
+const DROP: BpfInstruction = [RETURN, 0, 0, 0];
 
 /**
  * Builds a filter that accepts any combination of the hosts and ports in `addresses`. Returns null if there are too
  * many.
  */
-export function filterOf(addresses: Iterable<Address>): Uint8Array | null {
+export function buildSourceFilter(addresses: Iterable<Address>): Uint8Array | null {
   const ports = new Set<number>();
   const hosts = new Set<string>();
   for (const address of addresses) {
@@ -37,41 +37,41 @@ export function filterOf(addresses: Iterable<Address>): Uint8Array | null {
     ports.add(port);
     hosts.add(host);
   }
-  const ofVersion4: Instruction[] = [[LOAD_WORD, 0, 0, SOURCE_4]];
-  const ofVersion6: Instruction[] = [];
+  const ipv4Checks: BpfInstruction[] = [[LOAD_WORD, 0, 0, SOURCE_4]];
+  const ipv6Checks: BpfInstruction[] = [];
   for (const host of hosts) {
     const bytes = addressBytes(host);
     const words = Array.from({ length: bytes.length / 4 }, (_, at) => bytes.readUInt32BE(at * 4));
     const [first = 0] = words;
-    if (words.length === 1) ofVersion4.push([JUMP_EQUAL, 0, 1, first], PASS);
+    if (words.length === 1) ipv4Checks.push([JUMP_EQUAL, 0, 1, first], PASS);
     else {
       for (const [at, word] of words.entries())
-        ofVersion6.push([LOAD_WORD, 0, 0, SOURCE_6 + at * 4], [JUMP_EQUAL, 0, 7 - at * 2, word]);
-      ofVersion6.push(PASS);
+        ipv6Checks.push([LOAD_WORD, 0, 0, SOURCE_6 + at * 4], [JUMP_EQUAL, 0, 7 - at * 2, word]);
+      ipv6Checks.push(PASS);
     }
   }
-  const ofPorts = [...ports].flatMap((port, at): Instruction[] => [
+  const portChecks = [...ports].flatMap((port, at): BpfInstruction[] => [
     [JUMP_EQUAL, 0, 1, port],
     [JUMP, 0, 0, (ports.size - at - 1) * 2 + 1],
   ]);
-  const program: readonly Instruction[] = [
+  const program: readonly BpfInstruction[] = [
     [LOAD_HALF, 0, 0, SOURCE_PORT],
-    ...ofPorts,
+    ...portChecks,
     DROP,
     [LOAD_BYTE, 0, 0, NETWORK_HEADER],
     [AND, 0, 0, 0xf0],
     [JUMP_EQUAL, 1, 0, VERSION_4],
-    [JUMP, 0, 0, ofVersion4.length + 1],
-    ...ofVersion4,
+    [JUMP, 0, 0, ipv4Checks.length + 1],
+    ...ipv4Checks,
     DROP,
-    ...ofVersion6,
+    ...ipv6Checks,
     DROP,
   ];
-  return program.length > INSTRUCTIONS_MAX ? null : packed(program);
+  return program.length > INSTRUCTIONS_MAX ? null : encodeProgram(program);
 }
 
 /** Encodes each instruction as eight bytes in native byte order. */
-function packed(program: readonly Instruction[]): Uint8Array {
+function encodeProgram(program: readonly BpfInstruction[]): Uint8Array {
   const bytes = new Uint8Array(program.length * 8);
   const [codes, values] = [new Uint16Array(bytes.buffer), new Uint32Array(bytes.buffer)];
   for (const [at, [code, ifTrue, ifFalse, value]] of program.entries()) {

@@ -5,7 +5,7 @@ import { WebSocket } from "ws";
 import { FEATURES_HEADER } from "../../kernel/features/offer.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { FRAME_BYTES_MAX } from "../../kernel/wire/limits.ts";
-import type { Session } from "../trust/dialler.ts";
+import type { TlsSession } from "../trust/dialler.ts";
 import { PROOF_HEADER } from "../trust/proof.ts";
 
 export const FRAGMENTS_MAX = 16; // Our protocol never fragments messages, but RFC 6455 allows it.
@@ -18,15 +18,21 @@ export type DialOptions = {
   /** Returns the features that the remote side offers, once it has responded. */
   readonly remoteOffer: () => string | undefined;
   /** Opens the TLS session, or is null for a plaintext connection. */
-  readonly session: (() => Promise<Session>) | null;
+  readonly session: (() => Promise<TlsSession>) | null;
 };
 
 /** Returns null if the address cannot be written as a URL: an IPv6 address with a zone, or a port above 65535. */
-export function dialSocket({ address, localAddress, offer, remoteOffer: answer, session }: DialOptions): WebSocket | null {
+export function dialSocket({
+  address,
+  localAddress,
+  offer,
+  remoteOffer,
+  session,
+}: DialOptions): WebSocket | null {
   const url = `ws://${address}/`;
   if (!URL.canParse(url)) return null;
   return new WebSocket(url, {
-    generateMask: (key) => maskKey(key, answer()),
+    generateMask: (key) => maskKey(key, remoteOffer()),
     perMessageDeflate: false,
     maxPayload: FRAME_BYTES_MAX,
     maxFragments: FRAGMENTS_MAX,
@@ -37,14 +43,17 @@ export function dialSocket({ address, localAddress, offer, remoteOffer: answer, 
       origin: "http://ciruela_internal/",
       ...(offer === "" ? {} : { [FEATURES_HEADER]: offer }),
     },
-    ...(session === null ? {} : within(session())),
+    ...(session === null ? {} : overTls(session())),
   });
 }
 
 /** Delays the upgrade request until the TLS session is ready, and adds the session's proof as a header. */
-function within(session: Promise<Session>): WebSocket.ClientOptions {
+function overTls(session: Promise<TlsSession>): WebSocket.ClientOptions {
   return {
-    createConnection: ((_: unknown, created: (error: Error | null, socket?: Session["socket"]) => void) => {
+    createConnection: ((
+      _: unknown,
+      created: (error: Error | null, socket?: TlsSession["socket"]) => void,
+    ) => {
       session.then(({ socket }) => created(null, socket), created);
     }) as never, // `ws` passes this to node:http, which allows an asynchronous callback.
     finishRequest(request) {
@@ -69,7 +78,7 @@ function maskKey(key: Buffer, offer: string | undefined): void {
   else key.fill(0);
 }
 
-export function offerIn({ headers }: IncomingMessage): string | undefined {
+export function featureOfferOf({ headers }: IncomingMessage): string | undefined {
   const offer = headers[FEATURES_HEADER];
   return Array.isArray(offer) ? offer.join() : offer;
 }

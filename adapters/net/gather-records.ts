@@ -4,36 +4,36 @@
  * chunk than decryption does.
  */
 import type { Readable } from "node:stream";
-import { holdsFrames } from "./own-frame.ts";
+import { markBufferShared } from "./own-frame.ts";
 
 /** Larger than one read of a plaintext socket, which gives fewer chunks and fewer frames that span two chunks. */
-export const PART_BYTES_MAX = 256 * 1024;
+export const COALESCED_BYTES_MAX = 256 * 1024;
 
-export function gatherRecords(session: Readable): void {
+export function coalesceTlsRecords(session: Readable): void {
   const push = session.push.bind(session);
   let records: Buffer[] = [];
   let size = 0;
-  let goesOn = true;
+  let wantsMore = true;
 
-  function tell(): void {
+  function flush(): void {
     if (size === 0) return;
     const [first] = records;
-    const part = records.length === 1 && first !== undefined ? first : Buffer.concat(records, size);
+    const chunk = records.length === 1 && first !== undefined ? first : Buffer.concat(records, size);
     records = [];
     size = 0;
-    holdsFrames(part);
-    if (!session.destroyed) goesOn = push(part);
+    markBufferShared(chunk);
+    if (!session.destroyed) wantsMore = push(chunk);
   }
 
   session.push = (record: Buffer | null): boolean => {
     if (record === null) {
-      tell();
+      flush();
       return push(null);
     }
-    if (size + record.length > PART_BYTES_MAX) tell();
-    if (size === 0) setImmediate(tell);
+    if (size + record.length > COALESCED_BYTES_MAX) flush();
+    if (size === 0) setImmediate(flush);
     records.push(record);
     size += record.length;
-    return goesOn;
+    return wantsMore;
   };
 }

@@ -11,29 +11,29 @@ import type { Duplex } from "node:stream";
 import type { Address, MachineId } from "../../kernel/ids.ts";
 import { isRelayRequest, MACHINE_HEADER } from "../../kernel/relay.ts";
 import type { StatusRelay } from "../page/status-relay.ts";
-import { admitAll } from "./accept.ts";
-import { type AccessOptions, createAccess, type Granted, type Refusal } from "./access.ts";
-import { formatAddress, plainHost } from "./address.ts";
-import { createAdmission, type Guest } from "./admission.ts";
+import { acceptInBatches } from "./accept.ts";
+import { type AccessOptions, createAccessControl, type AccessGrant, type AccessDenial } from "./access.ts";
+import { formatAddress, unmapIPv4 } from "./address.ts";
+import { createConnectionLimiter, type ConnectionSlot } from "./admission.ts";
 import { descriptorOf } from "./descriptor.ts";
 import { isOwnHost } from "./host-header.ts";
 import type { Health } from "../../kernel/status.ts";
-import type { Proof } from "../../kernel/security.ts";
-import { type KeptCertificate, keepCertificate } from "../trust/kept-certificate.ts";
+import type { AuthProof } from "../../kernel/security.ts";
+import { type CertificateStore, createCertificateStore } from "../trust/kept-certificate.ts";
 import { createKeyring } from "../trust/keyring.ts";
 import { createTlsServer } from "../trust/tls-server.ts";
 import { createVerifier } from "../verifier.ts";
-import { readFirstByte } from "./first-byte.ts";
-import { rawOf } from "./raw-socket.ts";
-import { endWith } from "./reply-and-close.ts";
+import { sniffTls } from "./first-byte.ts";
+import { rawSocketOf } from "./raw-socket.ts";
+import { replyAndClose } from "./reply-and-close.ts";
 import { ErrnoError, limitUnsent } from "../disk/libc.ts";
-import { createPageDesk, type PageDesk } from "./page-desk.ts";
+import { createPageQueue, type PageQueue } from "./page-desk.ts";
 
-const HEADERS_MS = 5_000; // The same first-byte timeout as in 0.6.12.
-const REQUEST_MS = 10_000;
+const HEADERS_TIMEOUT_MS = 5_000; // The same first-byte timeout as in 0.6.12.
+const REQUEST_TIMEOUT_MS = 10_000;
 const KEEP_ALIVE_MS = 90_000; // The same as in 0.6.12.
 const STALLED_MS = 30_000; // Timeout for a client that stops reading a response.
-const CHECK_MS = 1_000; // How often Node checks the header and request timeouts.
+const TIMEOUT_CHECK_MS = 1_000; // How often Node checks the header and request timeouts.
 const HEADER_BYTES_MAX = 8 * 1024;
 const HEADERS_MAX = 64;
 const REQUESTS_PER_SOCKET_MAX = 10_000;
@@ -69,14 +69,14 @@ export type HttpOptions = {
   /** Returns the dashboard HTML if the path and `Accept` header call for it instead of JSON, and null otherwise. */
   readonly document?: (path: string, accept: string | undefined) => Buffer | null;
   /**
-   * Takes over an upgrade. Must call `heard` when the client sends a message. `proof` is the client's authentication.
+   * Takes over an upgrade. Must call `onActivity` when the client sends a message. `proof` is the client's authentication.
    */
   readonly upgrade: (
     request: IncomingMessage,
     socket: Duplex,
     head: Buffer,
-    heard: () => void,
-    proof: Proof | null,
+    onActivity: () => void,
+    proof: AuthProof | null,
   ) => void;
   /**
    * Serves `/relay/`. Clients recognise a relay by the machine ID in its responses, so both are configured together.
@@ -85,40 +85,40 @@ export type HttpOptions = {
   /** If absent, the server uses no TLS and allows all requests. */
   readonly access?: AccessOptions;
   /** Stores the certificate derived from the cluster key. If absent, a new one is generated at each start. */
-  readonly certificate?: KeptCertificate;
+  readonly certificate?: CertificateStore;
 };
 
 /** Starts listening, or rejects with the operating system's error (EADDRINUSE, EACCES, ...). */
 export async function openHttpServer(options: HttpOptions): Promise<HttpServer> {
-  const desks: Desks = { peers: createPageDesk(options), strangers: createPageDesk(options) };
-  const guests = new WeakMap<Duplex, Guest>();
+  const queues: PageQueues = { peers: createPageQueue(options), strangers: createPageQueue(options) };
+  const slots = new WeakMap<Duplex, ConnectionSlot>();
   const keyring = options.access?.keyring ?? createKeyring();
-  const access = createAccess(options.access ?? { keyring, verifier: createVerifier() });
+  const access = createAccessControl(options.access ?? { keyring, verifier: createVerifier() });
   /** Set once we stop listening. Resolves when the last connection has closed. */
   let closed: Promise<void> | null = null;
   const server: Server = createServer(
     {
-      headersTimeout: HEADERS_MS,
-      requestTimeout: REQUEST_MS,
+      headersTimeout: HEADERS_TIMEOUT_MS,
+      requestTimeout: REQUEST_TIMEOUT_MS,
       keepAliveTimeout: KEEP_ALIVE_MS,
-      connectionsCheckingInterval: CHECK_MS,
+      connectionsCheckingInterval: TIMEOUT_CHECK_MS,
       maxHeaderSize: HEADER_BYTES_MAX,
       noDelay: true,
     },
     (request, response) => {
-      if (!isAlone(request, response)) return;
+      if (!admitUnlessPipelined(request, response)) return;
       const { socket } = request;
-      guests.get(socket)?.markBusy();
+      slots.get(socket)?.markBusy();
       response.once("close", () => {
-        if (answering.get(socket)?.size === 0) guests.get(socket)?.markIdle(() => socket.destroy());
+        if (pendingResponses.get(socket)?.size === 0) slots.get(socket)?.markIdle(() => socket.destroy());
       });
       const { url, host } = targetOf(request);
       const health = access.isClosed() && isLoopback(socket) ? (options.health?.(url) ?? null) : null;
-      if (health !== null) return endHealth(response, health);
+      if (health !== null) return sendHealth(response, health);
       access.authorisePage(request, url, (granted) => {
-        if ("status" in granted) return refuse(response, granted);
+        if ("status" in granted) return sendDenial(response, granted);
         for (const [name, value] of Object.entries(granted.headers)) response.setHeader(name, value);
-        answer(options, desks, request, response, { url: granted.target, host }, granted);
+        respond(options, queues, request, response, { url: granted.target, host }, granted);
       });
     },
   );
@@ -132,42 +132,42 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
     for (const parse of parsers) Reflect.apply(parse, server, [socket]);
   };
   /** Connections that have sent nothing yet, or are still in the TLS handshake. */
-  const unknown = new Set<Socket>();
-  const certificate = options.certificate ?? keepCertificate(null, Date.now);
+  const undetermined = new Set<Socket>();
+  const certificate = options.certificate ?? createCertificateStore(null, Date.now);
   const tls = createTlsServer(keyring, certificate, (session) => {
-    const raw = rawOf(session);
-    const guest = raw === null ? undefined : guests.get(raw);
-    if (raw !== null) unknown.delete(raw);
-    if (guest !== undefined) guests.set(session, guest);
+    const raw = rawSocketOf(session);
+    const slot = raw === null ? undefined : slots.get(raw);
+    if (raw !== null) undetermined.delete(raw);
+    if (slot !== undefined) slots.set(session, slot);
     toHttp(session);
   });
-  const admission = createAdmission({
+  const limiter = createConnectionLimiter({
     connectionsMax: options.connectionsMax ?? CONNECTIONS_MAX,
     perAddressMax: CONNECTIONS_PER_ADDRESS_MAX, // Includes WebSocket connections.
     isPeer: options.isPeer,
   });
-  admitAll(server, admission, (socket, guest) => {
-    guests.set(socket, guest);
-    keepShort(socket);
+  acceptInBatches(server, limiter, (socket, slot) => {
+    slots.set(socket, slot);
+    limitKernelSendQueue(socket);
   });
   server.on("connection", (socket: Socket) => {
     if (socket.destroyed) return;
     if (keyring.now().mode === "open") return toHttp(socket);
-    unknown.add(socket);
-    socket.once("close", () => unknown.delete(socket));
-    readFirstByte(socket, (isTls) => {
+    undetermined.add(socket);
+    socket.once("close", () => undetermined.delete(socket));
+    sniffTls(socket, (isTls) => {
       if (isTls) return tls.accept(socket);
-      unknown.delete(socket);
+      undetermined.delete(socket);
       toHttp(socket);
       socket.resume();
     });
   });
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     socket.on("error", () => socket.destroy()); // Needed until the WebSocket layer takes over the socket.
-    access.authoriseUpgrade(request, (refusal, proof) => {
+    access.authoriseUpgrade(request, (denial, proof) => {
       if (closed !== null) socket.destroy();
-      else if (refusal !== null) endWith(socket, printRefusal(refusal));
-      else options.upgrade(request, socket, head, () => guests.get(socket)?.markBusy(), proof);
+      else if (denial !== null) replyAndClose(socket, formatDenial(denial));
+      else options.upgrade(request, socket, head, () => slots.get(socket)?.markBusy(), proof);
     });
   });
   server.on("clientError", (_, socket: Duplex) => {
@@ -177,7 +177,7 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
     }
     const name = access.isClosed() ? "" : `\r\nServer: ciruela/${options.version}`;
     const head = `HTTP/1.1 400 Bad Request${name}\r\nConnection: close`;
-    endWith(socket, `${head}\r\nContent-Type: text/plain\r\nContent-Length: 11\r\n\r\nBad Request`);
+    replyAndClose(socket, `${head}\r\nContent-Type: text/plain\r\nContent-Length: 11\r\n\r\nBad Request`);
   });
   await new Promise<void>((listening, failed) => {
     server.once("error", failed);
@@ -196,7 +196,7 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
     close() {
       const ended = stopListening();
       server.closeAllConnections();
-      for (const socket of unknown) socket.destroy();
+      for (const socket of undetermined) socket.destroy();
       return ended;
     },
   };
@@ -206,7 +206,7 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
  * Keeps the kernel's queue of unsent bytes short, because our limits count only bytes queued in this process. Bytes in
  * flight are unlimited.
  */
-function keepShort(socket: Socket): void {
+function limitKernelSendQueue(socket: Socket): void {
   const fd = descriptorOf(socket);
   if (fd === null) return;
   try {
@@ -216,13 +216,13 @@ function keepShort(socket: Socket): void {
   }
 }
 
-const FOREIGN_HOST =
+const UNKNOWN_HOST_MESSAGE =
   "Unknown host name. Use the server's IP address, or add the name to page-names in server.yaml and reload the server.\n";
 
 /** Separate queues, so that a peer's request for a status page never waits behind requests from unlisted hosts. */
-type Desks = { readonly peers: PageDesk; readonly strangers: PageDesk };
+type PageQueues = { readonly peers: PageQueue; readonly strangers: PageQueue };
 
-const answering = new WeakMap<Duplex, Set<ServerResponse>>();
+const pendingResponses = new WeakMap<Duplex, Set<ServerResponse>>();
 
 /**
  * Rejects HTTP pipelining by closing the connection. Thousands of short requests fit into one socket read, and we would
@@ -232,17 +232,18 @@ const answering = new WeakMap<Duplex, Set<ServerResponse>>();
  * Over TLS, Node reports a finished response only later in the event loop iteration, and a fast client may have sent
  * its next request by then. One request may therefore follow a response that has been fully written.
  */
-function isAlone({ socket }: IncomingMessage, response: ServerResponse): boolean {
+function admitUnlessPipelined({ socket }: IncomingMessage, response: ServerResponse): boolean {
   if (socket.destroyed) return false;
-  const open = answering.get(socket) ?? new Set();
+  const open = pendingResponses.get(socket) ?? new Set();
   const [before, second] = open;
-  const isOut = socket instanceof TLSSocket && before?.writableEnded === true && second === undefined;
-  if (before !== undefined && !isOut) {
+  const isPreviousWritten =
+    socket instanceof TLSSocket && before?.writableEnded === true && second === undefined;
+  if (before !== undefined && !isPreviousWritten) {
     stopParsing(socket);
     socket.destroy();
     return false;
   }
-  answering.set(socket, open.add(response));
+  pendingResponses.set(socket, open.add(response));
   response.once("close", () => open.delete(response));
   return true;
 }
@@ -258,44 +259,46 @@ function stopParsing(socket: Socket): void {
 }
 const COUNTS_AS_UPGRADE = 2;
 
-function answer(
+function respond(
   options: HttpOptions,
-  desks: Desks,
+  queues: PageQueues,
   request: IncomingMessage,
   response: ServerResponse,
-  { url, host }: Target,
-  { userKeys }: Granted,
+  { url, host }: RequestTarget,
+  { userKeys }: AccessGrant,
 ): void {
   const { method } = request;
   response.setHeader("Server", `ciruela/${options.version}`);
   if (options.wall !== undefined) response.setHeader("Date", new Date(options.wall()).toUTCString());
-  if (!url.startsWith("/")) return end(response, 400, "Bad Request");
+  if (!url.startsWith("/")) return sendText(response, 400, "Bad Request");
   const document = options.document?.(url, request.headers.accept) ?? null;
-  if (isForeign(request) && (document === null || !isVisit(request))) return end(response, 403, "Forbidden");
+  if (isCrossSite(request) && (document === null || !isNavigation(request)))
+    return sendText(response, 403, "Forbidden");
   // Health checks skip the `Host` check: load balancers send their own site's name, and the response reveals nothing.
   const health = options.health?.(url) ?? null;
-  if (health === null && !isOwnHost(host, options.ownNames())) return end(response, 421, FOREIGN_HOST);
+  if (health === null && !isOwnHost(host, options.ownNames()))
+    return sendText(response, 421, UNKNOWN_HOST_MESSAGE);
   if (method !== "GET" && method !== "HEAD") {
     response.setHeader("Allow", "GET, HEAD");
-    return end(response, 405, "Method Not Allowed");
+    return sendText(response, 405, "Method Not Allowed");
   }
   // Health checks bypass the page queue, because a probe delayed by large pages would get the server restarted.
-  if (health !== null) return endHealth(response, health);
+  if (health !== null) return sendHealth(response, health);
   if (options.relay !== undefined) {
     response.setHeader(MACHINE_HEADER, options.relay.machine);
-    if (isRelayRequest(url)) return relay(options.relay.forward, userKeys, url, response);
+    if (isRelayRequest(url)) return relayRequest(options.relay.forward, userKeys, url, response);
   }
   if (url === "/") {
     // Without these headers, a caching proxy could serve the JSON form to a browser (RFC 9110, section 12.5.5).
     response.setHeader("Vary", "Accept");
     response.setHeader("Cache-Control", "no-cache");
   }
-  if (document !== null) return endDocument(response, document);
-  const isPeer = options.isPeer?.(plainHost(request.socket.remoteAddress ?? "")) === true;
-  const desk = desks[isPeer ? "peers" : "strangers"];
-  desk.request(url, response, (page) => {
-    if (page === "failed") return end(response, 500, "Internal Server Error");
-    if (page === null) return lead(desk, url, response);
+  if (document !== null) return sendDashboard(response, document);
+  const isPeer = options.isPeer?.(unmapIPv4(request.socket.remoteAddress ?? "")) === true;
+  const queue = queues[isPeer ? "peers" : "strangers"];
+  queue.request(url, response, (page) => {
+    if (page === "failed") return sendText(response, 500, "Internal Server Error");
+    if (page === null) return redirectToTrailingSlash(queue, url, response);
     response.setHeader("Content-Type", page.type);
     response.setHeader("X-Content-Type-Options", "nosniff");
     response.writeHead(200);
@@ -304,77 +307,77 @@ function answer(
   });
 }
 
-function relay(
+function relayRequest(
   forward: StatusRelay,
-  userKeys: Granted["userKeys"],
+  userKeys: AccessGrant["userKeys"],
   url: string,
   response: ServerResponse,
 ): void {
   if (response.destroyed) return; // The client disconnected while its proof was being verified.
   const release = forward(userKeys ?? null, url, ({ status, body }) => {
-    if (status !== 200) return end(response, status, body);
+    if (status !== 200) return sendText(response, status, body);
     response.writeHead(200, { "Content-Type": "application/json", "X-Content-Type-Options": "nosniff" });
     response.end(body);
   });
   // A slow reader must not hold the relay's buffer for long.
-  const cut = setTimeout(() => response.destroy(), STALLED_MS).unref();
+  const timer = setTimeout(() => response.destroy(), STALLED_MS).unref();
   response.once("close", () => {
-    clearTimeout(cut);
+    clearTimeout(timer);
     release();
   });
 }
 
-type Target = { readonly url: string; readonly host: string | undefined };
+type RequestTarget = { readonly url: string; readonly host: string | undefined };
 
 /**
  * Splits the request target. An absolute URL, as sent to a proxy, overrides the `Host` header (RFC 9112, section
  * 3.2.2).
  */
-function targetOf({ url = "", headers }: IncomingMessage): Target {
+function targetOf({ url = "", headers }: IncomingMessage): RequestTarget {
   const [, host, path] = /^https?:\/\/([^/?#]+)(\/.*)?$/i.exec(url) ?? [];
   return host === undefined ? { url, host: headers.host } : { url: path ?? "/", host };
 }
 
 /** Redirects to the same path with a trailing slash if that page exists, and responds with 404 otherwise. */
-function lead(desk: PageDesk, url: string, response: ServerResponse): void {
-  if (!/^\/[a-z][a-z/-]*[a-z]$/.test(url)) return end(response, 404, NO_PAGE);
-  desk.request(`${url}/`, response, (page) => {
-    if (page === null || page === "failed") return end(response, 404, NO_PAGE);
+function redirectToTrailingSlash(queue: PageQueue, url: string, response: ServerResponse): void {
+  if (!/^\/[a-z][a-z/-]*[a-z]$/.test(url)) return sendText(response, 404, NOT_FOUND_MESSAGE);
+  queue.request(`${url}/`, response, (page) => {
+    if (page === null || page === "failed") return sendText(response, 404, NOT_FOUND_MESSAGE);
     // Use a relative URL, so that the redirect keeps a reverse proxy's path prefix.
     response.setHeader("Location", `${url.slice(url.lastIndexOf("/") + 1)}/`);
-    end(response, 302, `See ${url}/`);
+    sendText(response, 302, `See ${url}/`);
   });
 }
-const NO_PAGE = "Not found";
+const NOT_FOUND_MESSAGE = "Not found";
 
-function end(response: ServerResponse, status: number, body: string): void {
+function sendText(response: ServerResponse, status: number, body: string): void {
   response.writeHead(status, { "Content-Type": "text/plain", "Content-Length": body.length });
   response.end(body);
 }
 
-function endHealth(response: ServerResponse, health: Health): void {
-  end(response, health.ok ? 200 : 503, `${health.reason}\n`);
+function sendHealth(response: ServerResponse, health: Health): void {
+  sendText(response, health.ok ? 200 : 503, `${health.reason}\n`);
 }
 
 function isLoopback({ remoteAddress = "" }: Socket): boolean {
-  const host = plainHost(remoteAddress);
+  const host = unmapIPv4(remoteAddress);
   return host === "::1" || host.startsWith("127.");
 }
 
-function refuse(response: ServerResponse, { status, headers, body }: Refusal): void {
+function sendDenial(response: ServerResponse, { status, headers, body }: AccessDenial): void {
   response.sendDate = false;
   response.writeHead(status, { ...headers, "Content-Type": "text/plain", "Content-Length": body.length });
   response.end(body);
 }
 
-function printRefusal({ status, reason, headers }: Refusal): string {
+function formatDenial({ status, reason, headers }: AccessDenial): string {
   const fields = Object.entries({ Connection: "close", "Content-Length": "0", ...headers });
   const lines = fields.map(([name, value]) => `${name}: ${value}\r\n`);
   return `HTTP/1.1 ${status} ${reason}\r\n${lines.join("")}\r\n`;
 }
 
 /** Sends the dashboard HTML. The document carries its own content security policy; this header only forbids framing. */
-function endDocument(response: ServerResponse, document: Buffer): void {
+function sendDashboard(response: ServerResponse, document: Buffer): void {
   response.writeHead(200, {
     "Content-Type": "text/html; charset=utf-8",
     "Content-Length": document.length,
@@ -389,7 +392,7 @@ function endDocument(response: ServerResponse, document: Buffer): void {
  * Returns true if a user has followed a link here. That is safe from any site, since the dashboard HTML is static and
  * holds no data.
  */
-function isVisit({ headers }: IncomingMessage): boolean {
+function isNavigation({ headers }: IncomingMessage): boolean {
   return (
     headers.origin === undefined &&
     headers["sec-fetch-mode"] === "navigate" &&
@@ -398,7 +401,7 @@ function isVisit({ headers }: IncomingMessage): boolean {
 }
 
 /** Returns true for a cross-site browser request, or for a malformed `Host` header. */
-function isForeign(request: IncomingMessage): boolean {
+function isCrossSite(request: IncomingMessage): boolean {
   const { host, origin } = request.headers;
   const site = request.headers["sec-fetch-site"];
   if (host !== undefined && !/^[\w.:[\]-]{0,255}$/.test(host)) return true;

@@ -8,7 +8,7 @@
  */
 import { assert } from "../../kernel/assert.ts";
 
-export type Inbox<Link> = {
+export type MessageQueue<Link> = {
   /** Processes a message now, or queues it until the connection's turn. */
   put(link: Link, message: Buffer): void;
   /** Returns true if the connection has queued messages, in which case the caller should stop reading from it. */
@@ -16,11 +16,11 @@ export type Inbox<Link> = {
   /** Resumes connections that were waiting for their responses to be sent. */
   resume(): void;
   /** Handles a closed connection: processes its queued messages unless the queue is too full, and then calls `onDrained`. */
-  finish(link: Link, last: () => void): void;
+  finish(link: Link, onDrained: () => void): void;
   drop(link: Link): void;
 };
 
-export type InboxOptions<Link extends { readonly host: string }> = {
+export type MessageQueueOptions<Link extends { readonly host: string }> = {
   process(link: Link, message: Buffer): void;
   /** Returns true if the connection's send buffer has space for a response. */
   isReady(link: Link): boolean;
@@ -30,102 +30,102 @@ export type InboxOptions<Link extends { readonly host: string }> = {
   onOverflow(link: Link): void;
 };
 
-const TURN_MS = 2; // Time slice per event loop iteration.
+const TIME_SLICE_MS = 2; // Time slice per event loop iteration.
 /** Across all connections. Beyond it, hosts over their share are disconnected. */
 const QUEUED_BYTES_MAX = 16 * 1024 * 1024;
 const SHARES_MIN = 8; // Ensures that a single host never gets the whole queue.
-const MESSAGE_BYTES = 256; // Estimated memory overhead per queued message.
-const LONG_BYTES = 64 * 1024; // Longer messages (indexes) took several reads to arrive, and ignore the time slice.
+const MESSAGE_OVERHEAD_BYTES = 256; // Estimated memory overhead per queued message.
+const LONG_MESSAGE_BYTES = 64 * 1024; // Longer messages (indexes) took several reads to arrive, and ignore the time slice.
 
-type Queued = { readonly messages: Buffer[]; onDrained: (() => void) | null };
+type ConnectionBacklog = { readonly messages: Buffer[]; onDrained: (() => void) | null };
 
-export function createInbox<Link extends { readonly host: string }>(
-  options: InboxOptions<Link>,
-): Inbox<Link> {
+export function createMessageQueue<Link extends { readonly host: string }>(
+  options: MessageQueueOptions<Link>,
+): MessageQueue<Link> {
   /** Queued messages by connection, in round-robin order. */
-  const queued = new Map<Link, Queued>();
-  const hosts = new Map<string, number>();
+  const queued = new Map<Link, ConnectionBacklog>();
+  const bytesByHost = new Map<string, number>();
   let bytes = 0;
-  let turnEndsAt: number | null = null;
-  let isPlanned = false;
+  let sliceEndsAt: number | null = null;
+  let isScheduled = false;
 
   function hasTime(): boolean {
     const now = performance.now();
-    if (turnEndsAt === null) {
-      turnEndsAt = now + TURN_MS;
+    if (sliceEndsAt === null) {
+      sliceEndsAt = now + TIME_SLICE_MS;
       setImmediate(() => {
-        turnEndsAt = null;
+        sliceEndsAt = null;
       });
     }
-    return now < turnEndsAt;
+    return now < sliceEndsAt;
   }
 
-  function plan(): void {
-    if (isPlanned || queued.size === 0) return;
-    isPlanned = true;
-    setImmediate(takeTurn);
+  function schedule(): void {
+    if (isScheduled || queued.size === 0) return;
+    isScheduled = true;
+    setImmediate(processQueued);
   }
 
-  function takeTurn(): void {
-    isPlanned = false;
+  function processQueued(): void {
+    isScheduled = false;
     // A connection with more messages moves to the end of the map, where this loop visits it again.
-    for (const [link, own] of queued) {
-      if (own.onDrained === null && !options.isReady(link)) continue;
-      if (!hasTime()) return plan();
-      const message = own.messages.shift();
+    for (const [link, backlog] of queued) {
+      if (backlog.onDrained === null && !options.isReady(link)) continue;
+      if (!hasTime()) return schedule();
+      const message = backlog.messages.shift();
       assert(message !== undefined, "a queued connection has at least one message");
-      count(link, -costOf(message));
+      addBytes(link, -costOf(message));
       queued.delete(link);
-      queued.set(link, own);
+      queued.set(link, backlog);
       options.process(link, message);
-      if (own.messages.length > 0) continue;
+      if (backlog.messages.length > 0) continue;
       queued.delete(link);
-      if (own.onDrained === null) options.onEmpty(link);
-      else own.onDrained();
+      if (backlog.onDrained === null) options.onEmpty(link);
+      else backlog.onDrained();
     }
   }
 
-  function count({ host }: Link, more: number): number {
-    const ofHost = (hosts.get(host) ?? 0) + more;
-    if (ofHost === 0) hosts.delete(host);
-    else hosts.set(host, ofHost);
-    bytes += more;
-    return ofHost;
+  function addBytes({ host }: Link, delta: number): number {
+    const hostBytes = (bytesByHost.get(host) ?? 0) + delta;
+    if (hostBytes === 0) bytesByHost.delete(host);
+    else bytesByHost.set(host, hostBytes);
+    bytes += delta;
+    return hostBytes;
   }
 
   function drop(link: Link): void {
-    for (const each of queued.get(link)?.messages ?? []) count(link, -costOf(each));
+    for (const each of queued.get(link)?.messages ?? []) addBytes(link, -costOf(each));
     queued.delete(link);
   }
 
   return {
     put(link, message) {
-      const own = queued.get(link);
-      const isLong = message.length > LONG_BYTES;
-      if (own === undefined && options.isReady(link) && (hasTime() || isLong))
+      const backlog = queued.get(link);
+      const isLong = message.length > LONG_MESSAGE_BYTES;
+      if (backlog === undefined && options.isReady(link) && (hasTime() || isLong))
         return options.process(link, message);
-      if (own === undefined) queued.set(link, { messages: [message], onDrained: null });
-      else own.messages.push(message);
-      const ofHost = count(link, costOf(message));
-      const share = QUEUED_BYTES_MAX / Math.max(SHARES_MIN, hosts.size);
-      if (bytes > QUEUED_BYTES_MAX && ofHost > share) return options.onOverflow(link);
-      plan();
+      if (backlog === undefined) queued.set(link, { messages: [message], onDrained: null });
+      else backlog.messages.push(message);
+      const hostBytes = addBytes(link, costOf(message));
+      const share = QUEUED_BYTES_MAX / Math.max(SHARES_MIN, bytesByHost.size);
+      if (bytes > QUEUED_BYTES_MAX && hostBytes > share) return options.onOverflow(link);
+      schedule();
     },
     has: (link) => queued.has(link),
-    resume: plan,
-    finish(link, last) {
-      const own = queued.get(link);
-      if (own !== undefined && bytes <= QUEUED_BYTES_MAX / 2) {
-        own.onDrained = last;
-        return plan();
+    resume: schedule,
+    finish(link, onDrained) {
+      const backlog = queued.get(link);
+      if (backlog !== undefined && bytes <= QUEUED_BYTES_MAX / 2) {
+        backlog.onDrained = onDrained;
+        return schedule();
       }
       drop(link);
-      last();
+      onDrained();
     },
     drop,
   };
 }
 
 function costOf(message: Buffer): number {
-  return message.length + MESSAGE_BYTES;
+  return message.length + MESSAGE_OVERHEAD_BYTES;
 }

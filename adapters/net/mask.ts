@@ -5,10 +5,10 @@
  */
 
 /** Bytes per 32-bit word. */
-const WORD = 4;
+const WORD_BYTES = 4;
 
 /** The masking key, rotated to match the word alignment of the buffer. */
-const keyBytes = new Uint8Array(WORD);
+const keyBytes = new Uint8Array(WORD_BYTES);
 const keyWord = new Int32Array(keyBytes.buffer);
 
 /** Writes `length` masked bytes of `source` to `output`, starting at `offset`. */
@@ -19,17 +19,17 @@ export function mask(source: Buffer, key: Buffer, output: Buffer, offset: number
 
 /** XORs `bytes` with the key in place. Masking and unmasking are the same operation. */
 export function unmask(bytes: Buffer, key: Buffer): void {
-  const head = -bytes.byteOffset & (WORD - 1); // Number of bytes before the first word boundary.
-  const count = Math.floor((bytes.length - head) / WORD);
+  const head = -bytes.byteOffset & (WORD_BYTES - 1); // Number of bytes before the first word boundary.
+  const count = Math.floor((bytes.length - head) / WORD_BYTES);
   if (count <= 0) return maskBytes(bytes, key, 0, bytes.length);
   maskBytes(bytes, key, 0, head);
-  for (let at = 0; at < WORD; at++) keyBytes[at] = key[(head + at) % WORD] as number;
+  for (let at = 0; at < WORD_BYTES; at++) keyBytes[at] = key[(head + at) % WORD_BYTES] as number;
   maskWords(new Int32Array(bytes.buffer, bytes.byteOffset + head, count), keyWord[0] as number);
-  maskBytes(bytes, key, head + count * WORD, bytes.length);
+  maskBytes(bytes, key, head + count * WORD_BYTES, bytes.length);
 }
 
 function maskBytes(bytes: Buffer, key: Buffer, from: number, to: number): void {
-  for (let at = from; at < to; at++) bytes[at] = (bytes[at] as number) ^ (key[at % WORD] as number);
+  for (let at = from; at < to; at++) bytes[at] = (bytes[at] as number) ^ (key[at % WORD_BYTES] as number);
 }
 
 /** A separate function, so that V8 compiles this loop once for all frames, whatever kind of buffer they arrive in. */

@@ -11,19 +11,25 @@ import { statSync } from "node:fs";
 import { isIP } from "node:net";
 import type { Address } from "../../kernel/ids.ts";
 import { readUtf8 } from "../utf8-file.ts";
-import { isOddAddress, isUsablePort, normalHost, normalName, writtenAddress } from "./address.ts";
-import type { Names } from "../port.ts";
-import { createNameServers } from "./resolver.ts";
+import {
+  isMalformedIPv4,
+  isUsablePort,
+  normaliseHost,
+  normaliseDnsName,
+  normaliseAddress,
+} from "./address.ts";
+import type { NameResolver } from "../port.ts";
+import { createDnsClient } from "./resolver.ts";
 
-const ASKED_AT_ONCE_MAX = 32; // Limits the number of open sockets.
-const SYSTEM_AT_ONCE_MAX = 2; // Half of Node's thread pool; the rest verifies signatures.
+const CONCURRENT_DNS_QUERIES_MAX = 32; // Limits the number of open sockets.
+const CONCURRENT_SYSTEM_LOOKUPS_MAX = 2; // Half of Node's thread pool; the rest verifies signatures.
 const WAITING_MAX = 10_000; // The maximum size of `peers.txt`. Further lookups fail.
 const ADDRESSES_MAX = 4_096; // Per name: as many as fit in a DNS response.
 const SERVICE_TARGETS_MAX = 1_024; // Per SRV name.
 const HOSTS_FILE = "/etc/hosts";
 const HOSTS_BYTES_MAX = 1024 * 1024;
 
-export type NamesOptions = {
+export type HostResolverOptions = {
   /** The port for names that specify none, unless an SRV record supplies one. */
   readonly port: number;
   readonly hostsFile?: string;
@@ -31,19 +37,19 @@ export type NamesOptions = {
   readonly servers?: readonly string[];
 };
 
-export type SystemNames = Names & {
+export type HostResolver = NameResolver & {
   /** Returns a string that changes whenever the system's list of DNS servers changes. */
   readonly version: () => string;
 };
 
-export function createNames(options: NamesOptions): SystemNames {
+export function createHostResolver(options: HostResolverOptions): HostResolver {
   const hostsFile = options.hostsFile ?? HOSTS_FILE;
   const { servers } = options;
-  const nameServers = createNameServers(servers === undefined ? undefined : () => servers);
-  const asking = createGate(ASKED_AT_ONCE_MAX);
-  const asksSystem = createGate(SYSTEM_AT_ONCE_MAX);
+  const nameServers = createDnsClient(servers === undefined ? undefined : () => servers);
+  const limitDns = createSemaphore(CONCURRENT_DNS_QUERIES_MAX);
+  const limitSystem = createSemaphore(CONCURRENT_SYSTEM_LOOKUPS_MAX);
 
-  async function ask(host: string): Promise<readonly string[]> {
+  async function queryDns(host: string): Promise<readonly string[]> {
     const [four, six] = await Promise.all([
       nameServers.query((resolver) => resolver.resolve4(host)),
       nameServers.query((resolver) => resolver.resolve6(host)),
@@ -56,38 +62,40 @@ export function createNames(options: NamesOptions): SystemNames {
    * port.
    */
   async function findService(service: string, defaultPort: number): Promise<readonly Address[]> {
-    const records = await asking(() => nameServers.query((resolver) => resolver.resolveSrv(service)));
+    const records = await limitDns(() => nameServers.query((resolver) => resolver.resolveSrv(service)));
     // A target of "." means that the service is not available (RFC 2782). Node reports it as an empty name.
-    const targets = (records ?? []).filter(({ name }) => name !== "" && name !== "." && !isOddAddress(name));
+    const targets = (records ?? []).filter(
+      ({ name }) => name !== "" && name !== "." && !isMalformedIPv4(name),
+    );
     const found = await Promise.all(
       targets.slice(0, SERVICE_TARGETS_MAX).map(async ({ name, port }) => {
         const addresses = isIP(name) === 0 ? await find(name) : [name];
-        return addresses.map((each) => writtenAddress(each, isUsablePort(port) ? port : defaultPort));
+        return addresses.map((each) => normaliseAddress(each, isUsablePort(port) ? port : defaultPort));
       }),
     );
     return [...new Set(found.flat())].toSorted().slice(0, ADDRESSES_MAX);
   }
 
   async function find(host: string): Promise<readonly string[]> {
-    const listed = hostsNamed(hostsFile, host);
+    const listed = lookUpInHostsFile(hostsFile, host);
     if (listed.length > 0) return listed;
-    const told = await asking(() => ask(host));
+    const dnsAddresses = await limitDns(() => queryDns(host));
     // Drop loopback addresses, or the owner of a DNS zone could make us connect to services that listen only locally.
-    if (told === null || told.length > 0)
-      return (told ?? []).filter((address) => !isLoopback(normalHost(address)));
-    return (await asksSystem(() => askSystem(host))) ?? [];
+    if (dnsAddresses === null || dnsAddresses.length > 0)
+      return (dnsAddresses ?? []).filter((address) => !isLoopback(normaliseHost(address)));
+    return (await limitSystem(() => lookUpWithSystem(host))) ?? [];
   }
 
   return {
     version: () => nameServers.version(),
-    resolve(name, done, usual = options.port) {
-      const { host, port } = splitName(name, usual);
+    resolve(name, done, defaultPort = options.port) {
+      const { host, port } = splitHostPort(name, defaultPort);
       const addresses = (found: readonly string[]): readonly Address[] => [
-        ...new Set(found.slice(0, ADDRESSES_MAX).map((each) => writtenAddress(each, port))),
+        ...new Set(found.slice(0, ADDRESSES_MAX).map((each) => normaliseAddress(each, port))),
       ];
       if (isIP(host) !== 0) return done(addresses([host]));
       // Older servers pass on even invalid lines of their `peers.txt`.
-      if (host === "" || isOddAddress(host)) return done([]);
+      if (host === "" || isMalformedIPv4(host)) return done([]);
       if (host.startsWith("_")) return void findService(host, port).then(done);
       void find(host).then((found) => done(addresses(found)));
     },
@@ -95,7 +103,7 @@ export function createNames(options: NamesOptions): SystemNames {
 }
 
 /** Splits `HOST`, `HOST:PORT`, a bare IPv6 address, or a bracketed one with an optional port. */
-export function splitName(name: string, port: number): { readonly host: string; readonly port: number } {
+export function splitHostPort(name: string, port: number): { readonly host: string; readonly port: number } {
   const brackets = /^\[([^\]]*)\](?::([0-9]{1,5}))?$/.exec(name);
   const pair = brackets ?? /^([^:]*):([0-9]{1,5})$/.exec(name);
   return pair === null
@@ -104,13 +112,13 @@ export function splitName(name: string, port: number): { readonly host: string; 
 }
 
 /**
- * Returns a semaphore that runs `atOnce` tasks concurrently and queues the rest. A task gets null if the queue is full.
+ * Returns a semaphore that runs `concurrency` tasks concurrently and queues the rest. A task gets null if the queue is full.
  */
-function createGate(atOnce: number): <T>(work: () => Promise<T>) => Promise<T | null> {
+function createSemaphore(concurrency: number): <T>(work: () => Promise<T>) => Promise<T | null> {
   const waiting: (() => void)[] = [];
   let running = 0;
   return async (work) => {
-    if (running >= atOnce) {
+    if (running >= concurrency) {
       if (waiting.length >= WAITING_MAX) return null;
       await new Promise<void>((start) => waiting.push(start));
     } else {
@@ -130,7 +138,7 @@ function isLoopback(address: string): boolean {
   return /^(127\.|0\.0\.0\.0$|::1?$)/.test(address);
 }
 
-async function askSystem(host: string): Promise<readonly string[]> {
+async function lookUpWithSystem(host: string): Promise<readonly string[]> {
   try {
     return (await lookup(host, { all: true })).map((found) => found.address);
   } catch {
@@ -142,7 +150,7 @@ async function askSystem(host: string): Promise<readonly string[]> {
  * Looks up a name in the hosts file. The file is read every time, because it is small, cached by Linux and may be
  * edited.
  */
-function hostsNamed(file: string, host: string): readonly string[] {
+function lookUpInHostsFile(file: string, host: string): readonly string[] {
   let text: string;
   try {
     if (statSync(file).size > HOSTS_BYTES_MAX) return [];
@@ -150,9 +158,9 @@ function hostsNamed(file: string, host: string): readonly string[] {
   } catch {
     return [];
   }
-  const wanted = normalName(host);
+  const wanted = normaliseDnsName(host);
   return text.split("\n").flatMap((line) => {
     const [address = "", ...names] = line.replace(/#.*/, "").trim().split(/\s+/);
-    return isIP(address) !== 0 && names.some((name) => normalName(name) === wanted) ? [address] : [];
+    return isIP(address) !== 0 && names.some((name) => normaliseDnsName(name) === wanted) ? [address] : [];
   });
 }

@@ -8,25 +8,25 @@ import { MessageChannel } from "node:worker_threads";
 /** The size of one socket read, whose buffer several frames may share. A longer frame has a buffer of its own. */
 export const SHARED_BYTES_MAX = 65_536;
 
-const { port1: nowhere } = new MessageChannel();
-nowhere.close(); // Transferring a buffer to a closed port frees it.
+const { port1: closedPort } = new MessageChannel();
+closedPort.close(); // Transferring a buffer to a closed port frees it.
 
 /** Large buffers of coalesced TLS records. Each holds several frames, so it must not be transferred. */
-const gathered = new WeakSet<ArrayBufferLike>();
+const sharedBuffers = new WeakSet<ArrayBufferLike>();
 
-export function holdsFrames({ length, buffer }: Uint8Array): void {
-  if (length > SHARED_BYTES_MAX) gathered.add(buffer);
+export function markBufferShared({ length, buffer }: Uint8Array): void {
+  if (length > SHARED_BYTES_MAX) sharedBuffers.add(buffer);
 }
 
 /**
  * Returns the frame's buffer if no other frame shares it, so that it can be transferred or freed. Returns null
  * otherwise.
  */
-export function ownBufferOf({ length, buffer }: Uint8Array): ArrayBuffer | null {
-  const isOwn = length > SHARED_BYTES_MAX && buffer instanceof ArrayBuffer && !gathered.has(buffer);
+export function exclusiveBufferOf({ length, buffer }: Uint8Array): ArrayBuffer | null {
+  const isOwn = length > SHARED_BYTES_MAX && buffer instanceof ArrayBuffer && !sharedBuffers.has(buffer);
   return isOwn ? buffer : null;
 }
 
-export function free(buffer: ArrayBuffer): void {
-  nowhere.postMessage(null, [buffer]);
+export function freeBuffer(buffer: ArrayBuffer): void {
+  closedPort.postMessage(null, [buffer]);
 }

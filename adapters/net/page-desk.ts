@@ -11,22 +11,22 @@ import type { ServerResponse } from "node:http";
 import { jsonLine } from "../printable.ts";
 
 /** The pause after a page, as a multiple of its rendering time. Rendering gets at most a third of the CPU time. */
-const REST_FACTOR = 2;
+const PAUSE_FACTOR = 2;
 /** Maximum total size of pages that are still being sent. Beyond it, the next page waits. */
-const PAGE_BYTES_MAX = 16 * 1024 * 1024;
+const UNSENT_BYTES_MAX = 16 * 1024 * 1024;
 /** Base timeout for a client to read a page. It is extended in proportion to the page's size. */
-const READ_MS_MAX = 30_000;
+const READ_TIMEOUT_MS = 30_000;
 /** The slowest supported link, in bytes per millisecond (256 kbit/s). */
-const READ_RATE_MIN = 32;
+const BYTES_PER_MS_MIN = 32;
 
-export type PageDesk = {
+export type PageQueue = {
   /**
    * Calls `respond` when the page is rendered, which may be at once. It is not called if the client disconnects first.
    */
-  request(path: string, reader: ServerResponse, answer: Answer): void;
+  request(path: string, response: ServerResponse, respond: PageCallback): void;
 };
-type Answer = (page: Page | null | "failed") => void;
-export type Page = { readonly type: string; readonly bytes: Buffer };
+type PageCallback = (page: RenderedPage | null | "failed") => void;
+export type RenderedPage = { readonly type: string; readonly bytes: Buffer };
 
 /** A status page in a format other than JSON. */
 export class TextPage {
@@ -37,20 +37,20 @@ export class TextPage {
     this.text = text;
   }
 }
-type Asked = { readonly response: ServerResponse; readonly respond: Answer };
+type QueuedPageRequest = { readonly response: ServerResponse; readonly respond: PageCallback };
 
-export type PageDeskOptions = {
+export type PageQueueOptions = {
   /** Returns a JSON value or a `TextPage` for exactly this request target, or null if there is no such page. */
   readonly page: (path: string) => unknown;
   readonly pageFailed: (path: string, error: unknown) => void;
 };
 
-export function createPageDesk({ page, pageFailed }: PageDeskOptions): PageDesk {
-  const waiting = new Map<string, Asked[]>();
-  let unread = 0;
-  let rests = false;
+export function createPageQueue({ page, pageFailed }: PageQueueOptions): PageQueue {
+  const waiting = new Map<string, QueuedPageRequest[]>();
+  let unsentBytes = 0;
+  let isPaused = false;
 
-  function make(path: string): Page | null | "failed" {
+  function render(path: string): RenderedPage | null | "failed" {
     try {
       const value = page(path);
       if (value instanceof TextPage) return { type: value.type, bytes: Buffer.from(value.text) };
@@ -62,48 +62,48 @@ export function createPageDesk({ page, pageFailed }: PageDeskOptions): PageDesk 
     }
   }
 
-  function turn(): void {
+  function processQueue(): void {
     for (const [path, all] of waiting) {
-      if (rests || unread >= PAGE_BYTES_MAX) return;
+      if (isPaused || unsentBytes >= UNSENT_BYTES_MAX) return;
       waiting.delete(path);
-      const asked = all.filter(({ response: reader }) => !reader.destroyed);
-      if (asked.length === 0) continue;
+      const requests = all.filter(({ response }) => !response.destroyed);
+      if (requests.length === 0) continue;
       const start = performance.now();
-      const made = make(path);
-      rests = true;
-      setTimeout(wake, (performance.now() - start) * REST_FACTOR).unref();
-      if (made !== null && made !== "failed") follow(made.bytes.length, asked);
-      for (const { respond: answer } of asked) answer(made);
+      const rendered = render(path);
+      isPaused = true;
+      setTimeout(endPause, (performance.now() - start) * PAUSE_FACTOR).unref();
+      if (rendered !== null && rendered !== "failed") trackUnsent(rendered.bytes.length, requests);
+      for (const { respond } of requests) respond(rendered);
     }
   }
 
-  function wake(): void {
-    rests = false;
-    turn();
+  function endPause(): void {
+    isPaused = false;
+    processQueue();
   }
 
   /** Counts a page's bytes as unsent until the last client that shares them has finished or timed out. */
-  function follow(bytes: number, asked: readonly Asked[]): void {
-    let readers = asked.length;
-    unread += bytes;
-    for (const { response: reader } of asked) {
-      const cut = setTimeout(() => reader.destroy(), READ_MS_MAX + bytes / READ_RATE_MIN).unref();
-      reader.once("close", () => {
-        clearTimeout(cut);
+  function trackUnsent(bytes: number, requests: readonly QueuedPageRequest[]): void {
+    let readers = requests.length;
+    unsentBytes += bytes;
+    for (const { response } of requests) {
+      const timer = setTimeout(() => response.destroy(), READ_TIMEOUT_MS + bytes / BYTES_PER_MS_MIN).unref();
+      response.once("close", () => {
+        clearTimeout(timer);
         readers -= 1;
         if (readers > 0) return;
-        unread -= bytes;
-        turn();
+        unsentBytes -= bytes;
+        processQueue();
       });
     }
   }
 
   return {
-    request(path, reader, answer) {
+    request(path, response, respond) {
       const all = waiting.get(path);
-      if (all === undefined) waiting.set(path, [{ response: reader, respond: answer }]);
-      else all.push({ response: reader, respond: answer });
-      turn();
+      if (all === undefined) waiting.set(path, [{ response, respond }]);
+      else all.push({ response, respond });
+      processQueue();
     },
   };
 }

@@ -7,38 +7,38 @@ import type { Duplex } from "node:stream";
 import { BASES_PAGE_BYTES_MAX } from "../../kernel/page.ts";
 import { type Address, parseMachineId, type UnixMs } from "../../kernel/ids.ts";
 import { MACHINE_HEADER, type ResponseInfo } from "../../kernel/relay.ts";
-import { isUsablePort, splitAddress, writtenAddress } from "./address.ts";
+import { isUsablePort, splitAddress, normaliseAddress } from "./address.ts";
 import { startTimeout } from "./timeout.ts";
-import type { Pages } from "../port.ts";
-import { isUnanswered } from "../trust/connect-tls.ts";
-import { type Dialler, hearKeys, isToRepeat } from "../trust/dialler.ts";
+import type { HttpPort } from "../port.ts";
+import { isHandshakeTimeout } from "../trust/connect-tls.ts";
+import { type Dialler, learnClusterKeys, shouldRetryRequest } from "../trust/dialler.ts";
 import { PROOF_HEADER } from "../trust/proof.ts";
 
-export const PAGE_MS = 2_000;
+export const PAGE_TIMEOUT_MS = 2_000;
 /** Extended timeout for a large page, if at least `SHORT_PAGE_BYTES` have arrived within the normal timeout. */
-const LONG_PAGE_MS = 20_000;
+const LONG_PAGE_TIMEOUT_MS = 20_000;
 /** Larger pages share one buffer limit. A page that exceeds it fails, and is fetched again at the next poll. */
 const SHORT_PAGE_BYTES = 1024 * 1024;
 const HEADER_BYTES_MAX = 8 * 1024;
 /** An idle keep-alive connection is closed after this time. */
-const IDLE_MS = 20_000;
+const IDLE_TIMEOUT_MS = 20_000;
 /** Node throws if a path or host contains characters outside this range. */
-const PLAIN_TEXT = /^[!-~]+$/;
+const PRINTABLE_ASCII = /^[!-~]+$/;
 
 /** Parses a `Date` header. Returns undefined if it is missing or invalid. */
-function dateOf(text: string | undefined): UnixMs | undefined {
+function parseDateHeader(text: string | undefined): UnixMs | undefined {
   const time = Date.parse(text ?? "");
   return Number.isNaN(time) ? undefined : (time as UnixMs);
 }
 
-export type PagesOptions = {
+export type PageClientOptions = {
   /** The source address of requests, which lets peers distinguish several servers on one machine. */
   readonly localHost: string;
   /** Reuses connections for later requests to the same server, which halves the CPU time. */
   readonly keepAlive?: boolean;
   /** Maximum size of a page. Defaults to the limit that applies between servers. */
   readonly bytesMax?: number;
-  /** Timeout for a small page. Defaults to `PAGE_MS`. */
+  /** Timeout for a small page. Defaults to `PAGE_TIMEOUT_MS`. */
   readonly pageMs?: number;
   /**
    * Called before the result on a timeout. Unlike a server that refuses the connection, this one may still be running.
@@ -62,7 +62,7 @@ class SessionAgent extends Agent {
   readonly #proofs = new WeakMap<Duplex, string>();
 
   constructor(dialler: Dialler) {
-    super({ keepAlive: true, timeout: IDLE_MS, maxFreeSockets: 1, maxSockets: SESSIONS_MAX });
+    super({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: 1, maxSockets: SESSIONS_MAX });
     this.#dialler = dialler;
   }
 
@@ -70,7 +70,7 @@ class SessionAgent extends Agent {
     { host, port, localAddress }: ClientRequestArgs,
     created: (error: Error | null, socket: Duplex) => void,
   ): undefined {
-    this.#dialler.open(writtenAddress(host ?? "", Number(port)), localAddress).then(
+    this.#dialler.open(normaliseAddress(host ?? "", Number(port)), localAddress).then(
       ({ socket, proof }) => {
         if (proof !== null) this.#proofs.set(socket, proof);
         created(null, socket);
@@ -84,10 +84,10 @@ class SessionAgent extends Agent {
   }
 }
 
-export function createPages(options: PagesOptions): Pages {
-  const { dialler, keepAlive = false, pageMs = PAGE_MS } = options;
+export function createPageClient(options: PageClientOptions): HttpPort {
+  const { dialler, keepAlive = false, pageMs = PAGE_TIMEOUT_MS } = options;
   const bytesMax = options.bytesMax ?? BASES_PAGE_BYTES_MAX;
-  const plain = keepAlive ? new Agent({ keepAlive, timeout: IDLE_MS, maxFreeSockets: 1 }) : false;
+  const plain = keepAlive ? new Agent({ keepAlive, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: 1 }) : false;
   const secure = dialler === undefined ? null : new SessionAgent(dialler);
   /**
    * Connections that have carried a request. Node's `reusedSocket` is wrongly false if the request had to wait for the
@@ -95,26 +95,30 @@ export function createPages(options: PagesOptions): Pages {
    */
   const used = new WeakSet<Duplex>();
   let buffered = 0;
-  const any = options.localHost === "0.0.0.0" || options.localHost === "::";
+  const isWildcardHost = options.localHost === "0.0.0.0" || options.localHost === "::";
 
   function get(
     address: Address,
     path: string,
     agent: SessionAgent | null,
     timeoutMs: number,
-    done: Parameters<Pages["get"]>[2],
+    done: Parameters<HttpPort["get"]>[2],
   ): void {
     const { host, port } = splitAddress(address);
-    let answered = false;
+    let isFinished = false;
     let size = 0;
     let cancelTimeout = (): void => {};
     let info: ResponseInfo = {};
-    const answer = (body: Uint8Array | null, date?: UnixMs, again: SessionAgent | "no" | null = "no") => {
-      if (answered) return;
-      answered = true;
+    const finish = (
+      body: Uint8Array | null,
+      date?: UnixMs,
+      retryAgent: SessionAgent | "no" | null = "no",
+    ) => {
+      if (isFinished) return;
+      isFinished = true;
       cancelTimeout();
       buffered -= size;
-      if (again !== "no") get(address, path, again, timeoutMs, done);
+      if (retryAgent !== "no") get(address, path, retryAgent, timeoutMs, done);
       else done(body, date, info);
       if ((agent === null && !keepAlive) || body === null) request.destroy();
     };
@@ -124,53 +128,53 @@ export function createPages(options: PagesOptions): Pages {
       path,
       agent: agent ?? plain,
       maxHeaderSize: HEADER_BYTES_MAX,
-      ...(any ? {} : { localAddress: options.localHost }),
+      ...(isWildcardHost ? {} : { localAddress: options.localHost }),
     });
     request.on("response", (response) => {
       const { statusCode } = response;
       const parts: Buffer[] = [];
-      if (dialler !== undefined && isToRepeat(dialler, address, statusCode, agent !== null))
-        return answer(null, undefined, secure);
-      if (agent !== null) hearKeys(dialler, address, response);
+      if (dialler !== undefined && shouldRetryRequest(dialler, address, statusCode, agent !== null))
+        return finish(null, undefined, secure);
+      if (agent !== null) learnClusterKeys(dialler, address, response);
       if (agent !== null && statusCode === 403) options.onForbidden?.(address, path);
       const machine = parseMachineId(String(response.headers[MACHINE_HEADER]));
       const complete = (body: Uint8Array | null, date?: UnixMs): void => {
         info = { status: statusCode ?? 0, ...(machine === null ? {} : { machine }) };
-        answer(body, date);
+        finish(body, date);
       };
       if (statusCode !== 200) return complete(null);
       response.on("data", (part: Buffer) => {
-        if (answered) return;
+        if (isFinished) return;
         size += part.length;
         buffered += part.length;
-        if (size > bytesMax || (size > SHORT_PAGE_BYTES && buffered > bytesMax)) answer(null);
+        if (size > bytesMax || (size > SHORT_PAGE_BYTES && buffered > bytesMax)) finish(null);
         else parts.push(part);
       });
-      const date = dateOf(response.headers.date);
+      const date = parseDateHeader(response.headers.date);
       response.on("end", () => complete(new Uint8Array(Buffer.concat(parts)), date));
-      response.on("error", () => answer(null));
+      response.on("error", () => finish(null));
     });
     // This timeout covers the whole exchange. A socket timeout would restart with every byte received.
-    const late = (): void => {
-      if (!answered) options.onTimeout?.();
+    const onTimeout = (): void => {
+      if (!isFinished) options.onTimeout?.();
       info = { timedOut: true };
-      answer(null);
+      finish(null);
     };
     const begin = (): void => {
       cancelTimeout = startTimeout(timeoutMs, () => {
-        if (size < SHORT_PAGE_BYTES) late();
-        else cancelTimeout = startTimeout(LONG_PAGE_MS - PAGE_MS, late);
+        if (size < SHORT_PAGE_BYTES) onTimeout();
+        else cancelTimeout = startTimeout(LONG_PAGE_TIMEOUT_MS - PAGE_TIMEOUT_MS, onTimeout);
       });
       request.end();
     };
     // Retry if a reused connection fails, because the server may close it just as we send the next request.
-    let isKept = false;
+    let isReused = false;
     request.once("socket", (socket) => {
-      isKept = used.has(socket);
+      isReused = used.has(socket);
       used.add(socket);
     });
     request.on("error", (error) =>
-      isUnanswered(error) ? late() : answer(null, undefined, isKept ? agent : "no"),
+      isHandshakeTimeout(error) ? onTimeout() : finish(null, undefined, isReused ? agent : "no"),
     );
     if (agent === null) return begin();
     request.once("socket", (socket) => {
@@ -183,7 +187,7 @@ export function createPages(options: PagesOptions): Pages {
   return {
     get(address, path, done, tls = false, extendedTimeout = false) {
       const { host, port } = splitAddress(address);
-      if (!PLAIN_TEXT.test(path) || !PLAIN_TEXT.test(host) || !isUsablePort(port)) {
+      if (!PRINTABLE_ASCII.test(path) || !PRINTABLE_ASCII.test(host) || !isUsablePort(port)) {
         setImmediate(done, null);
         return;
       }

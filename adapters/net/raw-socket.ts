@@ -7,7 +7,7 @@ import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 
 /** Returns null if the stream is not a socket, or if Node's internals have changed. */
-export function rawOf(stream: Duplex): Socket | null {
+export function rawSocketOf(stream: Duplex): Socket | null {
   if (!(stream instanceof Socket)) return null;
   if (!(stream instanceof TLSSocket)) return stream;
   const raw: unknown = Reflect.get(stream, "_parent"); // Node has no public API for the underlying socket.

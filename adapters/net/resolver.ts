@@ -6,41 +6,41 @@ import { Resolver } from "node:dns/promises";
 import { statSync } from "node:fs";
 import { osErrorName } from "../os-error.ts";
 
-const SERVER_MS = 2_000; // Timeout of one query to one DNS server.
+const QUERY_TIMEOUT_MS = 2_000; // Timeout of one query to one DNS server.
 const SERVER_TRIES = 2;
 const SERVERS_FILE = "/etc/resolv.conf";
 /** Error codes that come from a DNS server's response. Any other error means that no server was reached. */
-const ANSWERS: ReadonlySet<unknown> = new Set(["ENOTFOUND", "ENODATA"]);
+const NEGATIVE_RESPONSES: ReadonlySet<unknown> = new Set(["ENOTFOUND", "ENODATA"]);
 
-export type NameServers = {
+export type DnsClient = {
   /** Runs a query and returns its records, or an empty list if it fails. */
-  query<T>(question: (resolver: Resolver) => Promise<readonly T[]>): Promise<readonly T[]>;
+  query<T>(query: (resolver: Resolver) => Promise<readonly T[]>): Promise<readonly T[]>;
   /** Returns a string that changes whenever the system's list of DNS servers changes. */
   version(): string;
 };
 
-/** Creates the client. `others` returns DNS servers as `IP[:PORT]`, to use instead of the system's. */
-export function createNameServers(others?: () => readonly string[], file = SERVERS_FILE): NameServers {
+/** Creates the client. `overrideServers` returns DNS servers as `IP[:PORT]`, to use instead of the system's. */
+export function createDnsClient(overrideServers?: () => readonly string[], file = SERVERS_FILE): DnsClient {
   let resolver: Resolver | null = null;
-  let made = "";
+  let resolverVersion = "";
 
   function current(): Resolver {
     const version = versionOf(file);
-    if (resolver !== null && version === made) return resolver;
-    made = version;
-    resolver = new Resolver({ timeout: SERVER_MS, tries: SERVER_TRIES });
-    if (others !== undefined) resolver.setServers(others());
+    if (resolver !== null && version === resolverVersion) return resolver;
+    resolverVersion = version;
+    resolver = new Resolver({ timeout: QUERY_TIMEOUT_MS, tries: SERVER_TRIES });
+    if (overrideServers !== undefined) resolver.setServers(overrideServers());
     return resolver;
   }
 
   return {
-    async query(question) {
-      let asked: Resolver | null = null;
+    async query(query) {
+      let usedResolver: Resolver | null = null;
       try {
-        asked = current();
-        return await question(asked);
+        usedResolver = current();
+        return await query(usedResolver);
       } catch (error) {
-        if (!ANSWERS.has(osErrorName(error)) && resolver === asked) resolver = null;
+        if (!NEGATIVE_RESPONSES.has(osErrorName(error)) && resolver === usedResolver) resolver = null;
         return [];
       }
     },

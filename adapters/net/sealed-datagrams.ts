@@ -6,27 +6,27 @@ import type { Event } from "../../kernel/event.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { BoundedMap } from "../bounded-map.ts";
 import { plainBytes } from "../plain-bytes.ts";
-import type { Datagrams } from "../port.ts";
+import type { DatagramPort } from "../port.ts";
 import type { Keyring } from "../trust/keyring.ts";
 import { createSealer, isSealed } from "../trust/seal.ts";
 
 /** Minimum interval between two reports of undecryptable datagrams from the same address. */
-const REPORT_MS = 1_000;
+const REPORT_INTERVAL_MS = 1_000;
 const ADDRESSES_MAX = 10_000;
 
-export type SealedDatagrams = Datagrams & {
+export type SealedDatagrams = DatagramPort & {
   /** Converts a received datagram to a kernel event. Returns null if there is nothing to report. */
   receive(from: Address, bytes: Uint8Array): Event | null;
 };
 
-export function createSealedDatagrams(keyring: Keyring, port: Datagrams): SealedDatagrams {
+export function createSealedDatagrams(keyring: Keyring, port: DatagramPort): SealedDatagrams {
   const keys = () => (keyring.now().mode === "open" ? [] : keyring.now().keys);
   const sealer = createSealer(keys);
   const reported = new BoundedMap<number>(ADDRESSES_MAX);
 
-  function unopened(from: Address): Event | null {
+  function reportUndecryptable(from: Address): Event | null {
     const now = performance.now();
-    if (now - (reported.get(from) ?? -Infinity) < REPORT_MS) return null;
+    if (now - (reported.get(from) ?? -Infinity) < REPORT_INTERVAL_MS) return null;
     reported.delete(from); // Reinserting makes the map evict the oldest report first.
     reported.set(from, now);
     return { kind: "datagram_unopened", from };
@@ -36,7 +36,7 @@ export function createSealedDatagrams(keyring: Keyring, port: Datagrams): Sealed
     receive(from, bytes) {
       if (!isSealed(bytes)) return { kind: "datagram", from, bytes };
       const opened = sealer.open(bytes);
-      if (opened === null) return unopened(from);
+      if (opened === null) return reportUndecryptable(from);
       return { kind: "datagram", from, bytes: plainBytes(opened.bytes), seal: opened.seal };
     },
     send(to, bytes, sealed = false) {

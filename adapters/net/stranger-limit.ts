@@ -5,53 +5,56 @@
  */
 import type { Socket } from "node:dgram";
 import type { Address } from "../../kernel/ids.ts";
-import { filterOf } from "./datagram-filter.ts";
+import { buildSourceFilter } from "./datagram-filter.ts";
 import { descriptorOf } from "./descriptor.ts";
 import { attachFilter, detachFilter, ErrnoError } from "../disk/libc.ts";
 
-const STRANGERS_MAX = 2_000; // Per window. Even a large cluster that lists us by mistake sends fewer.
+const UNLISTED_DATAGRAMS_MAX = 2_000; // Per window. Even a large cluster that lists us by mistake sends fewer.
 const WINDOW_MS = 1_000;
 
-export type StrangerLimit = {
+export type DatagramRateLimiter = {
   /** Counts a received datagram. */
   onDatagram(from: Address): void;
   close(): void;
 };
 
 /** Starts rate-limiting `socket`. `peers` returns the addresses that are exempt. */
-export function limitStrangers(socket: Socket, peers: () => ReadonlySet<Address>): StrangerLimit {
+export function limitUnlistedDatagrams(
+  socket: Socket,
+  peers: () => ReadonlySet<Address>,
+): DatagramRateLimiter {
   let count = 0;
   let isFiltered = false;
-  let end: NodeJS.Timeout | undefined;
+  let windowTimer: NodeJS.Timeout | undefined;
 
-  function filter(): void {
+  function installFilter(): void {
     const fd = descriptorOf(socket);
-    const program = filterOf(peers());
-    if (fd !== null && program !== null) isFiltered = isDone(() => attachFilter(fd, program));
+    const program = buildSourceFilter(peers());
+    if (fd !== null && program !== null) isFiltered = trySystemCall(() => attachFilter(fd, program));
   }
-  function wait(): void {
-    end = setTimeout(begin, WINDOW_MS).unref();
+  function scheduleWindowEnd(): void {
+    windowTimer = setTimeout(resetWindow, WINDOW_MS).unref();
   }
-  function begin(): void {
+  function resetWindow(): void {
     count = 0;
     const fd = descriptorOf(socket);
-    if (isFiltered && fd !== null) isFiltered = !isDone(() => detachFilter(fd));
-    if (isFiltered) wait(); // Retry on a timer, since no unlisted datagram can start the next window.
+    if (isFiltered && fd !== null) isFiltered = !trySystemCall(() => detachFilter(fd));
+    if (isFiltered) scheduleWindowEnd(); // Retry on a timer, since no unlisted datagram can start the next window.
   }
 
   return {
     onDatagram(from) {
       if (peers().has(from)) return;
       count += 1;
-      if (count === 1) wait();
-      if (count === STRANGERS_MAX) filter();
+      if (count === 1) scheduleWindowEnd();
+      if (count === UNLISTED_DATAGRAMS_MAX) installFilter();
     },
-    close: () => clearTimeout(end),
+    close: () => clearTimeout(windowTimer),
   };
 }
 
 /** Returns false if the system call fails, for example with ENOMEM. Without a filter, we simply read all datagrams. */
-function isDone(call: () => void): boolean {
+function trySystemCall(call: () => void): boolean {
   try {
     call();
     return true;

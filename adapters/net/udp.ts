@@ -9,17 +9,17 @@ import { isIPv4 } from "node:net";
 import type { Address } from "../../kernel/ids.ts";
 import { formatAddress, isIPv6, splitAddress } from "./address.ts";
 import { plainBytes } from "../plain-bytes.ts";
-import type { Datagrams } from "../port.ts";
-import { limitStrangers } from "./stranger-limit.ts";
+import type { DatagramPort } from "../port.ts";
+import { limitUnlistedDatagrams } from "./stranger-limit.ts";
 
 /**
  * The requested receive buffer, sized for a burst of a few thousand packets during one kernel step. Linux caps it at
  * `net.core.rmem_max`, usually 208 KiB or about two hundred packets.
  */
 const RECEIVE_BUFFER_BYTES = 4 * 1024 * 1024;
-const ALONE_FILE = "/proc/sys/net/ipv6/bindv6only";
+const BINDV6ONLY_FILE = "/proc/sys/net/ipv6/bindv6only";
 
-export type UdpPort = Datagrams & {
+export type UdpPort = DatagramPort & {
   readonly address: Address;
   /** Returns the number of datagrams that could not be sent. They are not retried, because gossip repeats itself. */
   refusedCount(): number;
@@ -39,7 +39,7 @@ export type UdpOptions = {
 
 /** Binds, or rejects with the operating system's error (EADDRINUSE, EACCES, ...). As with TCP, `::` includes IPv4. */
 export async function openUdp(options: UdpOptions): Promise<UdpPort> {
-  if (options.host !== "::" || !(options.isIPv6Only ?? isVersion6Alone())) return openSocket(options);
+  if (options.host !== "::" || !(options.isIPv6Only ?? systemIsIPv6Only())) return openSocket(options);
   const six = await openSocket(options);
   const { port } = splitAddress(six.address);
   const four = await openSocket({ ...options, host: "0.0.0.0", port }).catch(async (error: unknown) => {
@@ -58,25 +58,25 @@ export async function openUdp(options: UdpOptions): Promise<UdpPort> {
   };
 }
 
-function isVersion6Alone(): boolean {
+function systemIsIPv6Only(): boolean {
   try {
-    return readFileSync(ALONE_FILE, "latin1").trim() === "1";
+    return readFileSync(BINDV6ONLY_FILE, "latin1").trim() === "1";
   } catch {
     return false;
   }
 }
 
 async function openSocket(options: UdpOptions): Promise<UdpPort> {
-  const isVersion6 = isIPv6(options.host);
+  const isIPv6Socket = isIPv6(options.host);
   const socket: Socket = createSocket({
-    type: isVersion6 ? "udp6" : "udp4",
-    ipv6Only: isVersion6 && options.isIPv6Only === true,
+    type: isIPv6Socket ? "udp6" : "udp4",
+    ipv6Only: isIPv6Socket && options.isIPv6Only === true,
   });
-  let refused = 0;
-  const strangers = options.peers === undefined ? null : limitStrangers(socket, options.peers);
+  let sendFailures = 0;
+  const rateLimiter = options.peers === undefined ? null : limitUnlistedDatagrams(socket, options.peers);
   socket.on("message", (bytes, { address, port }) => {
     const from = formatAddress(address, port);
-    strangers?.onDatagram(from);
+    rateLimiter?.onDatagram(from);
     options.receive(from, plainBytes(bytes));
   });
   const bound = once(socket, "listening");
@@ -84,7 +84,7 @@ async function openSocket(options: UdpOptions): Promise<UdpPort> {
   await bound;
   // After binding, an error concerns a single datagram (such as an unreachable network), not the socket.
   socket.on("error", () => {
-    refused += 1;
+    sendFailures += 1;
   });
   try {
     socket.setRecvBufferSize(RECEIVE_BUFFER_BYTES);
@@ -94,21 +94,21 @@ async function openSocket(options: UdpOptions): Promise<UdpPort> {
   const own = socket.address();
   return {
     address: formatAddress(own.address, own.port),
-    refusedCount: () => refused,
+    refusedCount: () => sendFailures,
     send(to, bytes) {
       const { host, port } = splitAddress(to);
       // A dual-stack IPv6 socket reaches IPv4 hosts through their IPv4-mapped addresses.
-      const target = isVersion6 && isIPv4(host) ? `::ffff:${host}` : host;
+      const target = isIPv6Socket && isIPv4(host) ? `::ffff:${host}` : host;
       try {
         socket.send(bytes, port, target, (error) => {
-          if (error !== null) refused += 1;
+          if (error !== null) sendFailures += 1;
         });
       } catch {
-        refused += 1; // Node throws for port 0, which a received datagram may have as its source.
+        sendFailures += 1; // Node throws for port 0, which a received datagram may have as its source.
       }
     },
     close() {
-      strangers?.close();
+      rateLimiter?.close();
       return new Promise((done) => socket.close(() => done()));
     },
   };

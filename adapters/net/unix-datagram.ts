@@ -19,8 +19,8 @@ const sendtoC = libc.func(
  *
  * @param path  the socket's path, or `@` followed by the name of an abstract socket
  */
-export function sendToPath(path: string, text: string): boolean {
-  const address = addressOf(path);
+export function sendUnixDatagram(path: string, text: string): boolean {
+  const address = unixSocketAddress(path);
   if (address === null) return false;
   const fd = Number(socketC(AF_UNIX, SOCK_DGRAM_CLOEXEC, 0));
   if (fd < 0) return false;
@@ -31,7 +31,7 @@ export function sendToPath(path: string, text: string): boolean {
 }
 
 /** Builds a `struct sockaddr_un` (see unix(7)). Returns null if the path is invalid. */
-export function addressOf(path: string): Buffer | null {
+export function unixSocketAddress(path: string): Buffer | null {
   const name = Buffer.from(path.replace(/^@/, "\0"));
   if (!/^[/@]./.test(path) || name.length > PATH_BYTES_MAX) return null;
   return Buffer.concat([new Uint8Array(new Uint16Array([AF_UNIX]).buffer), name]);

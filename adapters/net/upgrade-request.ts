@@ -12,7 +12,7 @@ import type { IncomingMessage } from "node:http";
 const OWN_ORIGIN = /^https?:\/\/[^/]+\/$/;
 
 /** Returns the HTTP status with which to reject the upgrade, or null to accept it. */
-export function refuseUpgrade(request: IncomingMessage): string | null {
+export function upgradeRejectionOf(request: IncomingMessage): string | null {
   if (request.url !== "/") return "404 Not Found";
   const { origin } = request.headers;
   // The `ws` library also accepts protocol version 8, whose frames 0.6.12 does not understand.

@@ -11,40 +11,48 @@ import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 import { WebSocket, WebSocketServer } from "ws";
 import type { CloseReason, ConnSide } from "../../kernel/event.ts";
-import { answerTo, FEATURES_HEADER, printOffer } from "../../kernel/features/offer.ts";
+import {
+  featuresResponseHeader,
+  FEATURES_HEADER,
+  formatFeaturesHeader,
+} from "../../kernel/features/offer.ts";
 import type { Features } from "../../kernel/features/feature.ts";
-import type { Proof } from "../../kernel/security.ts";
+import type { AuthProof } from "../../kernel/security.ts";
 import type { Address, ConnId } from "../../kernel/ids.ts";
-import { formatAddress, networkOf, plainHost, splitAddress } from "./address.ts";
-import { createAdmission } from "./admission.ts";
-import { takenOf } from "./descriptor.ts";
-import { dialSocket, FRAGMENTS_MAX, offerIn } from "./dial-socket.ts";
-import { BLOCKS_ANSWER_BYTES_MAX, FRAME_BYTES_MAX, LONG_ANSWER_BYTES_MAX } from "../../kernel/wire/limits.ts";
-import { gatherRecords } from "./gather-records.ts";
-import { createInbox } from "./inbox.ts";
-import { rawOf } from "./raw-socket.ts";
-import { endWith } from "./reply-and-close.ts";
-import { refuseUpgrade } from "./upgrade-request.ts";
+import { formatAddress, networkOf, unmapIPv4, splitAddress } from "./address.ts";
+import { createConnectionLimiter } from "./admission.ts";
+import { bytesSentOf } from "./descriptor.ts";
+import { dialSocket, FRAGMENTS_MAX, featureOfferOf } from "./dial-socket.ts";
+import {
+  BLOCKS_RESPONSE_BYTES_MAX,
+  FRAME_BYTES_MAX,
+  LONG_RESPONSE_BYTES_MAX,
+} from "../../kernel/wire/limits.ts";
+import { coalesceTlsRecords } from "./gather-records.ts";
+import { createMessageQueue } from "./inbox.ts";
+import { rawSocketOf } from "./raw-socket.ts";
+import { replyAndClose } from "./reply-and-close.ts";
+import { upgradeRejectionOf } from "./upgrade-request.ts";
 import { plainBytes } from "../plain-bytes.ts";
-import type { Links } from "../port.ts";
-import { isUnanswered } from "../trust/connect-tls.ts";
-import { type Dialler, hearKeys, isToRepeat, type Session } from "../trust/dialler.ts";
+import type { ConnectionPort } from "../port.ts";
+import { isHandshakeTimeout } from "../trust/connect-tls.ts";
+import { type Dialler, learnClusterKeys, shouldRetryRequest, type TlsSession } from "../trust/dialler.ts";
 
-const YOUNG_MS = 1_000; // A busy 0.6.12 client may need this long to register a new connection.
+const CLOSE_GRACE_MS = 1_000; // A busy 0.6.12 client may need this long to register a new connection.
 const PING_MS = 1_000; // Version 0.6.12 drops a connection after 5 s of silence.
-const SILENCE_MS = 5_000; // We drop silent connections after the same time as 0.6.12.
-const HANDSHAKE_MS = 3_000; // Allows for two retransmissions of a lost SYN.
+const SILENCE_TIMEOUT_MS = 5_000; // We drop silent connections after the same time as 0.6.12.
+const HANDSHAKE_TIMEOUT_MS = 3_000; // Allows for two retransmissions of a lost SYN.
 const SEND_QUEUE_BYTES = 512 * 1024; // With more queued than this, we stop reading new requests.
 const SEND_QUEUE_FRAMES = 64; // A separate limit, because each frame has a memory overhead.
-const HEAD_BYTES = 1_024; // Upper bound on the headers that precede the blocks in a response.
+const RESPONSE_HEADER_BYTES = 1_024; // Upper bound on the headers that precede the blocks in a response.
 const CONNECTIONS_MAX = 1_000; // The same connection limit as in 0.6.12.
-const SHARES = 8; // It takes this many addresses to use up all connection slots.
-const SHARE_MIN = 32; // The per-address limit never drops below this.
+const ADDRESS_SHARES = 8; // It takes this many addresses to use up all connection slots.
+const PER_ADDRESS_MIN = 32; // The per-address limit never drops below this.
 const CONTROL_HEAD_BYTES = 6; // Header size of a masked ping or pong frame.
-const UNENDED_BYTES = 64 * 1024; // Partial-message allowance per connection: two blocks.
-const UNENDED_BYTES_MAX = 16 * 1024 * 1024; // Shared limit for partial messages beyond that allowance.
+const PARTIAL_ALLOWANCE_BYTES = 64 * 1024; // Partial-message allowance per connection: two blocks.
+const PARTIAL_BYTES_MAX = 16 * 1024 * 1024; // Shared limit for partial messages beyond that allowance.
 const INDEX_BYTES_MAX = 160 * 1024 * 1024; // Shared limit when an index is expected: 1.5 times the largest message.
-const INDEX_MS = 90_000; // After this time, no download still waits for a requested index.
+const INDEX_WAIT_MS = 90_000; // After this time, no download still waits for a requested index.
 
 export type LinkEvents = {
   /**
@@ -58,7 +66,7 @@ export type LinkEvents = {
     address: Address,
     side: ConnSide,
     offer: string | undefined,
-    proof: Proof | null,
+    proof: AuthProof | null,
   ) => void;
   /** Called periodically while a large message is still being received. */
   readonly arriving?: (conn: ConnId) => void;
@@ -66,19 +74,19 @@ export type LinkEvents = {
   readonly closed: (conn: ConnId, why: CloseReason) => void;
 };
 
-export type WebSocketLinks = Links & {
+export type WebSocketLinks = ConnectionPort & {
   /**
    * Accepts an HTTP upgrade of the path `/`. Any request that is not one of our WebSockets gets an HTTP error.
    *
-   * @param heard  called when the remote side sends its first message
+   * @param onFirstMessage  called when the remote side sends its first message
    * @param proof  the remote side's authentication, already verified
    */
   upgrade(
     request: IncomingMessage,
     socket: Duplex,
     head: Buffer,
-    heard: () => void,
-    proof?: Proof | null,
+    onFirstMessage: () => void,
+    proof?: AuthProof | null,
   ): void;
   /**
    * Returns how long to wait before closing connections. A 0.6.12 client crashes if it is disconnected right after the
@@ -101,11 +109,11 @@ export type LinkOptions = {
   /** Opens TLS sessions. If absent, all connections are in plaintext. */
   readonly dialler?: Dialler;
   /** Returns extra headers for the upgrade response to a client with this proof. */
-  readonly headersFor?: (proof: Proof | null) => Readonly<Record<string, string>>;
+  readonly headersFor?: (proof: AuthProof | null) => Readonly<Record<string, string>>;
   readonly events: LinkEvents;
 };
 
-type Link = {
+type WebSocketConnection = {
   readonly socket: WebSocket;
   /** The stream under the WebSocket, once connected. We cork it so that each event loop iteration makes one write. */
   wire: Duplex | null;
@@ -114,7 +122,7 @@ type Link = {
   corked: boolean;
   /** Number of frames that are queued for sending. */
   unsent: number;
-  /** Queued bytes that do not count towards the send queue limit (see `uncountedOf`). */
+  /** Queued bytes that do not count towards the send queue limit (see `exemptBytesOf`). */
   exemptBytes: number;
   readonly conn: ConnId;
   /** The remote host. Incoming IPv6 addresses are grouped by /64 prefix, since one machine may own the whole prefix. */
@@ -125,7 +133,7 @@ type Link = {
   /** Bytes received of the current, incomplete message, not counting pings and pongs. */
   partialBytes: number;
   /** The shared memory budget that this connection's partial message is charged to. */
-  budget: Share;
+  budget: MemoryBudget;
   /**
    * A large message is expected until this time. Infinite for outgoing connections, on which messages are responses.
    */
@@ -133,12 +141,12 @@ type Link = {
   why: CloseReason;
 };
 
-type Share = { bytes: number; readonly bytesMax: number };
+type MemoryBudget = { bytes: number; readonly bytesMax: number };
 
 export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   const { events, dialler, localHost } = options;
   const localAddress = localHost === "0.0.0.0" || localHost === "::" ? undefined : localHost;
-  const links = new Map<ConnId, Link>();
+  const links = new Map<ConnId, WebSocketConnection>();
   const acceptor = new WebSocketServer({
     noServer: true,
     clientTracking: false,
@@ -148,73 +156,80 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     autoPong: false,
     handleProtocols: () => false,
   });
-  const own = printOffer(options.features);
-  const proofs = new WeakMap<IncomingMessage, Proof>();
+  const ownOffer = formatFeaturesHeader(options.features);
+  const proofs = new WeakMap<IncomingMessage, AuthProof>();
   acceptor.on("headers", (headers, request) => {
-    const answer = answerTo(offerIn(request), own);
-    if (answer !== null) headers.push(`${FEATURES_HEADER}: ${answer}`);
+    const response = featuresResponseHeader(featureOfferOf(request), ownOffer);
+    if (response !== null) headers.push(`${FEATURES_HEADER}: ${response}`);
     const more = options.headersFor?.(proofs.get(request) ?? null) ?? {};
     for (const [name, value] of Object.entries(more)) headers.push(`${name}: ${value}`);
   });
   const connectionsMax = options.connectionsMax ?? CONNECTIONS_MAX;
-  const admission = createAdmission({
+  const limiter = createConnectionLimiter({
     connectionsMax,
-    perAddressMax: Math.max(Math.ceil(connectionsMax / SHARES), SHARE_MIN),
+    perAddressMax: Math.max(Math.ceil(connectionsMax / ADDRESS_SHARES), PER_ADDRESS_MIN),
     isPeer: options.isPeer,
   });
   let accepted = 0;
   /** When we last accepted a connection from a client that offers no features, as 0.6.12 does. */
-  let plainAt = Number.NEGATIVE_INFINITY;
+  let lastLegacyAcceptAt = Number.NEGATIVE_INFINITY;
 
-  const beat = setInterval(() => {
+  const pingTimer = setInterval(() => {
     const now = performance.now();
     for (const link of links.values()) {
       if (link.socket.readyState !== WebSocket.OPEN) continue;
-      if (link.partialBytes > UNENDED_BYTES && now - link.lastSeenAt < PING_MS) events.arriving?.(link.conn);
+      if (link.partialBytes > PARTIAL_ALLOWANCE_BYTES && now - link.lastSeenAt < PING_MS)
+        events.arriving?.(link.conn);
       // The delay is ours, so the peer does not count as silent.
-      if (inbox.has(link) && isReady(link)) link.lastSeenAt = now;
-      const taken = link.raw === null ? 0 : takenOf(link.raw);
+      if (messageQueue.has(link) && isReady(link)) link.lastSeenAt = now;
+      const sentBytes = link.raw === null ? 0 : bytesSentOf(link.raw);
       // We have paused reading, but the peer is reading and so is alive.
-      if (link.socket.isPaused && taken > link.sentBytes) link.lastSeenAt = now;
-      link.sentBytes = taken;
-      if (now - link.lastSeenAt > SILENCE_MS) {
-        end(link, "silent");
+      if (link.socket.isPaused && sentBytes > link.sentBytes) link.lastSeenAt = now;
+      link.sentBytes = sentBytes;
+      if (now - link.lastSeenAt > SILENCE_TIMEOUT_MS) {
+        terminate(link, "silent");
       } else {
         link.socket.ping();
       }
     }
   }, PING_MS);
-  beat.unref();
+  pingTimer.unref();
 
   /** Returns true if the connection's send queue is within the given fraction of its limits. */
-  function isShort({ socket, unsent, exemptBytes: uncounted }: Link, part: number): boolean {
-    return socket.bufferedAmount - uncounted <= SEND_QUEUE_BYTES * part && unsent <= SEND_QUEUE_FRAMES * part;
+  function isSendQueueWithin(
+    { socket, unsent, exemptBytes }: WebSocketConnection,
+    fraction: number,
+  ): boolean {
+    return (
+      socket.bufferedAmount - exemptBytes <= SEND_QUEUE_BYTES * fraction &&
+      unsent <= SEND_QUEUE_FRAMES * fraction
+    );
   }
 
   /** Returns true if a response may be queued. A paused connection must first drain to half the limit. */
-  function isReady(link: Link): boolean {
-    return isShort(link, link.socket.isPaused ? 1 / 2 : 1);
+  function isReady(link: WebSocketConnection): boolean {
+    return isSendQueueWithin(link, link.socket.isPaused ? 1 / 2 : 1);
   }
 
   /** Queues requests under backpressure, because they take less memory than their responses would. */
-  const inbox = createInbox<Link>({
+  const messageQueue = createMessageQueue<WebSocketConnection>({
     process: ({ conn }, message) => events.frame(conn, plainBytes(message)),
     isReady,
-    onEmpty: readOn,
-    onOverflow: (link) => end(link, "broken"),
+    onEmpty: resumeReading,
+    onOverflow: (link) => terminate(link, "broken"),
   });
-  function readOn(link: Link): void {
+  function resumeReading(link: WebSocketConnection): void {
     const { socket } = link;
-    if (socket.isPaused && !inbox.has(link) && isReady(link)) socket.resume();
+    if (socket.isPaused && !messageQueue.has(link) && isReady(link)) socket.resume();
   }
 
   /**
    * Closes a connection at once and drops its queued messages. A paused socket is resumed, or it would never emit
    * `close`.
    */
-  function end(link: Link, why: CloseReason): void {
+  function terminate(link: WebSocketConnection, why: CloseReason): void {
     link.why = why;
-    inbox.drop(link);
+    messageQueue.drop(link);
     const { socket, raw } = link;
     if (socket.isPaused) socket.resume();
     // Send a TCP reset. After a normal close, unread responses would stay in kernel memory for minutes.
@@ -222,8 +237,8 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     socket.terminate();
   }
 
-  let corked: Link[] = [];
-  function cork(link: Link): void {
+  let corked: WebSocketConnection[] = [];
+  function cork(link: WebSocketConnection): void {
     if (link.corked || link.wire === null) return;
     link.corked = true;
     link.wire.cork();
@@ -239,13 +254,13 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   }
 
   // Budgets for partial messages beyond the per-connection allowance. Unsolicited messages get the small one.
-  const short: Share = { bytes: 0, bytesMax: UNENDED_BYTES_MAX };
-  const long: Share = { bytes: 0, bytesMax: INDEX_BYTES_MAX };
-  function countUnended(link: Link, bytes: number): void {
-    const beyond = (): number => Math.max(0, link.partialBytes - UNENDED_BYTES);
+  const unsolicitedBudget: MemoryBudget = { bytes: 0, bytesMax: PARTIAL_BYTES_MAX };
+  const indexBudget: MemoryBudget = { bytes: 0, bytesMax: INDEX_BYTES_MAX };
+  function setPartialBytes(link: WebSocketConnection, bytes: number): void {
+    const beyond = (): number => Math.max(0, link.partialBytes - PARTIAL_ALLOWANCE_BYTES);
     link.budget.bytes -= beyond();
     link.partialBytes = Math.max(0, bytes);
-    link.budget = link.expectLargeUntil > link.lastSeenAt ? long : short;
+    link.budget = link.expectLargeUntil > link.lastSeenAt ? indexBudget : unsolicitedBudget;
     link.budget.bytes += beyond();
   }
 
@@ -253,27 +268,27 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
    * Watches the raw stream. Any byte counts as a sign of life, because a large message may take longer than the silence
    * timeout.
    */
-  function listen(link: Link, wire: Duplex): void {
+  function listen(link: WebSocketConnection, wire: Duplex): void {
     link.wire = wire;
-    link.raw = rawOf(wire);
-    if (wire instanceof TLSSocket) gatherRecords(wire);
+    link.raw = rawSocketOf(wire);
+    if (wire instanceof TLSSocket) coalesceTlsRecords(wire);
     // Count the bytes before `ws` parses them, so that a message which they complete resets the counter.
     wire.prependListener("data", (bytes: Buffer) => {
       link.lastSeenAt = performance.now();
-      countUnended(link, link.partialBytes + bytes.length);
+      setPartialBytes(link, link.partialBytes + bytes.length);
       if (link.budget.bytes <= link.budget.bytesMax) return;
-      countUnended(link, 0); // Release the budget now: `close` comes later, and others must not be dropped meanwhile.
-      end(link, "broken");
+      setPartialBytes(link, 0); // Release the budget now: `close` comes later, and others must not be dropped meanwhile.
+      terminate(link, "broken");
     });
   }
 
-  function take(
-    { conn, host }: Pick<Link, "conn" | "host">,
+  function register(
+    { conn, host }: Pick<WebSocketConnection, "conn" | "host">,
     socket: WebSocket,
     why: CloseReason,
-    longUntil: number,
-  ): Link {
-    const link: Link = {
+    expectLargeUntil: number,
+  ): WebSocketConnection {
+    const link: WebSocketConnection = {
       socket,
       wire: null,
       raw: null,
@@ -285,68 +300,70 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       lastSeenAt: performance.now(),
       sentBytes: 0,
       partialBytes: 0,
-      budget: short,
-      expectLargeUntil: longUntil,
+      budget: unsolicitedBudget,
+      expectLargeUntil,
       why,
     };
     links.set(conn, link);
-    const control = (data: Buffer) => countUnended(link, link.partialBytes - data.length - CONTROL_HEAD_BYTES);
+    const control = (data: Buffer) =>
+      setPartialBytes(link, link.partialBytes - data.length - CONTROL_HEAD_BYTES);
     socket.on("ping", control);
     socket.on("ping", createPonger(socket));
     socket.on("pong", control);
     socket.on("message", (data, isBinary) => {
-      countUnended(link, 0);
+      setPartialBytes(link, 0);
       // Our protocol has no text frames. Ignore them, as 0.6.12 does.
       if (!isBinary || !Buffer.isBuffer(data)) return;
-      inbox.put(link, data);
-      if (inbox.has(link)) socket.pause();
+      messageQueue.put(link, data);
+      if (messageQueue.has(link)) socket.pause();
     });
     socket.on("error", (error) => {
       if (link.why === "closed") link.why = "broken";
-      if (isUnanswered(error)) link.why = "silent";
+      if (isHandshakeTimeout(error)) link.why = "silent";
     });
     socket.on("close", () => {
-      countUnended(link, 0);
+      setPartialBytes(link, 0);
       if (links.get(conn) !== link) return; // This socket has been replaced by a retry over TLS.
       links.delete(conn);
-      inbox.finish(link, () => events.closed(conn, link.why));
+      messageQueue.finish(link, () => events.closed(conn, link.why));
     });
     return link;
   }
 
   function dial(conn: ConnId, address: Address, tls: boolean): void {
     let offer: string | undefined;
-    let proved: Proof | null = null;
+    let proved: AuthProof | null = null;
     let deadline: NodeJS.Timeout | undefined;
-    const open = async (opener: Dialler): Promise<Session> => {
+    const open = async (opener: Dialler): Promise<TlsSession> => {
       const session = await opener.open(address, localAddress);
       proved = session.proved;
-      begin();
+      startHandshakeTimer();
       return session;
     };
     const session = tls && dialler !== undefined ? () => open(dialler) : null;
-    const socket = dialSocket({ address, localAddress, offer: own, remoteOffer: () => offer, session });
+    const socket = dialSocket({ address, localAddress, offer: ownOffer, remoteOffer: () => offer, session });
     if (socket === null) {
       setImmediate(() => events.closed(conn, "refused"));
       return;
     }
-    const link = take({ conn, host: splitAddress(address).host }, socket, "refused", Infinity);
+    const link = register({ conn, host: splitAddress(address).host }, socket, "refused", Infinity);
     // This timeout covers the whole handshake. The timeout of `ws` would restart with every byte received.
-    const begin = (): void => {
+    const startHandshakeTimer = (): void => {
       if (socket.readyState === WebSocket.CONNECTING)
-        deadline = setTimeout(() => end(link, "silent"), HANDSHAKE_MS);
+        deadline = setTimeout(() => terminate(link, "silent"), HANDSHAKE_TIMEOUT_MS);
     };
-    if (session === null) begin();
+    if (session === null) startHandshakeTimer();
     socket.on("close", () => clearTimeout(deadline));
     socket.on("unexpected-response", (_, { statusCode }) => {
-      if (dialler !== undefined && isToRepeat(dialler, address, statusCode, tls)) dial(conn, address, true);
-      end(link, "refused");
+      if (dialler !== undefined && shouldRetryRequest(dialler, address, statusCode, tls))
+        dial(conn, address, true);
+      terminate(link, "refused");
     });
     let wire: Duplex | null = null;
     socket.on("upgrade", (response) => {
       wire = response.socket;
-      offer = offerIn(response);
-      if (session !== null) hearKeys(dialler, address, response);
+      offer = featureOfferOf(response);
+      if (session !== null) learnClusterKeys(dialler, address, response);
     });
     socket.on("open", () => {
       clearTimeout(deadline);
@@ -361,60 +378,61 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     dial(conn, address, tls = false) {
       dial(conn, address, dialler?.wantsTls(address, tls) === true);
     },
-    send(conn, bytes, sent, asksIndex) {
+    send(conn, bytes, sent, requestsIndex) {
       const link = links.get(conn);
       if (link === undefined || link.socket.readyState !== WebSocket.OPEN) return;
       const { socket } = link;
-      if (asksIndex === true) link.expectLargeUntil = Math.max(link.expectLargeUntil, performance.now() + INDEX_MS);
+      if (requestsIndex === true)
+        link.expectLargeUntil = Math.max(link.expectLargeUntil, performance.now() + INDEX_WAIT_MS);
       cork(link);
-      const uncounted = uncountedOf(bytes.length);
+      const exemptBytes = exemptBytesOf(bytes.length);
       link.unsent += 1;
-      link.exemptBytes += uncounted;
+      link.exemptBytes += exemptBytes;
       socket.send(bytes, { binary: true, compress: false, fin: true }, (failure) => {
         link.unsent -= 1;
-        link.exemptBytes -= uncounted;
-        readOn(link);
-        inbox.resume();
+        link.exemptBytes -= exemptBytes;
+        resumeReading(link);
+        messageQueue.resume();
         if (failure === undefined || failure === null) sent?.();
       });
-      if (!socket.isPaused && !isShort(link, 1)) socket.pause();
+      if (!socket.isPaused && !isSendQueueWithin(link, 1)) socket.pause();
     },
     close(conn) {
       const link = links.get(conn);
       if (link === undefined) return;
-      end(link, "asked"); // Skip the closing handshake, because 0.6.12 never echoes a close frame.
+      terminate(link, "asked"); // Skip the closing handshake, because 0.6.12 never echoes a close frame.
     },
-    upgrade(request, socket, head, heard, proof = null) {
+    upgrade(request, socket, head, onFirstMessage, proof = null) {
       if (socket.destroyed) return;
-      const foreign = refuseUpgrade(request);
-      const guest = foreign === null ? admission.acquire(plainHost(request.socket.remoteAddress ?? "")) : null;
-      if (guest === null) {
-        const refusal = foreign ?? "503 Service Unavailable";
-        endWith(socket, `HTTP/1.1 ${refusal}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`);
+      const rejection = upgradeRejectionOf(request);
+      const slot = rejection === null ? limiter.acquire(unmapIPv4(request.socket.remoteAddress ?? "")) : null;
+      if (slot === null) {
+        const refusal = rejection ?? "503 Service Unavailable";
+        replyAndClose(socket, `HTTP/1.1 ${refusal}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`);
         return;
       }
-      socket.once("close", () => guest.release());
+      socket.once("close", () => slot.release());
       if (proof !== null) proofs.set(request, proof);
       acceptor.handleUpgrade(request, socket, head, (upgraded) => {
         accepted += 1;
         const conn = (accepted * 2) as ConnId;
         const { remoteAddress = "0.0.0.0", remotePort = 0 } = request.socket;
-        const link = take({ conn, host: networkOf(plainHost(remoteAddress)) }, upgraded, "closed", 0);
+        const link = register({ conn, host: networkOf(unmapIPv4(remoteAddress)) }, upgraded, "closed", 0);
         listen(link, socket);
-        guest.markIdle(() => end(link, "broken"));
+        slot.markIdle(() => terminate(link, "broken"));
         upgraded.once("message", () => {
-          guest.markBusy();
-          heard();
+          slot.markBusy();
+          onFirstMessage();
         });
-        const offer = offerIn(request);
-        if (offer === undefined) plainAt = link.lastSeenAt;
+        const offer = featureOfferOf(request);
+        if (offer === undefined) lastLegacyAcceptAt = link.lastSeenAt;
         events.open(conn, formatAddress(remoteAddress, remotePort), "accepted", offer, proof);
       });
     },
-    closeGraceMs: () => Math.max(0, plainAt + YOUNG_MS - performance.now()),
+    closeGraceMs: () => Math.max(0, lastLegacyAcceptAt + CLOSE_GRACE_MS - performance.now()),
     closeAll() {
-      clearInterval(beat);
-      for (const link of links.values()) end(link, "asked");
+      clearInterval(pingTimer);
+      for (const link of links.values()) terminate(link, "asked");
     },
     count: () => links.size,
   };
@@ -425,10 +443,11 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
  * a normal response, so we keep reading requests while two are in flight; otherwise the link would sit idle after each.
  * The kernel's flow control limits their memory.
  */
-function uncountedOf(bytes: number): number {
-  const isLongAnswer =
-    bytes > BLOCKS_ANSWER_BYTES_MAX + HEAD_BYTES && bytes <= LONG_ANSWER_BYTES_MAX + HEAD_BYTES;
-  return isLongAnswer ? bytes + HEAD_BYTES - BLOCKS_ANSWER_BYTES_MAX : 0;
+function exemptBytesOf(bytes: number): number {
+  const isLargeResponse =
+    bytes > BLOCKS_RESPONSE_BYTES_MAX + RESPONSE_HEADER_BYTES &&
+    bytes <= LONG_RESPONSE_BYTES_MAX + RESPONSE_HEADER_BYTES;
+  return isLargeResponse ? bytes + RESPONSE_HEADER_BYTES - BLOCKS_RESPONSE_BYTES_MAX : 0;
 }
 
 /**

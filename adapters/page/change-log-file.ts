@@ -5,11 +5,17 @@
  *
  * Write errors are ignored: the log is not essential, and it stays available in memory.
  */
-import { appendOwn, readOwn, replaceOwn } from "../disk/database-file.ts";
-import { type Change, CHANGES_MAX, createChangeLog, type ChangeLog, parseChange } from "./change-log.ts";
+import { appendDatabaseFile, readDatabaseFile, replaceDatabaseFile } from "../disk/database-file.ts";
+import {
+  type ChangeLogEntry,
+  CHANGES_MAX,
+  createChangeLog,
+  type ChangeLog,
+  parseChange,
+} from "./change-log.ts";
 
-const NAME = "changes.jsonl";
-const SAVE_MS = 10_000;
+const FILE_NAME = "changes.jsonl";
+const SAVE_INTERVAL_MS = 10_000;
 
 export type SavedChangeLog = ChangeLog & {
   /** Writes the changes that have not been saved yet. */
@@ -25,16 +31,16 @@ export function openChangeLog(db: string, wall: () => number): SavedChangeLog {
   let waiting = 0;
 
   async function write(): Promise<void> {
-    const fresh = changeLog.after(saved);
-    if (fresh.length === 0) return;
+    const unsaved = changeLog.after(saved);
+    if (unsaved.length === 0) return;
     const last = changeLog.last();
-    if (lines + fresh.length > 2 * CHANGES_MAX) {
+    if (lines + unsaved.length > 2 * CHANGES_MAX) {
       const all = changeLog.after(0);
-      await replaceOwn(db, NAME, linesOf(all));
+      await replaceDatabaseFile(db, FILE_NAME, serialiseChanges(all));
       lines = all.length;
     } else {
-      await appendOwn(db, NAME, linesOf(fresh));
-      lines += fresh.length;
+      await appendDatabaseFile(db, FILE_NAME, serialiseChanges(unsaved));
+      lines += unsaved.length;
     }
     saved = last;
   }
@@ -51,18 +57,18 @@ export function openChangeLog(db: string, wall: () => number): SavedChangeLog {
 
   setInterval(() => {
     if (waiting === 0) void save();
-  }, SAVE_MS).unref();
+  }, SAVE_INTERVAL_MS).unref();
   return { ...changeLog, save };
 }
 
 /** Starts each entry with a newline, so that a line torn by a crash does not corrupt the next entry. */
-function linesOf(changes: readonly Change[]): string {
+function serialiseChanges(changes: readonly ChangeLogEntry[]): string {
   return changes.map((change) => `\n${JSON.stringify(change)}`).join("");
 }
 
-function readChanges(db: string): readonly Change[] {
+function readChanges(db: string): readonly ChangeLogEntry[] {
   try {
-    const lines = readOwn(db, NAME).split("\n");
+    const lines = readDatabaseFile(db, FILE_NAME).split("\n");
     return lines.map(parseChange).filter((change) => change !== null);
   } catch {
     return []; // The file does not exist yet.

@@ -12,7 +12,7 @@ import type { Tracer } from "../port.ts";
 
 export const CHANGES_MAX = 10_000;
 
-export type Change = {
+export type ChangeLogEntry = {
   /** Sequence number, which increases by one and continues across restarts. */
   readonly number: number;
   /** When the change happened on this server, in milliseconds since the Unix epoch. */
@@ -37,12 +37,15 @@ export type Change = {
 
 export type ChangeLog = Tracer & {
   /** Returns the changes with a greater sequence number, oldest first. */
-  after(number: number): readonly Change[];
+  after(number: number): readonly ChangeLogEntry[];
   /** Returns the latest sequence number, or 0 if the log is empty. */
   last(): number;
 };
 
-type Arrival = { readonly image: string } & Pick<Change, "key" | "key_comment" | "client" | "peer">;
+type VersionOrigin = { readonly image: string } & Pick<
+  ChangeLogEntry,
+  "key" | "key_comment" | "client" | "peer"
+>;
 
 /**
  * Creates the change log.
@@ -51,19 +54,19 @@ type Arrival = { readonly image: string } & Pick<Change, "key" | "key_comment" |
  * @param wall  returns milliseconds since the Unix epoch
  */
 export function createChangeLog(
-  before: readonly Change[],
+  before: readonly ChangeLogEntry[],
   wall: () => number,
-  most = CHANGES_MAX,
+  maxEntries = CHANGES_MAX,
 ): ChangeLog {
-  let changes = before.slice(-most);
+  let changes = before.slice(-maxEntries);
   let last = changes.at(-1)?.number ?? 0;
   /** The origin of each version that is still being downloaded, by path. */
-  const arrivals = new BoundedMap<Arrival>(most);
+  const origins = new BoundedMap<VersionOrigin>(maxEntries);
 
   function add(
-    what: Change["what"],
+    what: ChangeLogEntry["what"],
     fields: TraceFields,
-    more: Omit<Arrival, "image"> & Pick<Change, "reason" | "fetched_bytes" | "linked_bytes">,
+    more: Omit<VersionOrigin, "image"> & Pick<ChangeLogEntry, "reason" | "fetched_bytes" | "linked_bytes">,
   ) {
     const path = String(fields["path"]);
     last += 1;
@@ -71,31 +74,31 @@ export function createChangeLog(
     const signed = typeof timestamp === "number" ? { signed: timestamp } : {};
     changes.push({ number: last, at: wall(), path, what, image: String(image), ...signed, ...more });
     // Trim only at twice the limit, to amortise the cost of the copy.
-    if (changes.length >= 2 * most) changes = changes.slice(-most);
+    if (changes.length >= 2 * maxEntries) changes = changes.slice(-maxEntries);
   }
 
-  function arrivalOf({ path, image }: TraceFields): Omit<Arrival, "image"> {
-    const { image: arrived, ...rest } = arrivals.get(String(path)) ?? { image: null };
+  function takeOrigin({ path, image }: TraceFields): Omit<VersionOrigin, "image"> {
+    const { image: arrived, ...rest } = origins.get(String(path)) ?? { image: null };
     if (arrived !== image) return {};
-    arrivals.delete(String(path));
+    origins.delete(String(path));
     return rest;
   }
 
   return {
-    trace(mark, fields) {
-      switch (mark) {
+    trace(event, fields) {
+      switch (event) {
         case "upload_accepted":
         case "upload_learnt":
-          arrivals.delete(String(fields["path"])); // Reinserting makes the map evict the oldest entry first.
-          return arrivals.set(String(fields["path"]), arrivedWith(fields));
+          origins.delete(String(fields["path"])); // Reinserting makes the map evict the oldest entry first.
+          return origins.set(String(fields["path"]), originFromTrace(fields));
         case "download_done":
           return add("stored", fields, {
-            ...arrivalOf(fields),
+            ...takeOrigin(fields),
             fetched_bytes: Number(fields["fetched_bytes"]),
             linked_bytes: Number(fields["linked_bytes"]),
           });
         case "download_aborted":
-          return add("given_up", fields, { ...arrivalOf(fields), reason: String(fields["reason"]) });
+          return add("given_up", fields, { ...takeOrigin(fields), reason: String(fields["reason"]) });
         case "image_removed":
           return add("removed", fields, {});
         default:
@@ -103,15 +106,15 @@ export function createChangeLog(
       }
     },
     after(number) {
-      const kept = changes.slice(-most);
-      const first = kept[0]?.number ?? 0;
-      return kept.slice(Math.max(0, number - first + 1));
+      const retained = changes.slice(-maxEntries);
+      const first = retained[0]?.number ?? 0;
+      return retained.slice(Math.max(0, number - first + 1));
     },
     last: () => last,
   };
 }
 
-function arrivedWith(fields: TraceFields): Arrival {
+function originFromTrace(fields: TraceFields): VersionOrigin {
   const { image, key, key_comment: comment, client, peer } = fields;
   return {
     image: String(image),
@@ -123,14 +126,14 @@ function arrivedWith(fields: TraceFields): Arrival {
 }
 
 /** Parses one line of the change log file. Returns null if the line is torn or invalid. */
-export function parseChange(line: string): Change | null {
+export function parseChange(line: string): ChangeLogEntry | null {
   try {
-    const change = JSON.parse(line) as Partial<Change> | null;
-    const isWhole =
+    const change = JSON.parse(line) as Partial<ChangeLogEntry> | null;
+    const isValid =
       Number.isSafeInteger(change?.number) &&
       Number.isFinite(change?.at) &&
       [change?.path, change?.what, change?.image].every((text) => typeof text === "string");
-    return isWhole ? (change as Change) : null;
+    return isValid ? (change as ChangeLogEntry) : null;
   } catch {
     return null;
   }

@@ -4,7 +4,7 @@
  * from listed peers, and only a few are cached.
  */
 import type { Address } from "../../kernel/ids.ts";
-import type { Pages } from "../port.ts";
+import type { HttpPort } from "../port.ts";
 
 export const LONG_PAGE_BYTES_MAX = 8 * 1024 * 1024;
 const CACHED_MAX = 4;
@@ -12,23 +12,23 @@ const CACHED_MAX = 4;
 const FRESH_MS = 5_000;
 const CACHED_MS = 30_000;
 
-export type LongPages = {
+export type PeerListingCache = {
   /** Returns the parsed page, `{ later: true }` while it is being fetched, or null if it is unavailable. */
   get(address: string, target: string): unknown;
 };
 
-type Cached = { text: string | null; at: number; isInFlight: boolean; timer: NodeJS.Timeout | null };
+type CachedPage = { text: string | null; at: number; isInFlight: boolean; timer: NodeJS.Timeout | null };
 
-export function createLongPages(options: {
-  readonly pages: Pages;
+export function createPeerListingCache(options: {
+  readonly pages: HttpPort;
   readonly isListed: (address: string) => boolean;
   readonly mono: () => number;
-}): LongPages {
-  const cached = new Map<string, Cached>();
-  const later = { later: true };
+}): PeerListingCache {
+  const cached = new Map<string, CachedPage>();
+  const pending = { later: true };
 
-  function ask(key: string, address: string, target: string): void {
-    const page: Cached = { text: null, at: 0, isInFlight: true, timer: null };
+  function fetchPage(key: string, address: string, target: string): void {
+    const page: CachedPage = { text: null, at: 0, isInFlight: true, timer: null };
     cached.set(key, page);
     options.pages.get(address as Address, target, (body) => {
       page.text = body === null ? null : Buffer.from(body).toString();
@@ -43,19 +43,19 @@ export function createLongPages(options: {
       if (!options.isListed(address)) return null;
       const key = `${address} ${target}`;
       const page = cached.get(key);
-      if (page?.isInFlight === true) return later;
+      if (page?.isInFlight === true) return pending;
       if (page !== undefined && options.mono() - page.at < FRESH_MS)
-        return page.text === null ? null : valueOf(page.text);
+        return page.text === null ? null : parseJson(page.text);
       // The cache is full. Its entries expire on their own.
-      if (page === undefined && cached.size >= CACHED_MAX) return later;
+      if (page === undefined && cached.size >= CACHED_MAX) return pending;
       if (page?.timer != null) clearTimeout(page.timer);
-      ask(key, address, target);
-      return later;
+      fetchPage(key, address, target);
+      return pending;
     },
   };
 }
 
-function valueOf(text: string): unknown {
+function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {

@@ -6,13 +6,13 @@
  * clients can put on this server and its peers.
  */
 import type { Address } from "../../kernel/ids.ts";
-import { pageOf } from "../../kernel/page.ts";
+import { parseJsonPage } from "../../kernel/page.ts";
 import { type PageResponse, printRelayResponse } from "../../kernel/relay.ts";
 import type { Result } from "../../kernel/result.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { RelayPlan } from "../../kernel/status.ts";
 import { startTimeout } from "../net/timeout.ts";
-import type { Pages } from "../port.ts";
+import type { HttpPort } from "../port.ts";
 import { jsonLine } from "../printable.ts";
 
 /** Maximum number of relayed requests in flight, in total and (below) per peer. */
@@ -43,9 +43,9 @@ export type StatusRelayOptions = {
     url: string,
   ) => Result<RelayPlan, keyof typeof STATUS_OF>;
   /** An HTTP client that has no credentials and never uses TLS. */
-  readonly anonymous: Pages;
+  readonly anonymous: HttpPort;
   /** An HTTP client that authenticates with the cluster key. */
-  readonly authenticated: Pages;
+  readonly authenticated: HttpPort;
   readonly ownAddress: () => Address;
 };
 
@@ -76,14 +76,14 @@ export function createStatusRelay(options: StatusRelayOptions): StatusRelay {
     const pages = isDelegated ? options.authenticated : options.anonymous;
     count(address, paths.length);
     for (const [at, path] of paths.entries()) {
-      const received: Parameters<Pages["get"]>[2] = (body, date, info) => {
+      const received: Parameters<HttpPort["get"]>[2] = (body, date, info) => {
         count(address, -1);
         if (isFinished) return;
         const size = body?.length ?? 0;
         if (bufferedBytes + size > BUFFERED_BYTES_MAX) return finish(BUSY);
         bufferedBytes += size;
         heldBytes += size;
-        responses[at] = { ...info, page: pageOf(body), ...(date === undefined ? {} : { date }) };
+        responses[at] = { ...info, page: parseJsonPage(body), ...(date === undefined ? {} : { date }) };
         outstanding -= 1;
         if (outstanding === 0) finish();
       };

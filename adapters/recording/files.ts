@@ -17,15 +17,20 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { removeQuietly } from "../os-error.ts";
-import { END, headOf, partOf, type About } from "./format.ts";
+import {
+  END_OF_RECORDING,
+  encodeRecordingHeader,
+  frameRecordingPart,
+  type RecordingHeader,
+} from "./format.ts";
 
-const KEPT = 3;
+const RECORDINGS_MAX = 3;
 const SUFFIX = ".recording";
-const YOUNG = ".new";
-const OWN = /^\d{4}-\d\d-\d\dT[\d-]+Z\.recording(\.new)?$/;
+const TEMPORARY_SUFFIX = ".new";
+const RECORDING_NAME = /^\d{4}-\d\d-\d\dT[\d-]+Z\.recording(\.new)?$/;
 const HEAD_BYTES_MAX = 4096;
-const FOLDER_MODE = 0o700;
-export const FILE_MODE = 0o600;
+const DIRECTORY_MODE = 0o700;
+export const RECORDING_FILE_MODE = 0o600;
 
 /**
  * Writes a recording synchronously, because the process may be about to exit. It does not call fsync, since the disk
@@ -34,23 +39,32 @@ export const FILE_MODE = 0o600;
  * @returns the path of the file
  * @throws the operating system's error, after removing any partial file
  */
-export function writeRecording(folder: string, about: About, parts: readonly Uint8Array[]): string {
-  mkdirSync(folder, { recursive: true, mode: FOLDER_MODE });
-  const file = join(folder, `${about.written.replace(/[:.]/g, "-")}${SUFFIX}`);
-  const young = `${file}${YOUNG}`;
+export function writeRecording(
+  directory: string,
+  header: RecordingHeader,
+  parts: readonly Uint8Array[],
+): string {
+  mkdirSync(directory, { recursive: true, mode: DIRECTORY_MODE });
+  const file = join(directory, `${header.written.replace(/[:.]/g, "-")}${SUFFIX}`);
+  const temporary = `${file}${TEMPORARY_SUFFIX}`;
   try {
-    const fd = openSync(young, "wx", FILE_MODE);
+    const fd = openSync(temporary, "wx", RECORDING_FILE_MODE);
     try {
-      for (const bytes of [headOf(about), ...parts.flatMap(partOf), END]) writeAll(fd, bytes);
+      for (const bytes of [
+        encodeRecordingHeader(header),
+        ...parts.flatMap(frameRecordingPart),
+        END_OF_RECORDING,
+      ])
+        writeAll(fd, bytes);
     } finally {
       closeSync(fd);
     }
-    renameSync(young, file);
+    renameSync(temporary, file);
   } catch (error) {
-    removeQuietly(young);
+    removeQuietly(temporary);
     throw error;
   }
-  removeOld(folder);
+  removeOld(directory);
   return file;
 }
 
@@ -59,32 +73,32 @@ export function writeAll(fd: number, bytes: Uint8Array): void {
 }
 
 /** Deletes old recordings. Other files in the directory are left alone, since they may be the operator's notes. */
-function removeOld(folder: string): void {
-  const own = readdirSync(folder)
-    .filter((name) => OWN.test(name))
+function removeOld(directory: string): void {
+  const recordings = readdirSync(directory)
+    .filter((name) => RECORDING_NAME.test(name))
     .toSorted((a, b) => (a < b ? 1 : -1));
-  const whole = own.filter((name) => !name.endsWith(YOUNG));
-  const failures = whole.map((name) => failureOf(join(folder, name)));
+  const complete = recordings.filter((name) => !name.endsWith(TEMPORARY_SUFFIX));
+  const failures = complete.map((name) => crashSignatureOf(join(directory, name)));
   const isFirst = (at: number): boolean => {
     const failure = failures[at] ?? null;
     return failure === null || failures.lastIndexOf(failure) === at;
   };
-  const kept = whole.filter((_, at) => at === 0 || isFirst(at)).slice(0, KEPT);
-  for (const name of own) if (!kept.includes(name)) rmSync(join(folder, name), { force: true });
+  const retained = complete.filter((_, at) => at === 0 || isFirst(at)).slice(0, RECORDINGS_MAX);
+  for (const name of recordings) if (!retained.includes(name)) rmSync(join(directory, name), { force: true });
 }
 
 /**
  * Returns the server version and crash message of a recording, or null if it was made on request or by an older
  * release.
  */
-function failureOf(file: string): string | null {
+function crashSignatureOf(file: string): string | null {
   const head = Buffer.alloc(HEAD_BYTES_MAX);
   try {
     const fd = openSync(file, "r");
     try {
       const length = readSync(fd, head, 0, head.length, 0);
-      const [, about = ""] = head.toString("utf8", 0, length).split("\n", 2);
-      const { version, failure } = JSON.parse(about) as About;
+      const [, header = ""] = head.toString("utf8", 0, length).split("\n", 2);
+      const { version, failure } = JSON.parse(header) as RecordingHeader;
       return failure === undefined ? null : `${version} ${failure}`;
     } finally {
       closeSync(fd);

@@ -6,14 +6,14 @@
  *   (length, CRC-32 of the compressed bytes, compressed bytes)*, and a length of 0 at the end
  */
 import { crc32, deflateRawSync } from "node:zlib";
-import { FORMAT } from "../../kernel/recording.ts";
+import { RECORDING_FORMAT_VERSION } from "../../kernel/recording.ts";
 
-export const LEVEL = { level: 1 } as const; // Compresses to a third, for 1 ms of CPU time per 100 kB.
+export const DEFLATE_OPTIONS = { level: 1 } as const; // Compresses to a third, for 1 ms of CPU time per 100 kB.
 
-const HEAD_BYTES = 8;
+const PART_HEADER_BYTES = 8;
 
 /** The JSON header that precedes the recorded items. */
-export type About = {
+export type RecordingHeader = {
   /** The version of ciruela that wrote the recording. */
   readonly version: string;
   readonly node: string;
@@ -25,19 +25,19 @@ export type About = {
   readonly incomplete?: string;
 };
 
-export function headOf(about: About): Buffer {
-  return Buffer.from(`ciruela recording ${FORMAT}\n${JSON.stringify(about)}\n`);
+export function encodeRecordingHeader(header: RecordingHeader): Buffer {
+  return Buffer.from(`ciruela recording ${RECORDING_FORMAT_VERSION}\n${JSON.stringify(header)}\n`);
 }
 
-export function partOf(packed: Uint8Array): readonly Uint8Array[] {
-  const head = Buffer.alloc(HEAD_BYTES);
-  head.writeUInt32LE(packed.length, 0);
-  head.writeUInt32LE(crc32(packed), 4);
-  return [head, packed];
+export function frameRecordingPart(compressed: Uint8Array): readonly Uint8Array[] {
+  const head = Buffer.alloc(PART_HEADER_BYTES);
+  head.writeUInt32LE(compressed.length, 0);
+  head.writeUInt32LE(crc32(compressed), 4);
+  return [head, compressed];
 }
 
-export const END: Uint8Array = Buffer.alloc(HEAD_BYTES);
+export const END_OF_RECORDING: Uint8Array = Buffer.alloc(PART_HEADER_BYTES);
 
-export function packed(items: Uint8Array): Uint8Array {
-  return deflateRawSync(items, LEVEL);
+export function compressItems(items: Uint8Array): Uint8Array {
+  return deflateRawSync(items, DEFLATE_OPTIONS);
 }

@@ -1,12 +1,12 @@
 /** Decides when a recording is written: on a crash, on each SIGUSR2, and continuously if `--record` is given. */
 import type { NodeState } from "../../kernel/node.ts";
-import type { Ended } from "../../kernel/recording.ts";
+import type { RecordedCrash } from "../../kernel/recording.ts";
 import { errnoOf } from "../os-error.ts";
 import type { Machine, Tracer } from "../port.ts";
 import { writeRecording } from "./files.ts";
-import type { About } from "./format.ts";
+import type { RecordingHeader } from "./format.ts";
 import { createRecorder } from "./recorder.ts";
-import { openStream } from "./stream.ts";
+import { openRecordingFile } from "./stream.ts";
 
 const FAILURE_LENGTH_MAX = 500;
 
@@ -25,20 +25,20 @@ export type Recording = {
   /** The state machine, wrapped so that every step is recorded. */
   readonly machine: Machine;
   /** Writes a recording after a crash, and returns a log field with its path. */
-  readonly crashed: (ended: Ended) => { readonly recording?: string };
+  readonly crashed: (ended: RecordedCrash) => { readonly recording?: string };
   /** Writes a recording and logs its path. */
   readonly save: () => void;
 };
 
-export function openRecording({ machine, node, directory: folder, file, version, log }: RecordingOptions): Recording {
-  const about = (why: About["why"]): About => ({
+export function openRecording({ machine, node, directory, file, version, log }: RecordingOptions): Recording {
+  const headerFor = (why: RecordingHeader["why"]): RecordingHeader => ({
     version,
     node: process.version,
     written: new Date().toISOString(),
     why,
   });
   const failed = (why: string): void => log.trace("not_recorded", { why });
-  const stream = file === null ? null : openStream(file, about("option"), failed);
+  const stream = file === null ? null : openRecordingFile(file, headerFor("option"), failed);
   const recorder = createRecorder({ machine, node, sink: stream });
   if (stream !== null) {
     process.on("exit", () => {
@@ -48,18 +48,18 @@ export function openRecording({ machine, node, directory: folder, file, version,
   }
 
   /** Writes a recording and returns its path. On failure, logs the reason and returns null. */
-  function write(why: "crashed" | "signal", ended: Ended | null): string | null {
+  function write(why: "crashed" | "signal", ended: RecordedCrash | null): string | null {
     try {
       const parts = recorder.parts(ended);
-      const trouble = recorder.failure();
+      const incompleteReason = recorder.failure();
       const head = {
-        ...about(why),
-        ...(ended === null ? {} : { failure: failureOf(ended) }),
-        ...(trouble === null ? {} : { incomplete: trouble }),
+        ...headerFor(why),
+        ...(ended === null ? {} : { failure: crashSignatureOf(ended) }),
+        ...(incompleteReason === null ? {} : { incomplete: incompleteReason }),
       };
-      return writeRecording(folder, head, parts);
+      return writeRecording(directory, head, parts);
     } catch (error) {
-      failed(`${folder} cannot be written (${errnoOf(error)})`);
+      failed(`${directory} cannot be written (${errnoOf(error)})`);
       return null;
     }
   }
@@ -80,6 +80,6 @@ export function openRecording({ machine, node, directory: folder, file, version,
 /**
  * Returns a stable signature for a crash. It includes the message, because all failed assertions share one location.
  */
-function failureOf({ error, at }: Ended): string {
+function crashSignatureOf({ error, at }: RecordedCrash): string {
   return `${error} (${at})`.slice(0, FAILURE_LENGTH_MAX);
 }

@@ -1,14 +1,19 @@
 /** Streams a recording to a file as it is produced (`--record`). It stops if the disk fails or cannot keep up. */
 import { openSync, readSync, statSync, write, writeSync } from "node:fs";
 import { closeQuietly, errnoOf } from "../os-error.ts";
-import { FILE_MODE } from "./files.ts";
-import { type About, END, headOf, partOf } from "./format.ts";
-import type { Sink } from "./recorder.ts";
+import { RECORDING_FILE_MODE } from "./files.ts";
+import {
+  type RecordingHeader,
+  END_OF_RECORDING,
+  encodeRecordingHeader,
+  frameRecordingPart,
+} from "./format.ts";
+import type { RecordingSink } from "./recorder.ts";
 
-const WAITING_BYTES_MAX = 8 * 1024 * 1024; // Write buffer for a disk that is slower than the server.
-const FIRST = "ciruela recording";
+const BUFFERED_BYTES_MAX = 8 * 1024 * 1024; // Write buffer for a disk that is slower than the server.
+const MAGIC = "ciruela recording";
 
-export type Stream = Sink & {
+export type RecordingFileSink = RecordingSink & {
   /** Synchronously writes the remaining data and closes the file. */
   end(): void;
 };
@@ -18,20 +23,24 @@ export type Stream = Sink & {
  *
  * @param failed  called once, with a message that explains why writing has stopped
  */
-export function openStream(file: string, about: About, failed: (why: string) => void): Stream | null {
+export function openRecordingFile(
+  file: string,
+  header: RecordingHeader,
+  failed: (why: string) => void,
+): RecordingFileSink | null {
   let fd: number;
   try {
-    const trouble = troubleOf(file);
-    if (trouble !== null) {
-      failed(trouble);
+    const obstacle = reasonNotToOverwrite(file);
+    if (obstacle !== null) {
+      failed(obstacle);
       return null;
     }
-    fd = openSync(file, "w", FILE_MODE);
+    fd = openSync(file, "w", RECORDING_FILE_MODE);
   } catch (error) {
     failed(`${file} cannot be written (${errnoOf(error)})`);
     return null;
   }
-  let waiting: Uint8Array[] = [headOf(about)];
+  let waiting: Uint8Array[] = [encodeRecordingHeader(header)];
   let at = 0;
   let isBusy = false;
   let isOpen = true;
@@ -49,7 +58,7 @@ export function openStream(file: string, about: About, failed: (why: string) => 
   }
 
   /** Writes one buffer at a time, at an explicit offset, so that `end` can safely repeat a write that is in flight. */
-  function push(): void {
+  function writeNext(): void {
     const [bytes] = waiting;
     if (isBusy || !isOpen || bytes === undefined) return;
     isBusy = true;
@@ -60,23 +69,23 @@ export function openStream(file: string, about: About, failed: (why: string) => 
       at += written;
       if (written === bytes.length) waiting.shift();
       else waiting[0] = bytes.subarray(written);
-      push();
+      writeNext();
     });
   }
 
-  push();
+  writeNext();
   return {
     part(bytes) {
       if (!isOpen) return;
       const length = waiting.reduce((sum, each) => sum + each.length, bytes.length);
-      if (length > WAITING_BYTES_MAX && waiting.length > 1) return fail("the disk is too slow to keep up");
-      waiting.push(...partOf(bytes));
-      push();
+      if (length > BUFFERED_BYTES_MAX && waiting.length > 1) return fail("the disk is too slow to keep up");
+      waiting.push(...frameRecordingPart(bytes));
+      writeNext();
     },
     end() {
       if (!isOpen) return;
       try {
-        for (const bytes of [...waiting, END]) {
+        for (const bytes of [...waiting, END_OF_RECORDING]) {
           for (let done = 0; done < bytes.length; ) {
             const written = writeSync(fd, bytes, done, bytes.length - done, at);
             done += written;
@@ -92,18 +101,18 @@ export function openStream(file: string, about: About, failed: (why: string) => 
 }
 
 /** Returns the reason why `file` must not be overwritten, or null if it may be. */
-function troubleOf(file: string): string | null {
+function reasonNotToOverwrite(file: string): string | null {
   const found = statSync(file, { throwIfNoEntry: false });
   if (found === undefined || (found.isFile() && found.size === 0)) return null;
   if (!found.isFile()) return `${file} is not a regular file: specify another file`;
-  const begin = Buffer.alloc(FIRST.length);
+  const prefix = Buffer.alloc(MAGIC.length);
   const fd = openSync(file, "r");
   try {
-    readSync(fd, begin, 0, begin.length, 0);
+    readSync(fd, prefix, 0, prefix.length, 0);
   } finally {
     closeQuietly(fd);
   }
-  return begin.toString("latin1") === FIRST
+  return prefix.toString("latin1") === MAGIC
     ? null
     : `${file} exists and is not a recording: remove it, or specify another file`;
 }

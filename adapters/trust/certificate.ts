@@ -25,9 +25,9 @@ const CURVE = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 /** A reserved name that no real host can have (RFC 6761, section 6.4). */
 const DNS_NAME = "ciruela.invalid";
 const DAY_MS = 86_400_000;
-const LIFE_MS = 365 * DAY_MS;
+const LIFETIME_MS = 365 * DAY_MS;
 
-export type Certificate = {
+export type TlsCertificate = {
   /** The certificate and its issuers, in PEM format. */
   readonly chain: string;
   readonly privateKey: string;
@@ -37,7 +37,7 @@ export type Certificate = {
  * Generates a self-signed certificate for a cluster key. `wall` is the current time in milliseconds since the Unix
  * epoch.
  */
-export async function certificateOf(key: ClusterKey, wall = Date.now()): Promise<Certificate> {
+export async function generateCertificate(key: ClusterKey, wall = Date.now()): Promise<TlsCertificate> {
   const pkcs8 = key.privateKey.export({ type: "pkcs8", format: "der" });
   const spki = createPublicKey(key.privateKey).export({ type: "spki", format: "der" });
   const { subtle } = webcrypto;
@@ -50,7 +50,7 @@ export async function certificateOf(key: ClusterKey, wall = Date.now()): Promise
     name: `CN=${DNS_NAME}, OU=${serial}`,
     serialNumber: serial,
     notBefore: new Date(from),
-    notAfter: new Date(from + LIFE_MS),
+    notAfter: new Date(from + LIFETIME_MS),
     signingAlgorithm: CURVE,
     extensions: [
       new BasicConstraintsExtension(false, undefined, true),
@@ -62,9 +62,9 @@ export async function certificateOf(key: ClusterKey, wall = Date.now()): Promise
       publicKey: await subtle.importKey("spki", spki, CURVE, true, ["verify"]),
     },
   });
-  return withKey(certificate.toString("pem"), key);
+  return attachPrivateKey(certificate.toString("pem"), key);
 }
 
-export function withKey(chain: string, { privateKey }: ClusterKey): Certificate {
+export function attachPrivateKey(chain: string, { privateKey }: ClusterKey): TlsCertificate {
   return { chain, privateKey: privateKey.export({ type: "pkcs8", format: "pem" }).toString() };
 }

@@ -8,16 +8,16 @@
  */
 import type { Address } from "../../kernel/ids.ts";
 import type { KeyId } from "../../kernel/security.ts";
-import { printProblem } from "../config/problem.ts";
+import { formatConfigProblem } from "../config/problem.ts";
 import { KeysWrong, type SigningKey } from "../keys/private.ts";
 import type { AgentWarning } from "../keys/sign.ts";
-import { type Connected, connectTls, NO_SESSION } from "./connect-tls.ts";
+import { type TlsConnection, connectTls, NO_SESSION } from "./connect-tls.ts";
 import type { Dialler } from "./dialler.ts";
 import { type KnownClusters, parseFingerprints } from "./known-clusters.ts";
 import { FIRST_KEY_NAME, serverNameOf } from "./server-name.ts";
 import { createSessionProver } from "./session-prover.ts";
 
-export type TrustNews =
+export type TrustNotice =
   /** The first connection to a cluster. `why` is the reason its key could not be saved, or null. */
   | { readonly kind: "new_cluster"; readonly host: string; readonly key: KeyId; readonly why: string | null }
   /**
@@ -33,9 +33,9 @@ export type TrustNews =
   | { readonly kind: "no_tls"; readonly host: string; readonly expected: "named" | "known" | "met" }
   | { readonly kind: "key_not_allowed"; readonly host: string; readonly keys: readonly SigningKey[] };
 
-export type Refused = Exclude<TrustNews["kind"], "new_cluster">;
+export type TrustFailure = Exclude<TrustNotice["kind"], "new_cluster">;
 
-export type ClientTrust = {
+export type ClientTrustOptions = {
   readonly known: KnownClusters;
   /** The keys given with `--cluster`, or null without that option. */
   readonly named: readonly KeyId[] | null;
@@ -43,36 +43,36 @@ export type ClientTrust = {
   readonly isOneCluster: boolean;
   /** Returns the host name of an address as the user or a server wrote it. */
   readonly hostOf: (address: Address) => string;
-  /** Loads the user's keys. If `mayAsk` is false, keys that need a passphrase are skipped. */
-  readonly keys: (mayAsk: boolean) => Promise<readonly SigningKey[]>;
+  /** Loads the user's keys. If `mayPrompt` is false, keys that need a passphrase are skipped. */
+  readonly keys: (mayPrompt: boolean) => Promise<readonly SigningKey[]>;
   /** Receives each kind of notice at most once per host. */
-  readonly notify: (news: TrustNews) => void;
+  readonly notify: (notice: TrustNotice) => void;
   /**
    * Called on each attempt, with the reason why a running server cannot be used. Null if it can be used or did not
    * respond.
    */
-  readonly onAttempt?: (address: Address, refused: Refused | null) => void;
+  readonly onAttempt?: (address: Address, refused: TrustFailure | null) => void;
   readonly warn?: (warning: AgentWarning) => void;
   /** Called on a fatal key error: an SSH agent refuses to sign, or a key cannot be read. */
   readonly failed: (error: unknown) => void;
 };
 
-export function createClientDialler(trust: ClientTrust): Dialler {
-  const { known, named, hostOf, onAttempt: tried = () => {}, warn = () => {} } = trust;
+export function createClientDialler(trust: ClientTrustOptions): Dialler {
+  const { known, named, hostOf, onAttempt = () => {}, warn = () => {} } = trust;
   const prover = createSessionProver(warn, trust.failed);
-  const met = new Set<KeyId>();
-  const shown = new Map<Address, KeyId>();
+  const seenKeys = new Set<KeyId>();
+  const presentedKeys = new Map<Address, KeyId>();
   const closed = new Set<Address>();
   /** Servers that require a proof with all of the user's keys, including those that need a passphrase. */
   const wantProof = new Set<Address>();
   /** Number of sessions per server that were opened without the full proof and have not been rejected yet. */
   const unproved = new Map<Address, number>();
-  const told = new Set<string>();
+  const notified = new Set<string>();
 
-  function tell(news: TrustNews): void {
-    const about = `${news.kind} ${news.host}`;
-    if (!told.has(about)) trust.notify(news);
-    told.add(about);
+  function notify(notice: TrustNotice): void {
+    const about = `${notice.kind} ${notice.host}`;
+    if (!notified.has(about)) trust.notify(notice);
+    notified.add(about);
   }
 
   /** Returns the keys that a host may present and their source, or null on the first connection to a cluster. */
@@ -80,48 +80,54 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     if (named !== null) return ["named", named];
     const before = known.keysOf(host);
     if (before !== null) return ["known", before];
-    return trust.isOneCluster && met.size > 0 ? ["met", [...met]] : null;
+    return trust.isOneCluster && seenKeys.size > 0 ? ["met", [...seenKeys]] : null;
   }
 
-  async function connect(address: Address, localAddress: string | undefined, turn = 0): Promise<Connected> {
+  async function connect(
+    address: Address,
+    localAddress: string | undefined,
+    attempt = 0,
+  ): Promise<TlsConnection> {
     const host = hostOf(address);
     const expected = expectedAt(host);
     if (expected === null && known.problem !== null)
-      return ofKeys(Promise.reject(new KeysWrong(printProblem(known.problem))));
+      return failCommandOnError(Promise.reject(new KeysWrong(formatConfigProblem(known.problem))));
     // A server presents the key that we request if it has it, so try each of the host's `known_clusters` lines in turn.
     const firsts =
       expected?.[0] === "known"
         ? known.linesOf(host).flatMap((keys) => keys[0] ?? [])
         : (expected?.[1].slice(0, 1) ?? []);
-    const [first, next] = [...new Set(firsts)].slice(turn);
+    const [first, next] = [...new Set(firsts)].slice(attempt);
     const serverName = first === undefined ? FIRST_KEY_NAME : serverNameOf(first);
     const connected = await connectTls({ address, localAddress, serverName }).catch((error: unknown) => {
-      tried(address, expected !== null && isNoTls(error) ? "no_tls" : null);
-      if (expected !== null && isNoTls(error)) tell({ kind: "no_tls", host, expected: expected[0] });
+      onAttempt(address, expected !== null && isNoTls(error) ? "no_tls" : null);
+      if (expected !== null && isNoTls(error)) notify({ kind: "no_tls", host, expected: expected[0] });
       throw error;
     });
     const { socket, server: key } = connected;
-    const believed =
-      expected?.[0] === "named" ? known.withSuccessors(expected[1]) : known.withSameCluster(expected?.[1] ?? []);
-    if (expected !== null && !believed.has(key)) {
+    const trustedKeys =
+      expected?.[0] === "named"
+        ? known.withSuccessors(expected[1])
+        : known.withSameCluster(expected?.[1] ?? []);
+    if (expected !== null && !trustedKeys.has(key)) {
       socket.destroy();
-      if (next !== undefined) return connect(address, localAddress, turn + 1);
-      tried(address, "other_cluster");
-      tell({ kind: "other_cluster", host, key, expected: expected[0] });
+      if (next !== undefined) return connect(address, localAddress, attempt + 1);
+      onAttempt(address, "other_cluster");
+      notify({ kind: "other_cluster", host, key, expected: expected[0] });
       throw new Error(`${host} presented the untrusted cluster key ${key}`);
     }
-    const isNew = expected === null && !known.has(key) && !met.has(key);
-    met.add(key);
-    shown.set(address, key);
+    const isNew = expected === null && !known.has(key) && !seenKeys.has(key);
+    seenKeys.add(key);
+    presentedKeys.set(address, key);
     if (known.keysOf(host) === null) {
       const why = known.save(host, [key]);
-      if (isNew) tell({ kind: "new_cluster", host, key, why });
+      if (isNew) notify({ kind: "new_cluster", host, key, why });
     }
     return connected;
   }
 
   /** Awaits an operation on the user's keys, and reports any error as fatal to the command. */
-  async function ofKeys<T>(work: Promise<T>): Promise<T> {
+  async function failCommandOnError<T>(work: Promise<T>): Promise<T> {
     try {
       return await work;
     } catch (error) {
@@ -141,10 +147,10 @@ export function createClientDialler(trust: ClientTrust): Dialler {
       const open = unproved.get(address) ?? 0;
       if (open === 0) {
         prover.proofRefused();
-        tried(address, "key_not_allowed");
-        const tellKeys = (keys: readonly SigningKey[]): void =>
-          tell({ kind: "key_not_allowed", host: hostOf(address), keys });
-        void trust.keys(false).then(tellKeys, trust.failed);
+        onAttempt(address, "key_not_allowed");
+        const reportKeys = (keys: readonly SigningKey[]): void =>
+          notify({ kind: "key_not_allowed", host: hostOf(address), keys });
+        void trust.keys(false).then(reportKeys, trust.failed);
         return false;
       }
       unproved.set(address, open - 1);
@@ -152,30 +158,30 @@ export function createClientDialler(trust: ClientTrust): Dialler {
       return true;
     },
     acceptsKeys(address, fingerprints) {
-      tried(address, null);
+      onAttempt(address, null);
       const host = hostOf(address);
       // Use only lines that match the presented key, since the host's other lines may belong to other clusters.
-      const own = known.withSameCluster([shown.get(address) ?? []].flat());
-      const fitting = known.linesOf(host).filter((line) => line.some((key) => own.has(key)));
-      const before = [...new Set(fitting.flat())];
+      const own = known.withSameCluster([presentedKeys.get(address) ?? []].flat());
+      const matching = known.linesOf(host).filter((line) => line.some((key) => own.has(key)));
+      const before = [...new Set(matching.flat())];
       const cluster = known.withSameCluster(before);
       // Ignore keys of other known clusters, because accepting one would merge the two clusters.
       const keys = (parseFingerprints(fingerprints) ?? []).filter(
         (key) => cluster.has(key) || !(known.has(key) || known.isReplaced(key)),
       );
       // Update the saved keys only for a trusted server. Keys that it no longer accepts are forgotten.
-      const isBelieved = keys.some((key) => cluster.has(key) && met.has(key));
+      const isTrusted = keys.some((key) => cluster.has(key) && seenKeys.has(key));
       const isSame = keys.length === before.length && keys.every((key) => before.includes(key));
-      if (isBelieved && !isSame) known.save(host, keys, before);
+      if (isTrusted && !isSame) known.save(host, keys, before);
     },
     async open(address, localAddress) {
-      const isWanted = wantProof.has(address);
+      const needsFullProof = wantProof.has(address);
       // Load the keys before connecting, because a server will not wait while the user types a passphrase.
-      const all = isWanted ? await ofKeys(trust.keys(true)) : null;
+      const all = needsFullProof ? await failCommandOnError(trust.keys(true)) : null;
       const connected = await connect(address, localAddress);
-      if (!isWanted) unproved.set(address, (unproved.get(address) ?? 0) + 1);
+      if (!needsFullProof) unproved.set(address, (unproved.get(address) ?? 0) + 1);
       try {
-        const keys = all ?? (await ofKeys(trust.keys(false)));
+        const keys = all ?? (await failCommandOnError(trust.keys(false)));
         const { connected: session, proof } = await prover.prove(connected, keys, () =>
           connect(address, localAddress),
         );

@@ -9,10 +9,10 @@ import type { Address } from "../../kernel/ids.ts";
 import type { KeyId } from "../../kernel/security.ts";
 import { splitAddress } from "../net/address.ts";
 import { startTimeout } from "../net/timeout.ts";
-import { fingerprintOf } from "./cluster-key.ts";
+import { clusterFingerprintOf } from "./cluster-key.ts";
 
 /** Covers both the TCP and TLS handshakes, and allows for two retransmissions of a lost SYN. */
-const HANDSHAKE_MS = 3_000;
+const HANDSHAKE_TIMEOUT_MS = 3_000;
 export const TLS_VERSION: SecureVersion = "TLSv1.3";
 /** Cipher suites, fastest first on a CPU with AES instructions. */
 export const TLS_CIPHERS = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
@@ -24,19 +24,19 @@ export const NO_AUTHORITIES: string[] = [];
 export const NO_SESSION = "no_session";
 
 /** Error cause for a handshake that timed out. */
-const NO_ANSWER = "no_answer";
+const TIMED_OUT = "no_answer";
 
-export function isUnanswered(error: unknown): boolean {
-  return error instanceof Error && error.cause === NO_ANSWER;
+export function isHandshakeTimeout(error: unknown): boolean {
+  return error instanceof Error && error.cause === TIMED_OUT;
 }
 
-export type Connected = {
+export type TlsConnection = {
   readonly socket: TLSSocket;
   /** Fingerprint of the server's public key. The handshake has proved that it holds the private key. */
   readonly server: KeyId;
 };
 
-export type ConnectOptions = {
+export type TlsConnectOptions = {
   readonly address: Address;
   readonly localAddress: string | undefined;
   /** The SNI name of the key whose certificate we want. If absent, the server chooses. */
@@ -44,7 +44,11 @@ export type ConnectOptions = {
 };
 
 /** Connects, or rejects if the handshake fails or times out. The caller must check `server` before sending anything. */
-export async function connectTls({ address, localAddress, serverName }: ConnectOptions): Promise<Connected> {
+export async function connectTls({
+  address,
+  localAddress,
+  serverName,
+}: TlsConnectOptions): Promise<TlsConnection> {
   const { host, port } = splitAddress(address);
   const raw = connect({ host, port, noDelay: true, ...(localAddress === undefined ? {} : { localAddress }) });
   const socket = secure({
@@ -56,10 +60,10 @@ export async function connectTls({ address, localAddress, serverName }: ConnectO
     ...(serverName === undefined ? {} : { servername: serverName }),
   });
   return new Promise((opened, failed) => {
-    const cancelTimeout = startTimeout(HANDSHAKE_MS, () => {
+    const cancelTimeout = startTimeout(HANDSHAKE_TIMEOUT_MS, () => {
       socket.destroy(
-        new Error(`${address} did not complete the TLS handshake within ${HANDSHAKE_MS} ms`, {
-          cause: NO_ANSWER,
+        new Error(`${address} did not complete the TLS handshake within ${HANDSHAKE_TIMEOUT_MS} ms`, {
+          cause: TIMED_OUT,
         }),
       );
     });
@@ -72,13 +76,13 @@ export async function connectTls({ address, localAddress, serverName }: ConnectO
       socket.off("close", closed);
       socket.off("error", failed);
       socket.on("error", () => socket.destroy()); // Needed until the caller adds its own error listener.
-      opened({ socket, server: keyOf(socket) });
+      opened({ socket, server: serverFingerprintOf(socket) });
     });
     socket.once("close", cancelTimeout);
   });
 }
 
-function keyOf(socket: TLSSocket): KeyId {
+function serverFingerprintOf(socket: TLSSocket): KeyId {
   const { raw } = socket.getPeerCertificate();
-  return fingerprintOf(new X509Certificate(raw).publicKey.export({ type: "spki", format: "der" }));
+  return clusterFingerprintOf(new X509Certificate(raw).publicKey.export({ type: "spki", format: "der" }));
 }

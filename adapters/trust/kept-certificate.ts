@@ -4,24 +4,24 @@
  * contains no secret. If it cannot be saved, browsers warn again after a restart.
  */
 import { X509Certificate } from "node:crypto";
-import { readOwn, replaceOwn } from "../disk/database-file.ts";
-import { type Certificate, certificateOf, withKey } from "./certificate.ts";
+import { readDatabaseFile, replaceDatabaseFile } from "../disk/database-file.ts";
+import { type TlsCertificate, generateCertificate, attachPrivateKey } from "./certificate.ts";
 import type { ClusterKey } from "./cluster-key.ts";
 
-const NAME = "certificate.pem";
+const FILE_NAME = "certificate.pem";
 /** Renew this long before expiry, in case a browser's clock is ahead. */
-const EARLY_MS = 3_600_000;
+const RENEW_EARLY_MS = 3_600_000;
 
-export type KeptCertificate = {
+export type CertificateStore = {
   /** Returns the certificate for a key. The same object is returned until it is renewed. */
-  certificateFor(key: ClusterKey): Promise<Certificate>;
+  certificateFor(key: ClusterKey): Promise<TlsCertificate>;
   /** Returns the PEM of the most recently returned certificate. */
   currentPem(): string | null;
 };
 
-type Dated = {
+type DatedCertificate = {
   readonly key: string;
-  readonly certificate: Certificate;
+  readonly certificate: TlsCertificate;
   readonly from: number;
   readonly to: number;
 };
@@ -32,44 +32,46 @@ type Dated = {
  * @param db  the database directory, or null to keep the certificate only in memory
  * @param wall  returns milliseconds since the Unix epoch
  */
-export function keepCertificate(db: string | null, wall: () => number): KeptCertificate {
+export function createCertificateStore(db: string | null, wall: () => number): CertificateStore {
   const saved = db === null ? "" : readSaved(db);
-  let last: Promise<Dated | null> = Promise.resolve(null);
-  let shown: string | null = null;
+  let last: Promise<DatedCertificate | null> = Promise.resolve(null);
+  let currentPem: string | null = null;
   let saving = Promise.resolve();
 
-  async function renewed(before: Dated | null, key: ClusterKey): Promise<Dated> {
-    const known = before ?? savedFor(saved, key);
+  async function renewIfNeeded(before: DatedCertificate | null, key: ClusterKey): Promise<DatedCertificate> {
+    const known = before ?? parseSavedCertificate(saved, key);
     const now = wall();
-    if (known?.key === key.id && known.from <= now && now < known.to - EARLY_MS) return known;
-    const { chain } = await certificateOf(key, now);
+    if (known?.key === key.id && known.from <= now && now < known.to - RENEW_EARLY_MS) return known;
+    const { chain } = await generateCertificate(key, now);
     // Save in the background, so that no handshake waits for a disk that may be frozen.
-    if (db !== null) saving = saving.then(() => replaceOwn(db, NAME, chain)).catch(() => {});
-    return datedOf(new X509Certificate(chain), key);
+    if (db !== null) saving = saving.then(() => replaceDatabaseFile(db, FILE_NAME, chain)).catch(() => {});
+    return withValidity(new X509Certificate(chain), key);
   }
 
   return {
     async certificateFor(key) {
-      const next = last.then((before) => renewed(before, key));
+      const next = last.then((before) => renewIfNeeded(before, key));
       last = next;
       const { certificate } = await next;
-      shown = certificate.chain;
+      currentPem = certificate.chain;
       return certificate;
     },
-    currentPem: () => shown,
+    currentPem: () => currentPem,
   };
 }
 
-function datedOf(own: X509Certificate, key: ClusterKey): Dated {
-  const [from, to] = [Date.parse(own.validFrom), Date.parse(own.validTo)];
-  return { key: key.id, certificate: withKey(own.toString(), key), from, to };
+function withValidity(parsed: X509Certificate, key: ClusterKey): DatedCertificate {
+  const [from, to] = [Date.parse(parsed.validFrom), Date.parse(parsed.validTo)];
+  return { key: key.id, certificate: attachPrivateKey(parsed.toString(), key), from, to };
 }
 
 /** Parses the saved certificate. Returns null if it is corrupt or belongs to a different key. */
-function savedFor(text: string, key: ClusterKey): Dated | null {
+function parseSavedCertificate(text: string, key: ClusterKey): DatedCertificate | null {
   try {
-    const own = new X509Certificate(text);
-    return own.checkPrivateKey(key.privateKey) && own.verify(own.publicKey) ? datedOf(own, key) : null;
+    const parsed = new X509Certificate(text);
+    return parsed.checkPrivateKey(key.privateKey) && parsed.verify(parsed.publicKey)
+      ? withValidity(parsed, key)
+      : null;
   } catch {
     return null;
   }
@@ -77,7 +79,7 @@ function savedFor(text: string, key: ClusterKey): Dated | null {
 
 function readSaved(db: string): string {
   try {
-    return readOwn(db, NAME);
+    return readDatabaseFile(db, FILE_NAME);
   } catch {
     return ""; // A new certificate will be generated.
   }

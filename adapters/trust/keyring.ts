@@ -3,11 +3,11 @@
  * a changed file takes effect without a restart.
  */
 import type { SecurityMode } from "../../kernel/security.ts";
-import type { Certificate } from "./certificate.ts";
+import type { TlsCertificate } from "./certificate.ts";
 import type { ClusterKey } from "./cluster-key.ts";
 import type { NamedToken } from "./page-token.ts";
 
-export type Trusted = {
+export type ServerCredentials = {
   readonly mode: SecurityMode;
   /** Set while a new server waits to adopt the security mode of its peers. See `Security`. */
   readonly follows?: true;
@@ -19,25 +19,25 @@ export type Trusted = {
    * The operator's CA-signed certificate, for browsers. Ciruela clients and servers always get the cluster key's
    * certificate.
    */
-  readonly certificate: Certificate | null;
+  readonly certificate: TlsCertificate | null;
 };
 
-export const TRUSTS_ALL: Trusted = { mode: "open", keys: [], certificate: null };
+export const OPEN_MODE_CREDENTIALS: ServerCredentials = { mode: "open", keys: [], certificate: null };
 
 export type Keyring = {
-  now(): Trusted;
-  replace(next: Trusted): void;
+  now(): ServerCredentials;
+  replace(next: ServerCredentials): void;
   /** Registers a listener that is called after each change. */
   onChange(listener: () => void): void;
 };
 
-export function createKeyring(first: Trusted = TRUSTS_ALL): Keyring {
-  let trusted = first;
+export function createKeyring(initial: ServerCredentials = OPEN_MODE_CREDENTIALS): Keyring {
+  let credentials = initial;
   const listeners: (() => void)[] = [];
   return {
-    now: () => trusted,
+    now: () => credentials,
     replace(next) {
-      trusted = next;
+      credentials = next;
       for (const listener of listeners) listener();
     },
     onChange: (listener) => void listeners.push(listener),

@@ -15,10 +15,10 @@ import { chmodSync, mkdirSync, renameSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { KeyId } from "../../kernel/security.ts";
 import { linesOf } from "../../kernel/text.ts";
-import { type Problem, shown } from "../config/problem.ts";
-import { foreignEncoding, readTextFile } from "../config/text-file.ts";
-import { isIPv6, isOddAddress, normalHost, normalName } from "../net/address.ts";
-import { splitName } from "../net/names.ts";
+import { type ConfigProblem, quoteForMessage } from "../config/problem.ts";
+import { nonTextProblem, readTextFile } from "../config/text-file.ts";
+import { isIPv6, isMalformedIPv4, normaliseHost, normaliseDnsName } from "../net/address.ts";
+import { splitHostPort } from "../net/names.ts";
 import { errnoOf, removeQuietly } from "../os-error.ts";
 import { writeUtf8 } from "../utf8-file.ts";
 
@@ -26,7 +26,7 @@ export type KnownClusters = {
   /** Path of the file, or null if there is no home directory. */
   readonly file: string | null;
   /** Set if the file has a fingerprint with an unreadable host, which could be meant for any host that has no line. */
-  readonly problem: Problem | null;
+  readonly problem: ConfigProblem | null;
   /** Returns the keys on each line for a host. A corrupt line has none. */
   linesOf(host: string): readonly (readonly KeyId[])[];
   /** Returns the keys on all lines for a host, or null if the host is unknown. */
@@ -73,16 +73,18 @@ export function knownClustersFile(environment: Environment): string | null {
 export function readKnownClusters(file: string | null): KnownClusters {
   const first = readLines(file);
   let { lines } = first;
-  const own = new Map<string, readonly KeyId[]>(); // Keys learnt by this process, even if the file is not writable.
-  const all = (): readonly (readonly KeyId[])[] => [...own.values(), ...lines.map(({ keys }) => keys)];
+  const learnt = new Map<string, readonly KeyId[]>(); // Keys learnt by this process, even if the file is not writable.
+  const all = (): readonly (readonly KeyId[])[] => [...learnt.values(), ...lines.map(({ keys }) => keys)];
   const notes: string[] = []; // The `# replaced` lines that this process has added.
   const replaced = (): readonly (readonly KeyId[])[] =>
     [...notes, ...lines.map(({ text }) => text)].map(
       (text) => (REPLACED.exec(text)?.slice(1) ?? []) as KeyId[],
     );
   const linesOfHost = (host: string): readonly (readonly KeyId[])[] => {
-    const [kept, wanted] = [own.get(host), parseHost(host)];
-    return kept === undefined ? lines.filter((line) => isOf(line, wanted)).map(({ keys }) => keys) : [kept];
+    const [learntKeys, wanted] = [learnt.get(host), parseHost(host)];
+    return learntKeys === undefined
+      ? lines.filter((line) => matchesHost(line, wanted)).map(({ keys }) => keys)
+      : [learntKeys];
   };
   return {
     file,
@@ -114,70 +116,71 @@ export function readKnownClusters(file: string | null): KnownClusters {
       const keys = [...new Set([...before.filter((key) => accepted.includes(key)), ...accepted])];
       // Only keys older than the server's first key are retired. A server that is missing a later key is merely behind.
       const [next] = keys;
-      const ended = next === undefined ? [] : before.slice(0, Math.max(0, before.indexOf(next)));
+      const retired = next === undefined ? [] : before.slice(0, Math.max(0, before.indexOf(next)));
       const withNew = (known: readonly KeyId[]): readonly KeyId[] =>
         known.some((key) => before.includes(key))
-          ? [...new Set([...known, ...keys])].filter((key) => !ended.includes(key))
+          ? [...new Set([...known, ...keys])].filter((key) => !retired.includes(key))
           : known;
-      const added = ended.map((key) => `# replaced ${key} by ${next}`);
+      const added = retired.map((key) => `# replaced ${key} by ${next}`);
       notes.push(...added);
-      for (const [other, known] of own) own.set(other, withNew(known));
-      own.set(host, keys);
+      for (const [other, known] of learnt) learnt.set(other, withNew(known));
+      learnt.set(host, keys);
       if (file === null) return "there is no home directory";
-      const again = readLines(file); // Another client may have changed the file meanwhile.
-      ({ lines } = again);
-      if (again.unreadable !== null) return again.unreadable;
+      const reread = readLines(file); // Another client may have changed the file meanwhile.
+      ({ lines } = reread);
+      if (reread.unreadable !== null) return reread.unreadable;
       const wanted = parseHost(host);
-      const isOutdated = (line: Line): boolean =>
-        isOf(line, wanted) && (before.length === 0 || line.keys.some((key) => before.includes(key)));
-      const stay = lines.filter((line) => !isOutdated(line) || isShared(line));
-      const texts = stay.map((line) => withKeys(line, isOutdated(line) ? keys : withNew(line.keys)));
+      const isOutdated = (line: KnownClustersLine): boolean =>
+        matchesHost(line, wanted) && (before.length === 0 || line.keys.some((key) => before.includes(key)));
+      const remaining = lines.filter((line) => !isOutdated(line) || isShared(line));
+      const texts = remaining.map((line) => withKeys(line, isOutdated(line) ? keys : withNew(line.keys)));
       texts.push(...added.filter((note) => !texts.includes(note)));
-      if (!stay.some(isOutdated)) texts.push([host, ...keys].join(" "));
-      return write(file, texts.slice(-LINES_MAX));
+      if (!remaining.some(isOutdated)) texts.push([host, ...keys].join(" "));
+      return writeAtomically(file, texts.slice(-LINES_MAX));
     },
   };
 }
 
 /** A host in `known_clusters`. Port 0 matches every port. */
-type Host = { readonly name: string; readonly port: number };
-type Line = {
+type HostPattern = { readonly name: string; readonly port: number };
+type KnownClustersLine = {
   readonly text: string;
   /** The hosts on this line, each with its original spelling. */
-  readonly hosts: readonly (Host & { readonly word: string })[];
+  readonly hosts: readonly (HostPattern & { readonly word: string })[];
   readonly keys: readonly KeyId[];
   /** True if the line has a fingerprint but does not start with valid hosts. */
   readonly isMalformed: boolean;
 };
-type Lines = {
-  readonly lines: readonly Line[];
+type KnownClustersContent = {
+  readonly lines: readonly KnownClustersLine[];
   /** The error from reading the file, if any. An unreadable file must not be overwritten. */
   readonly unreadable: string | null;
-  readonly problem: Problem | null;
+  readonly problem: ConfigProblem | null;
 };
 
-function readLines(file: string | null): Lines {
+function readLines(file: string | null): KnownClustersContent {
   const found = file === null ? null : readTextFile(file);
   if (file === null || found?.kind !== "read")
     return { lines: [], unreadable: found?.kind === "wrong" ? found.what : null, problem: null };
-  const foreign = foreignEncoding(file, found.bytes);
-  if (foreign !== null) return { lines: [], unreadable: foreign.what, problem: foreign };
+  const encodingProblem = nonTextProblem(file, found.bytes);
+  if (encodingProblem !== null)
+    return { lines: [], unreadable: encodingProblem.what, problem: encodingProblem };
   const lines = linesOf(found.bytes.toString("utf8")).map(parseLine);
-  const at = lines.findIndex(({ isMalformed: isUnclear }) => isUnclear);
-  const what = `invalid host in this line: ${shown(lines[at]?.text ?? "")}`;
-  const mend = "use HOST:PORT, a space and the fingerprint, or remove the line";
-  const problem = at < 0 ? null : { file, line: at + 1, col: 1, what, remedy: mend };
+  const at = lines.findIndex(({ isMalformed }) => isMalformed);
+  const what = `invalid host in this line: ${quoteForMessage(lines[at]?.text ?? "")}`;
+  const remedy = "use HOST:PORT, a space and the fingerprint, or remove the line";
+  const problem = at < 0 ? null : { file, line: at + 1, col: 1, what, remedy };
   return { lines: lines.filter(({ text }) => text !== ""), unreadable: null, problem };
 }
 
-const BETWEEN_WORDS = /[\s,;"'`\u200b\u2018\u2019\u201c\u201d]+/;
-const LIKE_FINGERPRINT = /SHA-?256|^[A-Za-z0-9+/]{43}=?$/i;
+const WORD_SEPARATOR = /[\s,;"'`\u200b\u2018\u2019\u201c\u201d]+/;
+const LOOKS_LIKE_FINGERPRINT = /SHA-?256|^[A-Za-z0-9+/]{43}=?$/i;
 
-function parseLine(text: string): Line {
+function parseLine(text: string): KnownClustersLine {
   const bare = text.replace(/#.*/s, "").trim();
-  const words = bare.split(BETWEEN_WORDS).filter((word) => word !== "");
+  const words = bare.split(WORD_SEPARATOR).filter((word) => word !== "");
   const end = words.findIndex(
-    (word, at) => LIKE_FINGERPRINT.test(word) && (at > 0 || parseHost(word) === null),
+    (word, at) => LOOKS_LIKE_FINGERPRINT.test(word) && (at > 0 || parseHost(word) === null),
   );
   const hosts = words.slice(0, end < 0 ? 1 : end).flatMap((word) => {
     const host = parseHost(word);
@@ -187,39 +190,43 @@ function parseLine(text: string): Line {
   return { text, hosts, keys, isMalformed: end === 0 || hosts.length < end };
 }
 
-function parseHost(word: string): Host | null {
-  const { host, port } = splitName(word.replace(/^[a-z]+:\/\/|\/$/gi, ""), 0);
+function parseHost(word: string): HostPattern | null {
+  const { host, port } = splitHostPort(word.replace(/^[a-z]+:\/\/|\/$/gi, ""), 0);
   if (port > 65_535) return null;
-  if (isIPv6(host)) return { name: normalHost(host), port };
-  return /^\w[\w.-]*$/.test(host) && !isOddAddress(host) ? { name: normalName(host), port } : null;
+  if (isIPv6(host)) return { name: normaliseHost(host), port };
+  return /^\w[\w.-]*$/.test(host) && !isMalformedIPv4(host) ? { name: normaliseDnsName(host), port } : null;
 }
 
-function isOf({ hosts }: Line, host: Host | null): boolean {
+function matchesHost({ hosts }: KnownClustersLine, host: HostPattern | null): boolean {
   return hosts.some(({ name, port }) => name === host?.name && (port === 0 || port === host.port));
 }
 
 /** Returns true if a line applies to more than one server. */
-function isShared({ hosts }: Line): boolean {
+function isShared({ hosts }: KnownClustersLine): boolean {
   return hosts.length > 1 || hosts[0]?.port === 0;
 }
 
 /** Formats a line with new keys. If the keys are unchanged, the original text is preserved. */
-function withKeys({ text, hosts, keys: before, isMalformed: isUnclear }: Line, keys: readonly KeyId[]): string {
-  if (isUnclear || (keys.length === before.length && keys.every((key) => before.includes(key)))) return text;
+function withKeys(
+  { text, hosts, keys: before, isMalformed }: KnownClustersLine,
+  keys: readonly KeyId[],
+): string {
+  if (isMalformed || (keys.length === before.length && keys.every((key) => before.includes(key))))
+    return text;
   return [hosts.map(({ word }) => word).join(","), ...keys, ...(/#.*/s.exec(text) ?? [])].join(" ");
 }
 
 /** Replaces the file atomically. Returns an error code, or null on success. */
-function write(file: string, lines: readonly string[]): string | null {
-  const aside = `${file}.${randomBytes(4).toString("hex")}.tmp`;
+function writeAtomically(file: string, lines: readonly string[]): string | null {
+  const temporary = `${file}.${randomBytes(4).toString("hex")}.tmp`;
   try {
     mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
-    writeUtf8(aside, lines.map((line) => `${line}\n`).join(""), { mode: 0o600, flag: "wx" });
-    chmodSync(aside, 0o600);
-    renameSync(aside, file);
+    writeUtf8(temporary, lines.map((line) => `${line}\n`).join(""), { mode: 0o600, flag: "wx" });
+    chmodSync(temporary, 0o600);
+    renameSync(temporary, file);
     return null;
   } catch (error) {
-    removeQuietly(aside);
+    removeQuietly(temporary);
     return errnoOf(error);
   }
 }

@@ -3,7 +3,7 @@
  * has a derived token, which is the same on all servers. Named tokens are random, and servers store only their digests.
  */
 import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
-import { type ClusterKey, derivedKey } from "./cluster-key.ts";
+import { type ClusterKey, deriveKey } from "./cluster-key.ts";
 
 /** A `pages` token grants access to all status pages, and a `metrics` token only to `/metrics`. */
 export const TOKEN_KINDS = ["pages", "metrics"] as const;
@@ -18,8 +18,8 @@ export type NamedToken = {
 
 const TOKEN_BYTES = 32;
 
-export function pageToken({ secret }: ClusterKey): string {
-  return derivedKey(secret, "page token").toString("base64url");
+export function derivePageToken({ secret }: ClusterKey): string {
+  return deriveKey(secret, "page token").toString("base64url");
 }
 
 export function newToken(): string {
@@ -35,8 +35,8 @@ export function kindOfToken(
   { keys, tokens = [] }: { readonly keys: readonly ClusterKey[]; readonly tokens?: readonly NamedToken[] },
   token: string,
 ): TokenKind | null {
-  const shown = Buffer.from(digestOfToken(token));
-  const fits = (digest: string): boolean => timingSafeEqual(Buffer.from(digest), shown);
-  if (keys.some((key) => fits(digestOfToken(pageToken(key))))) return "pages";
-  return tokens.find(({ digest }) => fits(digest))?.kind ?? null;
+  const presented = Buffer.from(digestOfToken(token));
+  const matches = (digest: string): boolean => timingSafeEqual(Buffer.from(digest), presented);
+  if (keys.some((key) => matches(digestOfToken(derivePageToken(key))))) return "pages";
+  return tokens.find(({ digest }) => matches(digest))?.kind ?? null;
 }

@@ -2,7 +2,7 @@
 import type { Dialler } from "./dialler.ts";
 import { connectTls } from "./connect-tls.ts";
 import type { Keyring } from "./keyring.ts";
-import { clusterProof, materialOf } from "./proof.ts";
+import { clusterProof, keyingMaterialOf } from "./proof.ts";
 import { serverNameOf } from "./server-name.ts";
 import { createSessionWatch } from "./session-watch.ts";
 
@@ -10,7 +10,7 @@ export function createPeerDialler(keyring: Keyring): Dialler {
   const hasKey = (): boolean => keyring.now().keys.length > 0;
   const watch = createSessionWatch(keyring);
   return {
-    wantsTls: (_, asked) => hasKey() && (asked || keyring.now().mode === "closed"),
+    wantsTls: (_, requested) => hasKey() && (requested || keyring.now().mode === "closed"),
     // A new server must not fetch anything from a closed peer until it has switched to closed mode itself.
     plainRefused: () => hasKey() && keyring.now().follows !== true,
     async open(address, localAddress) {
@@ -31,7 +31,7 @@ export function createPeerDialler(keyring: Keyring): Dialler {
       return {
         socket,
         proved: { by: "cluster", key: shared.id },
-        proof: clusterProof(shared, materialOf(socket)),
+        proof: clusterProof(shared, keyingMaterialOf(socket)),
       };
     },
   };

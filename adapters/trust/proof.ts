@@ -12,25 +12,25 @@ import { createHmac, timingSafeEqual } from "node:crypto";
 import type { TLSSocket } from "node:tls";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { KeyId } from "../../kernel/security.ts";
-import { type ClusterKey, derivedKey } from "./cluster-key.ts";
+import { type ClusterKey, deriveKey } from "./cluster-key.ts";
 
 export const PROOF_HEADER = "ciruela-proof";
-const LABEL = "EXPORTER-ciruela-proof";
+const EXPORTER_LABEL = "EXPORTER-ciruela-proof";
 const MATERIAL_BYTES = 32;
 /** Domain separation: every signed proof starts with this prefix, and no upload payload does. */
 const PREFIX = Buffer.from("ciruela proof of a client 1\n");
-export const SIGNATURES_MAX = 16;
+export const PROOF_SIGNATURES_MAX = 16;
 const HEADER_LENGTH_MAX = 4_096;
-const CLUSTER = /^cluster (SHA256:[A-Za-z0-9+/]{43}) ([A-Za-z0-9+/]{43}=)$/;
-const SSH = /^ssh-ed25519 ([A-Za-z0-9+/]{43}=) ([A-Za-z0-9+/]{86}==)$/;
+const CLUSTER_PROOF = /^cluster (SHA256:[A-Za-z0-9+/]{43}) ([A-Za-z0-9+/]{43}=)$/;
+const SSH_PROOF = /^ssh-ed25519 ([A-Za-z0-9+/]{43}=) ([A-Za-z0-9+/]{86}==)$/;
 
-export type Claimed =
+export type ClaimedProof =
   | { readonly by: "cluster"; readonly key: KeyId; readonly mac: Buffer }
   | { readonly by: "user"; readonly signatures: readonly ClaimedSignature[] };
 export type ClaimedSignature = { readonly publicKey: Buffer; readonly signature: Buffer };
 
-export function materialOf(socket: TLSSocket): Buffer {
-  return socket.exportKeyingMaterial(MATERIAL_BYTES, LABEL, Buffer.alloc(0));
+export function keyingMaterialOf(socket: TLSSocket): Buffer {
+  return socket.exportKeyingMaterial(MATERIAL_BYTES, EXPORTER_LABEL, Buffer.alloc(0));
 }
 
 export function clusterProof(key: ClusterKey, material: Uint8Array): string {
@@ -46,7 +46,7 @@ export function userProof(
   signatures: readonly { readonly publicKey: PublicKey; readonly signature: Uint8Array }[],
 ): string {
   return signatures
-    .slice(0, SIGNATURES_MAX)
+    .slice(0, PROOF_SIGNATURES_MAX)
     .map(({ publicKey, signature }) => {
       const key = Buffer.from(publicKey, "hex").toString("base64");
       return `ssh-ed25519 ${key} ${Buffer.from(signature).toString("base64")}`;
@@ -55,13 +55,13 @@ export function userProof(
 }
 
 /** Parses the header without verifying it. Returns null if it is missing or malformed. */
-export function parseProof(text: string | undefined): Claimed | null {
+export function parseProof(text: string | undefined): ClaimedProof | null {
   if (text === undefined || text.length > HEADER_LENGTH_MAX) return null;
-  const [, key, mac] = CLUSTER.exec(text) ?? [];
+  const [, key, mac] = CLUSTER_PROOF.exec(text) ?? [];
   if (key !== undefined && mac !== undefined)
     return { by: "cluster", key: key as KeyId, mac: Buffer.from(mac, "base64") };
-  const parts = text.split(", ", SIGNATURES_MAX + 1).map((part) => SSH.exec(part));
-  if (parts.length > SIGNATURES_MAX || parts.includes(null)) return null;
+  const parts = text.split(", ", PROOF_SIGNATURES_MAX + 1).map((part) => SSH_PROOF.exec(part));
+  if (parts.length > PROOF_SIGNATURES_MAX || parts.includes(null)) return null;
   const signatures = parts.map((found) => ({
     publicKey: Buffer.from(found?.[1] ?? "", "base64"),
     signature: Buffer.from(found?.[2] ?? "", "base64"),
@@ -69,10 +69,10 @@ export function parseProof(text: string | undefined): Claimed | null {
   return { by: "user", signatures };
 }
 
-export function holdsMac(key: ClusterKey, material: Uint8Array, mac: Buffer): boolean {
+export function verifyClusterMac(key: ClusterKey, material: Uint8Array, mac: Buffer): boolean {
   return timingSafeEqual(macOf(key, material), mac);
 }
 
 function macOf({ secret }: ClusterKey, material: Uint8Array): Buffer {
-  return createHmac("sha256", derivedKey(secret, "connection")).update(material).digest();
+  return createHmac("sha256", deriveKey(secret, "connection")).update(material).digest();
 }

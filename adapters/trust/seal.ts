@@ -7,29 +7,29 @@
  * Replay detection is left to the kernel, which receives the salt (as `run`) and the counter.
  */
 import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
-import { type KeyId, type Seal, SEAL_BYTES } from "../../kernel/security.ts";
+import { type KeyId, type DatagramSeal, SEAL_BYTES } from "../../kernel/security.ts";
 import { BoundedMap } from "../bounded-map.ts";
-import { type ClusterKey, derivedKey } from "./cluster-key.ts";
+import { type ClusterKey, deriveKey } from "./cluster-key.ts";
 
 /** The first byte of a sealed datagram. A plaintext packet is a CBOR array, which never starts with this byte. */
 const FORMAT = 1;
 const SALT_BYTES = 16;
 const COUNT_BYTES = 6;
-const HEAD_BYTES = 1 + SALT_BYTES + COUNT_BYTES;
+const HEADER_BYTES = 1 + SALT_BYTES + COUNT_BYTES;
 const TAG_BYTES = 16;
 const NONCE_BYTES = 12;
 const CIPHER = "aes-256-gcm";
 /** Size of the derived-key cache: two incarnations of every server in the largest supported cluster. */
-const RUNS_MAX = 20_000;
+const CACHED_KEYS_MAX = 20_000;
 
-type RunKey = { readonly id: KeyId; readonly derived: Buffer };
+type SenderKey = { readonly id: KeyId; readonly derived: Buffer };
 
-export type Opened = { readonly seal: Seal; readonly bytes: Uint8Array };
+export type OpenedDatagram = { readonly seal: DatagramSeal; readonly bytes: Uint8Array };
 
 export type Sealer = {
   seal(bytes: Uint8Array): Uint8Array;
   /** Decrypts a datagram. Returns null if it was modified in transit or sealed with an unknown key. */
-  open(bytes: Uint8Array): Opened | null;
+  open(bytes: Uint8Array): OpenedDatagram | null;
 };
 
 export function isSealed(bytes: Uint8Array): boolean {
@@ -39,19 +39,19 @@ export function isSealed(bytes: Uint8Array): boolean {
 /** Creates a sealer. `keys` returns the current cluster keys, of which the first is used to encrypt. */
 export function createSealer(keys: () => readonly ClusterKey[]): Sealer {
   const salt = randomBytes(SALT_BYTES);
-  const own = new Map<KeyId, Buffer>();
-  const runs = new BoundedMap<RunKey>(RUNS_MAX);
+  const sendKeys = new Map<KeyId, Buffer>();
+  const senderKeys = new BoundedMap<SenderKey>(CACHED_KEYS_MAX);
   let count = 0;
 
   function openWith(derived: Buffer, bytes: Uint8Array): Uint8Array | null {
-    const nonce = nonceOf(bytes.subarray(1 + SALT_BYTES, HEAD_BYTES));
+    const nonce = nonceOf(bytes.subarray(1 + SALT_BYTES, HEADER_BYTES));
     const decipher = createDecipheriv(CIPHER, derived, nonce, { authTagLength: TAG_BYTES });
-    decipher.setAAD(bytes.subarray(0, HEAD_BYTES));
+    decipher.setAAD(bytes.subarray(0, HEADER_BYTES));
     decipher.setAuthTag(bytes.subarray(-TAG_BYTES));
-    const text = decipher.update(bytes.subarray(HEAD_BYTES, -TAG_BYTES));
+    const plaintext = decipher.update(bytes.subarray(HEADER_BYTES, -TAG_BYTES));
     try {
       decipher.final();
-      return text;
+      return plaintext;
     } catch {
       return null;
     }
@@ -61,10 +61,10 @@ export function createSealer(keys: () => readonly ClusterKey[]): Sealer {
     seal(bytes) {
       const [key] = keys();
       if (key === undefined) throw new Error("no cluster key to seal with");
-      const derived = own.get(key.id) ?? derivedKey(key.secret, "datagram", salt);
-      own.set(key.id, derived);
+      const derived = sendKeys.get(key.id) ?? deriveKey(key.secret, "datagram", salt);
+      sendKeys.set(key.id, derived);
       count += 1;
-      const head = Buffer.alloc(HEAD_BYTES);
+      const head = Buffer.alloc(HEADER_BYTES);
       head[0] = FORMAT;
       salt.copy(head, 1);
       head.writeUIntBE(count, 1 + SALT_BYTES, COUNT_BYTES);
@@ -76,17 +76,17 @@ export function createSealer(keys: () => readonly ClusterKey[]): Sealer {
     },
     open(bytes) {
       if (!isSealed(bytes)) return null;
-      const run = Buffer.from(bytes.subarray(1, 1 + SALT_BYTES));
-      const name = run.toString("hex");
-      const known = runs.get(name);
+      const senderSalt = Buffer.from(bytes.subarray(1, 1 + SALT_BYTES));
+      const name = senderSalt.toString("hex");
+      const known = senderKeys.get(name);
       const accepted = keys().toSorted((a, b) => Number(b.id === known?.id) - Number(a.id === known?.id));
       for (const { id, secret } of accepted) {
-        const derived = known?.id === id ? known.derived : derivedKey(secret, "datagram", run);
-        const text = openWith(derived, bytes);
-        if (text === null) continue;
-        if (known?.id !== id) runs.set(name, { id, derived });
-        const count = Buffer.from(bytes.subarray(1 + SALT_BYTES, HEAD_BYTES)).readUIntBE(0, COUNT_BYTES);
-        return { seal: { key: id, run: name, count }, bytes: text };
+        const derived = known?.id === id ? known.derived : deriveKey(secret, "datagram", senderSalt);
+        const plaintext = openWith(derived, bytes);
+        if (plaintext === null) continue;
+        if (known?.id !== id) senderKeys.set(name, { id, derived });
+        const count = Buffer.from(bytes.subarray(1 + SALT_BYTES, HEADER_BYTES)).readUIntBE(0, COUNT_BYTES);
+        return { seal: { key: id, run: name, count }, bytes: plaintext };
       }
       return null;
     },

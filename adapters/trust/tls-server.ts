@@ -5,14 +5,14 @@
  */
 import type { Socket } from "node:net";
 import { createSecureContext, createServer, type Server, type TLSSocket } from "node:tls";
-import { rawOf } from "../net/raw-socket.ts";
-import { type Certificate, certificateOf } from "./certificate.ts";
+import { rawSocketOf } from "../net/raw-socket.ts";
+import { type TlsCertificate, generateCertificate } from "./certificate.ts";
 import { NO_AUTHORITIES, TLS_CIPHERS, TLS_VERSION } from "./connect-tls.ts";
-import type { KeptCertificate } from "./kept-certificate.ts";
-import type { Keyring, Trusted } from "./keyring.ts";
+import type { CertificateStore } from "./kept-certificate.ts";
+import type { Keyring, ServerCredentials } from "./keyring.ts";
 import { isKeyName, serverNameOf } from "./server-name.ts";
 
-const HANDSHAKE_MS = 5_000; // Longer than the handshake timeout of our own clients.
+const HANDSHAKE_TIMEOUT_MS = 5_000; // Longer than the handshake timeout of our own clients.
 
 export type TlsServer = {
   /** Starts a TLS handshake on a connection whose bytes are still unread, or closes it if we have no key. */
@@ -21,19 +21,19 @@ export type TlsServer = {
 
 export function createTlsServer(
   keyring: Keyring,
-  kept: KeptCertificate,
+  store: CertificateStore,
   opened: (session: TLSSocket) => void,
 ): TlsServer {
-  let last: { trusted: Trusted; first: Certificate; server: Promise<Server> } | null = null;
+  let last: { trusted: ServerCredentials; first: TlsCertificate; server: Promise<Server> } | null = null;
 
   /** Returns the TLS server for the current credentials, or null if there is no cluster key. */
   async function current(): Promise<Server | null> {
     const trusted = keyring.now();
     const [key] = trusted.keys;
     if (key === undefined) return null;
-    const first = await kept.certificateFor(key);
+    const first = await store.certificateFor(key);
     if (last?.trusted !== trusted || last.first !== first)
-      last = { trusted, first, server: serverOf(trusted, first, opened) };
+      last = { trusted, first, server: buildServer(trusted, first, opened) };
     return await last.server;
   }
 
@@ -41,29 +41,32 @@ export function createTlsServer(
   keyring.onChange(() => void current());
   return {
     async accept(raw) {
-      const made = await current();
-      if (made === null) raw.destroy();
-      else if (!raw.destroyed) made.emit("connection", raw);
+      const server = await current();
+      if (server === null) raw.destroy();
+      else if (!raw.destroyed) server.emit("connection", raw);
     },
   };
 }
 
 /** Creates a TLS server for a set of credentials. `first` is the certificate of the first cluster key. */
-async function serverOf(
-  { keys, certificate }: Trusted,
-  first: Certificate,
+async function buildServer(
+  { keys, certificate }: ServerCredentials,
+  first: TlsCertificate,
   opened: (session: TLSSocket) => void,
 ): Promise<Server> {
-  const certificates = [first, ...(await Promise.all(keys.slice(1).map((key) => certificateOf(key))))];
+  const certificates = [first, ...(await Promise.all(keys.slice(1).map((key) => generateCertificate(key))))];
   const contexts = new Map(
-    keys.map(({ id }, at) => [serverNameOf(id), createSecureContext(settingsOf(certificates[at] ?? first))]),
+    keys.map(({ id }, at) => [
+      serverNameOf(id),
+      createSecureContext(tlsOptionsOf(certificates[at] ?? first)),
+    ]),
   );
   const [firstContext] = contexts.values();
   // This server never listens on a port. We pass connections to it directly.
   const server = createServer(
     {
-      ...settingsOf(certificate ?? first),
-      handshakeTimeout: HANDSHAKE_MS,
+      ...tlsOptionsOf(certificate ?? first),
+      handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
       // If the requested key is unknown, present our first key, which the caller may also know.
       SNICallback: (name, done) =>
         done(null, isKeyName(name) ? (contexts.get(name) ?? firstContext) : undefined),
@@ -71,12 +74,12 @@ async function serverOf(
     opened,
   );
   server.on("tlsClientError", (_, session) => {
-    rawOf(session)?.destroy();
+    rawSocketOf(session)?.destroy();
     session.destroy();
   });
   return server;
 }
 
-function settingsOf({ chain, privateKey }: Certificate) {
+function tlsOptionsOf({ chain, privateKey }: TlsCertificate) {
   return { cert: chain, key: privateKey, ca: NO_AUTHORITIES, minVersion: TLS_VERSION, ciphers: TLS_CIPHERS };
 }

@@ -1,12 +1,12 @@
 /** Tracks the canary plan of each version and its progress, and decides when this server may commit the version. */
 import { dropOldest, setNewest } from "../bounded.ts";
-import { type Rank, versionOf } from "../catalog/version.ts";
+import { type VersionRank, versionOf } from "../catalog/version.ts";
 import { joinVPath, type MachineId, nameOf, parentOf, type VPath } from "../ids.ts";
-import { type NodeState, trace } from "../node/state.ts";
+import { type NodeState, logEvent } from "../node/state.ts";
 import type { CanaryPlan } from "../canary-plan.ts";
-import type { Canaries } from "../wire/message.ts";
+import type { CanaryPlansByName } from "../wire/message.ts";
 import type { Listing } from "../wire/signed-state.ts";
-import type { Canary } from "./state.ts";
+import type { CanaryRelease } from "./state.ts";
 
 /** Reason code for a version that is aborted because it failed on another server of its canary release. */
 export const CANARY_FAILED = "canary_failed";
@@ -14,73 +14,101 @@ export const CANARY_FAILED = "canary_failed";
  * Limit on remembered plans of offered or failed versions. It far exceeds the number of concurrent releases in a
  * cluster.
  */
-const OFFERED_MAX = 1_000;
+const REMEMBERED_PLANS_MAX = 1_000;
 
-function keyOfVersion(path: VPath, { image, timestamp }: Rank): string {
+function versionKey(path: VPath, { image, timestamp }: VersionRank): string {
   return `${path} ${image} ${timestamp}`;
 }
 
 /** Remembers the canary plan that a peer sent with a version, for use if the version is admitted. */
-export function planOffered({ canary }: NodeState, path: VPath, version: Rank, plan: CanaryPlan): void {
+export function rememberOfferedPlan(
+  { canary }: NodeState,
+  path: VPath,
+  version: VersionRank,
+  plan: CanaryPlan,
+): void {
   const { offered } = canary;
-  setNewest(offered, keyOfVersion(path, version), plan, OFFERED_MAX);
+  setNewest(offered, versionKey(path, version), plan, REMEMBERED_PLANS_MAX);
 }
 
 /** Records the canary plans in a peer's listing. A version listed without a plan has completed its release. */
-export function plansListed(node: NodeState, base: VPath, listing: Listing, canaries: Canaries): void {
+export function recordListedPlans(
+  node: NodeState,
+  base: VPath,
+  listing: Listing,
+  canaries: CanaryPlansByName,
+): void {
   for (const [name, state] of listing) {
     const plan = canaries.get(name);
     const [path, version] = [joinVPath(base, name), versionOf(state)];
     if (path === null || version === null) continue;
-    if (plan !== undefined) planOffered(node, path, version, plan);
-    else canaryOver(canaryOf(node, path, version));
+    if (plan !== undefined) rememberOfferedPlan(node, path, version, plan);
+    else markCanaryComplete(canaryOf(node, path, version));
   }
 }
 
 /** Records that a version failed on `machine` and has no previous version to roll back to. */
-export function canaryEnded({ canary }: NodeState, path: VPath, version: Rank, machine: MachineId): void {
+export function recordFailedRelease(
+  { canary }: NodeState,
+  path: VPath,
+  version: VersionRank,
+  machine: MachineId,
+): void {
   const { ended } = canary;
-  ended.set(keyOfVersion(path, version), machine);
-  dropOldest(ended, OFFERED_MAX);
+  ended.set(versionKey(path, version), machine);
+  dropOldest(ended, REMEMBERED_PLANS_MAX);
 }
 
 /** Returns the server on which the version's canary release failed, or null if the version may still be accepted. */
-export function endedBy({ canary }: NodeState, path: VPath, version: Rank): MachineId | null {
-  return canary.ended.get(keyOfVersion(path, version)) ?? null;
+export function failedServerOf({ canary }: NodeState, path: VPath, version: VersionRank): MachineId | null {
+  return canary.ended.get(versionKey(path, version)) ?? null;
 }
 
 /** Returns the canary plan that a peer sent with this version, if any. */
-export function offeredPlan({ canary }: NodeState, path: VPath, version: Rank): CanaryPlan | undefined {
-  return canary.offered.get(keyOfVersion(path, version)) ?? canaryOf({ canary }, path, version)?.plan;
+export function offeredPlan(
+  { canary }: NodeState,
+  path: VPath,
+  version: VersionRank,
+): CanaryPlan | undefined {
+  return canary.offered.get(versionKey(path, version)) ?? canaryOf({ canary }, path, version)?.plan;
 }
 
 /** Starts tracking a canary release. From now on the version is held until the earlier steps have succeeded. */
-export function beginCanary({ canary, runtime: life }: NodeState, path: VPath, version: Rank, plan: CanaryPlan): void {
-  const key = keyOfVersion(path, version);
+export function beginCanary(
+  { canary, runtime }: NodeState,
+  path: VPath,
+  version: VersionRank,
+  plan: CanaryPlan,
+): void {
+  const key = versionKey(path, version);
   canary.offered.delete(key);
   if (canary.running.has(key)) return;
   const { image, timestamp } = version;
-  const none = { done: new Set<MachineId>(), failed: null, rollbackAt: null, hasUpdate: true };
-  const since = life.clock.mono;
-  canary.running.set(key, { path, version: { image, timestamp }, plan, since, ...none });
+  const initial = { done: new Set<MachineId>(), failed: null, rollbackAt: null, hasUpdate: true };
+  const since = runtime.clock.mono;
+  canary.running.set(key, { path, version: { image, timestamp }, plan, since, ...initial });
 }
 
 /**
  * Returns the version's running canary release, or null. An image that is re-signed without a plan is a different
  * version.
  */
-export function canaryOf({ canary }: Pick<NodeState, "canary">, path: VPath, version: Rank): Canary | null {
-  return canary.running.get(keyOfVersion(path, version)) ?? null;
+export function canaryOf(
+  { canary }: Pick<NodeState, "canary">,
+  path: VPath,
+  version: VersionRank,
+): CanaryRelease | null {
+  return canary.running.get(versionKey(path, version)) ?? null;
 }
 
 /**
  * Returns the `canary` field for the version's upload record. The plan still applies after another signature with the
  * same timestamp, or a second download.
  */
-export function planOf(
+export function canaryFieldOf(
   node: Pick<NodeState, "canary">,
   path: VPath,
-  version: Rank,
+  version: VersionRank,
 ): { readonly canary?: CanaryPlan } {
   const canary = canaryOf(node, path, version)?.plan;
   return canary === undefined ? {} : { canary };
@@ -90,12 +118,13 @@ export function planOf(
  * Marks all steps as done. Called when a peer lists the version without its plan, which means that the release is
  * complete.
  */
-export function canaryOver(canary: Canary | null): void {
-  for (const machine of canary?.plan.steps.flat() ?? []) if (canary !== null) canaryDone(canary, machine);
+export function markCanaryComplete(canary: CanaryRelease | null): void {
+  for (const machine of canary?.plan.steps.flat() ?? [])
+    if (canary !== null) recordCanarySuccess(canary, machine);
 }
 
 /** Records that `machine` has committed the version and passed its hooks. */
-export function canaryDone(canary: Canary, machine: MachineId): void {
+export function recordCanarySuccess(canary: CanaryRelease, machine: MachineId): void {
   if (canary.done.has(machine)) return;
   canary.done.add(machine);
   canary.hasUpdate = true;
@@ -105,13 +134,16 @@ export function canaryDone(canary: Canary, machine: MachineId): void {
  * Returns true if this server may commit: every server in the earlier canary steps has the version and passed its
  * hooks.
  */
-export function mayTake(node: NodeState, path: VPath, version: Rank): boolean {
+export function canaryAllowsCommit(node: NodeState, path: VPath, version: VersionRank): boolean {
   const canary = canaryOf(node, path, version);
-  return canary === null || (canary.failed === null && awaited(node, canary).length === 0);
+  return canary === null || (canary.failed === null && awaitedServers(node, canary).length === 0);
 }
 
 /** Returns the servers in earlier canary steps that have not yet reported success. */
-export function awaited({ config }: NodeState, { plan: { steps }, done }: Canary): readonly MachineId[] {
+export function awaitedServers(
+  { config }: NodeState,
+  { plan: { steps }, done }: CanaryRelease,
+): readonly MachineId[] {
   const own = steps.findIndex((machines) => machines.includes(config.machine));
   const before = own < 0 ? steps : steps.slice(0, own);
   return before.flat().filter((machine) => !done.has(machine));
@@ -121,13 +153,16 @@ export function awaited({ config }: NodeState, { plan: { steps }, done }: Canary
  * Returns the current step (from 1) and the number of steps. The implicit last step consists of all servers outside the
  * plan.
  */
-export function stepOf({ plan: { steps }, done }: Canary): { readonly step: number; readonly steps: number } {
-  const open = steps.findIndex((machines) => machines.some((machine) => !done.has(machine)));
-  return { step: (open < 0 ? steps.length : open) + 1, steps: steps.length + 1 };
+export function canaryStepOf({ plan: { steps }, done }: CanaryRelease): {
+  readonly step: number;
+  readonly steps: number;
+} {
+  const current = steps.findIndex((machines) => machines.some((machine) => !done.has(machine)));
+  return { step: (current < 0 ? steps.length : current) + 1, steps: steps.length + 1 };
 }
 
 /** Returns the canary plans to include in the listing of a base directory. */
-export function canariesIn({ canary, catalog }: NodeState, base: VPath): Canaries {
+export function canariesIn({ canary, catalog }: NodeState, base: VPath): CanaryPlansByName {
   const entries = catalog.bases.get(base)?.entries;
   const found = new Map<string, CanaryPlan>();
   for (const { path, version, plan } of canary.running.values()) {
@@ -141,41 +176,42 @@ export function canariesIn({ canary, catalog }: NodeState, base: VPath): Canarie
 }
 
 /** Records that the release failed on `machine`, which prevents all later steps. */
-export function canaryFailed(node: NodeState, canary: Canary, machine: MachineId): void {
+export function recordCanaryFailure(node: NodeState, canary: CanaryRelease, machine: MachineId): void {
   if (canary.failed !== null || canary.done.has(machine)) return;
   canary.failed = machine;
   canary.hasUpdate = true;
-  trace(node, "canary_failed", { path: canary.path, image: canary.version.image, machine });
+  logEvent(node, "canary_failed", { path: canary.path, image: canary.version.image, machine });
 }
 
 /**
  * Reports a canary failure again when a peer offers a version that our `check` hook rejected. The peer may have missed
  * the first report.
  */
-export function refusedOffered(node: NodeState, path: VPath, version: Rank): void {
+export function reportRejectedCanary(node: NodeState, path: VPath, version: VersionRank): void {
   const plan = offeredPlan(node, path, version);
   if (plan === undefined || !plan.steps.flat().includes(node.config.machine)) return;
   beginCanary(node, path, version, plan);
-  canaryGivenUp(node, path, version);
+  failCanaryOnAbort(node, path, version);
 }
 
 /**
  * Fails the canary release because this server aborted the version. An abort on a server outside the plan has no
  * effect.
  */
-export function canaryGivenUp(node: NodeState, path: VPath, version: Rank): void {
+export function failCanaryOnAbort(node: NodeState, path: VPath, version: VersionRank): void {
   const canary = canaryOf(node, path, version);
   const { machine } = node.config;
-  if (canary !== null && canary.plan.steps.flat().includes(machine)) canaryFailed(node, canary, machine);
+  if (canary !== null && canary.plan.steps.flat().includes(machine))
+    recordCanaryFailure(node, canary, machine);
 }
 
 /**
  * Returns true if a release in `base` has run so long that we may be missing gossip about it, because no peer may list
  * this server.
  */
-export function hasWaited({ canary, now }: NodeState, base: VPath): boolean {
+export function hasOverdueCanary({ canary, now }: NodeState, base: VPath): boolean {
   for (const { path, since } of canary.running.values())
-    if (now.mono - since > WAITED_MS && parentOf(path) === base) return true;
+    if (now.mono - since > OVERDUE_MS && parentOf(path) === base) return true;
   return false;
 }
-const WAITED_MS = 30_000;
+const OVERDUE_MS = 30_000;

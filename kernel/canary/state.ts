@@ -1,11 +1,11 @@
 /** State of the canary releases that this server knows about. */
-import type { Rank } from "../catalog/version.ts";
+import type { VersionRank } from "../catalog/version.ts";
 import type { MachineId, MonoMs, VPath } from "../ids.ts";
 import type { CanaryPlan } from "../canary-plan.ts";
 
 export type CanaryState = {
   /** Canary releases in progress, keyed by path and version. */
-  readonly running: Map<string, Canary>;
+  readonly running: Map<string, CanaryRelease>;
   /** Plans that peers sent with versions that are not yet admitted. The oldest entry is evicted first. */
   readonly offered: Map<string, CanaryPlan>;
   /**
@@ -15,9 +15,9 @@ export type CanaryState = {
   readonly ended: Map<string, MachineId>;
 };
 
-export type Canary = {
+export type CanaryRelease = {
   readonly path: VPath;
-  readonly version: Rank;
+  readonly version: VersionRank;
   readonly plan: CanaryPlan;
   /** When this server learned of the release, accurate to one gossip round. */
   readonly since: MonoMs;
@@ -31,6 +31,6 @@ export type Canary = {
   hasUpdate: boolean;
 };
 
-export function createCanaries(): CanaryState {
+export function createCanaryState(): CanaryState {
   return { running: new Map(), offered: new Map(), ended: new Map() };
 }

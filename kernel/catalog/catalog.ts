@@ -16,8 +16,8 @@
  */
 import { assert } from "../assert.ts";
 import { compareVPath, type ImageId, joinVPath, keyOf, nameOf, parentOf, type VPath } from "../ids.ts";
-import { putRare, rareAt, type RareFacts } from "./rare.ts";
-import { accepted, type Result, refused } from "../result.ts";
+import { updateSparseMetadata, sparseMetadataAt, type SparseMetadataTable } from "./rare.ts";
+import { okResult, type Result, errorResult } from "../result.ts";
 import { compareText } from "../text.ts";
 import {
   compareVersions,
@@ -26,20 +26,20 @@ import {
   VERSION_SIGNATURES_MAX,
   type UploadMode,
 } from "./version.ts";
-import type { KeptListing } from "../wire/kept-listing.ts";
+import type { IncrementalListing } from "../wire/kept-listing.ts";
 import { LISTING_BYTES_MAX, LISTING_ENTRIES_MAX } from "../wire/limits.ts";
 import { type Listing, listedBytes } from "../wire/signed-state.ts";
 
 /** An accepted upload that is not committed yet, with the tag of its staging directory and its upload mode. */
-export type Promised = Version & { readonly stage: string; readonly mode: UploadMode };
+export type PendingUpload = Version & { readonly stage: string; readonly mode: UploadMode };
 /** The catalog's record of one path. Rarely used fields are stored separately (`rare.ts`). */
-export type Entry = {
+export type CatalogEntry = {
   readonly committed: Version | null;
-  readonly pending: Promised | null;
-  readonly work: Work;
+  readonly pending: PendingUpload | null;
+  readonly work: PathActivity;
 };
 /** The single operation in progress at a path. `unsure` means that a commit failed, so either image may be on disk. */
-export type Work = "none" | "fetching" | "committing" | "unsure" | "removing";
+export type PathActivity = "none" | "fetching" | "committing" | "unsure" | "removing";
 
 /** Maximum number of base directories: about as many as gossip can cycle through in an hour. */
 export const BASES_MAX = 100_000;
@@ -49,17 +49,17 @@ export const BASE_ENTRIES_MAX = LISTING_ENTRIES_MAX;
 export const IMAGES_MAX = 1_000_000;
 
 export type BaseDir = {
-  readonly entries: Map<string, Entry>;
+  readonly entries: Map<string, CatalogEntry>;
   revision: number;
   /** Upper bound on the encoded size of this directory's listing, whether its downloads commit or abort. */
   listedBytes: number;
   /** Cache for long listings: the encoded bytes as of `revision`, and the names that have changed since. */
-  encoded: { readonly listing: KeptListing; revision: number; readonly changed: Set<string> } | null;
+  encoded: { readonly listing: IncrementalListing; revision: number; readonly changed: Set<string> } | null;
 };
 export type Catalog = {
   readonly bases: Map<VPath, BaseDir>;
   readonly dirty: Set<VPath>;
-  /** Base directories that have lost a version since `takeReceded` was last called for them. */
+  /** Base directories that have lost a version since `takeRegressed` was last called for them. */
   readonly regressed: Set<VPath>;
   /** Revision of the latest change. The counter is global, so a base directory never reuses a revision. */
   revision: number;
@@ -68,13 +68,13 @@ export type Catalog = {
   /** Number of entries that have a committed version. */
   committed: number;
   pendingUploads: number;
-  readonly sparse: RareFacts;
+  readonly sparse: SparseMetadataTable;
   /** Reference count of each image: the number of committed versions and pending uploads that use it. */
   readonly refCounts: Map<ImageId, number>;
 };
 
 /** The entry that lookups return for an unknown path. */
-export const NOTHING: Entry = { committed: null, pending: null, work: "none" };
+export const EMPTY_CATALOG_ENTRY: CatalogEntry = { committed: null, pending: null, work: "none" };
 
 export function createCatalog(): Catalog {
   return {
@@ -91,24 +91,24 @@ export function createCatalog(): Catalog {
 }
 
 /** Returns the pending upload if there is one, and otherwise the committed version. */
-export function headOf(entry: Pick<Entry, "committed" | "pending">): Version | null {
+export function headOf(entry: Pick<CatalogEntry, "committed" | "pending">): Version | null {
   return entry.pending ?? entry.committed;
 }
 
 /** Returns the image that is on disk at the path, or null if there is none or a commit may be replacing it. */
-export function readable({ committed, work }: Entry): ImageId | null {
+export function readableImageOf({ committed, work }: CatalogEntry): ImageId | null {
   return work === "committing" || work === "unsure" ? null : (committed?.image ?? null);
 }
 
 /** Returns the committed image if peers can rely on it, that is, if it is not being replaced or removed. */
-export function offered({ committed, pending: promised, work }: Entry): ImageId | null {
-  return promised !== null || work === "removing" ? null : (committed?.image ?? null);
+export function stableImageOf({ committed, pending, work }: CatalogEntry): ImageId | null {
+  return pending !== null || work === "removing" ? null : (committed?.image ?? null);
 }
 
 /** Returns the committed image if it is on disk and no upload or other operation is in progress at its path. */
-export function resting(catalog: Catalog, path: VPath): ImageId | null {
-  const { committed, pending: promised, work } = getEntry(catalog, path);
-  const isFree = promised === null && work === "none" && !rareAt(catalog.sparse, path).isMissing;
+export function idleImageAt(catalog: Catalog, path: VPath): ImageId | null {
+  const { committed, pending, work } = getEntry(catalog, path);
+  const isFree = pending === null && work === "none" && !sparseMetadataAt(catalog.sparse, path).isMissing;
   return isFree ? (committed?.image ?? null) : null;
 }
 
@@ -116,9 +116,11 @@ export function resting(catalog: Catalog, path: VPath): ImageId | null {
  * Returns the entry for `path`, or an empty entry if it is unknown. Accepts any path, because peers may send invalid
  * ones.
  */
-export function getEntry(catalog: Catalog, path: VPath): Entry {
+export function getEntry(catalog: Catalog, path: VPath): CatalogEntry {
   const base = parentOf(path);
-  return (base === null ? undefined : catalog.bases.get(base)?.entries.get(nameOf(path))) ?? NOTHING;
+  return (
+    (base === null ? undefined : catalog.bases.get(base)?.entries.get(nameOf(path))) ?? EMPTY_CATALOG_ENTRY
+  );
 }
 
 /**
@@ -130,7 +132,7 @@ export function putCommitted(
   catalog: Catalog,
   path: VPath,
   committed: Version,
-): Result<Entry, "catalog_full"> {
+): Result<CatalogEntry, "catalog_full"> {
   return put(catalog, path, { ...getEntry(catalog, path), committed });
 }
 
@@ -139,27 +141,31 @@ export function putCommitted(
  *
  * Fails with `catalog_full` and leaves the catalog unchanged if a size limit would be exceeded.
  */
-export function putPromise(catalog: Catalog, path: VPath, promised: Promised): Result<Entry, "catalog_full"> {
-  return put(catalog, path, { ...getEntry(catalog, path), pending: promised });
+export function putPendingUpload(
+  catalog: Catalog,
+  path: VPath,
+  pending: PendingUpload,
+): Result<CatalogEntry, "catalog_full"> {
+  return put(catalog, path, { ...getEntry(catalog, path), pending });
 }
 
 /**
  * Marks the pending upload with this stage tag as committed. Returns false and does nothing if it has been superseded.
  */
-export function commitPromise(catalog: Catalog, path: VPath, stage: string): boolean {
-  const { pending: promised } = getEntry(catalog, path);
-  if (promised === null || promised.stage !== stage) return false;
-  const { stage: _, mode: __, ...committed } = promised;
-  const { published } = rareAt(catalog.sparse, path);
+export function commitPendingUpload(catalog: Catalog, path: VPath, stage: string): boolean {
+  const { pending } = getEntry(catalog, path);
+  if (pending === null || pending.stage !== stage) return false;
+  const { stage: _, mode: __, ...committed } = pending;
+  const { published } = sparseMetadataAt(catalog.sparse, path);
   // Drop the separate high-water mark, because the newly committed version is at least as new and now serves as one.
-  if (published !== null && compareVersions(promised, published) >= 0)
-    putRare(catalog.sparse, path, { published: null });
+  if (published !== null && compareVersions(pending, published) >= 0)
+    updateSparseMetadata(catalog.sparse, path, { published: null });
   store(catalog, path, { committed, pending: null, work: "none" });
   return true;
 }
 
 /** Discards the pending upload with this stage tag. Returns false and does nothing if it has been superseded. */
-export function abortPromise(catalog: Catalog, path: VPath, stage: string): boolean {
+export function abortPendingUpload(catalog: Catalog, path: VPath, stage: string): boolean {
   const entry = getEntry(catalog, path);
   if (entry.pending === null || entry.pending.stage !== stage) return false;
   store(catalog, path, { committed: entry.committed, pending: null, work: "none" });
@@ -177,52 +183,57 @@ export function removeCommitted(catalog: Catalog, path: VPath, version: Version)
 }
 
 /** Drops all entries of a configured directory without touching the disk. Returns true if there were any. */
-export function forgetKey(catalog: Catalog, key: string): boolean {
-  let some = false;
+export function dropDirectoryEntries(catalog: Catalog, key: string): boolean {
+  let hadEntries = false;
   for (const base of basesOf(catalog)) {
     if (keyOf(base) !== key) continue;
-    some = true;
+    hadEntries = true;
     for (const [name] of entriesOf(catalog, base)) {
       const path = joinVPath(base, name);
       assert(path !== null, "an entry's name is a valid path component");
-      store(catalog, path, NOTHING);
+      store(catalog, path, EMPTY_CATALOG_ENTRY);
     }
   }
   for (const path of catalog.sparse.keys()) if (keyOf(path) === key) catalog.sparse.delete(path);
   // We no longer compare digests for this directory, so nothing would ever clear these flags.
   for (const base of catalog.regressed) if (keyOf(base) === key) catalog.regressed.delete(base);
-  return some;
+  return hadEntries;
 }
 
 /** Records which operation is in progress at `path`. Does nothing if the path has no entry. */
-export function setWork(catalog: Catalog, path: VPath, work: Work): void {
+export function setPathActivity(catalog: Catalog, path: VPath, work: PathActivity): void {
   const entries = catalog.bases.get(baseOf(path))?.entries;
   const entry = entries?.get(nameOf(path));
   if (entry !== undefined && entry.work !== work) entries?.set(nameOf(path), { ...entry, work });
 }
 
 /** Records that the committed image was first signed at `since` (Unix time in ms), unless an earlier time is known. */
-export function putSince(catalog: Catalog, path: VPath, since: number): void {
-  if (since < sinceOf(catalog, path)) putRare(catalog.sparse, path, { firstSigned: since });
+export function putFirstSignedAt(catalog: Catalog, path: VPath, since: number): void {
+  if (since < firstSignedTimeOf(catalog, path))
+    updateSparseMetadata(catalog.sparse, path, { firstSigned: since });
 }
 
 /** Returns the earliest known signing time of the committed image, or `Infinity` if nothing is committed. */
-export function sinceOf(catalog: Catalog, path: VPath): number {
+export function firstSignedTimeOf(catalog: Catalog, path: VPath): number {
   const { committed } = getEntry(catalog, path);
-  return rareAt(catalog.sparse, path).firstSigned ?? committed?.timestamp ?? Infinity;
+  return sparseMetadataAt(catalog.sparse, path).firstSigned ?? committed?.timestamp ?? Infinity;
 }
 
 /** Hides a committed image from the listing of its base directory, or lists it again. */
 export function setHidden(catalog: Catalog, path: VPath, isHidden: boolean): void {
-  if (rareAt(catalog.sparse, path).isHidden === isHidden || getEntry(catalog, path).committed === null) return;
-  putRare(catalog.sparse, path, { isHidden });
-  touch(catalog, baseOf(path), nameOf(path));
+  if (
+    sparseMetadataAt(catalog.sparse, path).isHidden === isHidden ||
+    getEntry(catalog, path).committed === null
+  )
+    return;
+  updateSparseMetadata(catalog.sparse, path, { isHidden });
+  markChanged(catalog, baseOf(path), nameOf(path));
 }
 
 /** Clears the missing flag after an image has been restored or abandoned. Returns false if the flag was not set. */
-export function endMissing(catalog: Catalog, path: VPath): boolean {
-  if (!rareAt(catalog.sparse, path).isMissing) return false;
-  putRare(catalog.sparse, path, { isMissing: false });
+export function clearMissing(catalog: Catalog, path: VPath): boolean {
+  if (!sparseMetadataAt(catalog.sparse, path).isMissing) return false;
+  updateSparseMetadata(catalog.sparse, path, { isMissing: false });
   return true;
 }
 
@@ -237,7 +248,7 @@ export function listingOf(catalog: Catalog, base: VPath): Listing {
 }
 
 /** Returns the version that the listing advertises for an entry, or null if the entry is hidden. */
-export function listedHead(catalog: Catalog, base: VPath, name: string, entry: Entry): Version | null {
+export function listedHead(catalog: Catalog, base: VPath, name: string, entry: CatalogEntry): Version | null {
   return entry.pending === null && isHidden(catalog, base, name) ? null : headOf(entry);
 }
 
@@ -247,37 +258,40 @@ export function listedHead(catalog: Catalog, base: VPath, name: string, entry: E
  *
  * @param versionOf  selects an entry's version, or returns null to skip the entry
  */
-export function newestIn(
+export function newestEntriesIn(
   catalog: Catalog,
   base: VPath,
   count: number,
-  versionOf: (entry: Entry, name: string) => Version | null,
+  versionOf: (entry: CatalogEntry, name: string) => Version | null,
 ): readonly (readonly [name: string, version: Version])[] {
-  type Found = readonly [name: string, version: Version];
-  const first = (all: Found[]): Found[] =>
+  type NamedVersion = readonly [name: string, version: Version];
+  const takeNewest = (all: NamedVersion[]): NamedVersion[] =>
     all.toSorted((a, b) => b[1].timestamp - a[1].timestamp || (a[0] < b[0] ? -1 : 1)).slice(0, count);
-  const entries = catalog.bases.get(base)?.entries ?? new Map<string, Entry>();
-  let found: Found[] = [];
-  let least = 0;
+  const entries = catalog.bases.get(base)?.entries ?? new Map<string, CatalogEntry>();
+  let found: NamedVersion[] = [];
+  let minTimestamp = 0;
   entries.forEach((entry, name) => {
     const version = versionOf(entry, name);
-    if (version === null || version.timestamp < least) return;
-    if (found.push([name, version]) < count + SORTED_AT_ONCE) return;
-    found = first(found);
-    least = found.at(-1)?.[1].timestamp ?? Infinity;
+    if (version === null || version.timestamp < minTimestamp) return;
+    if (found.push([name, version]) < count + SORT_BATCH_ENTRIES) return;
+    found = takeNewest(found);
+    minTimestamp = found.at(-1)?.[1].timestamp ?? Infinity;
   });
-  return first(found);
+  return takeNewest(found);
 }
-const SORTED_AT_ONCE = 256;
+const SORT_BATCH_ENTRIES = 256;
 
 function isHidden(catalog: Catalog, base: VPath, name: string): boolean {
   if (catalog.sparse.size === 0) return false;
   const path = joinVPath(base, name);
-  return path !== null && rareAt(catalog.sparse, path).isHidden;
+  return path !== null && sparseMetadataAt(catalog.sparse, path).isHidden;
 }
 
 /** Returns the names and entries of a base directory, sorted by name. */
-export function entriesOf(catalog: Catalog, base: VPath): readonly (readonly [name: string, entry: Entry])[] {
+export function entriesOf(
+  catalog: Catalog,
+  base: VPath,
+): readonly (readonly [name: string, entry: CatalogEntry])[] {
   return [...(catalog.bases.get(base)?.entries ?? [])].toSorted((a, b) => compareText(a[0], b[0]));
 }
 
@@ -303,76 +317,84 @@ export function takeDirty(catalog: Catalog): readonly VPath[] {
  * Returns true if the base directory has lost a version since the last call, so that its older digests advertise data
  * it no longer has.
  */
-export function takeReceded(catalog: Catalog, base: VPath): boolean {
+export function takeRegressed(catalog: Catalog, base: VPath): boolean {
   return catalog.regressed.delete(base);
 }
 
 /**
- * Checks that the catalog has capacity for a version at `path` with this many signatures, after `more` other new
+ * Checks that the catalog has capacity for a version at `path` with this many signatures, after `inFlight` other new
  * entries that are still being written. Replacing an entry always succeeds unless the new version has more signatures.
  */
-export function roomFor(
+export function checkCatalogCapacity(
   catalog: Catalog,
   path: VPath,
   signatures: number,
-  more: number,
+  inFlight: number,
 ): Result<true, "catalog_full"> {
   const base = baseOf(path);
   const found = catalog.bases.get(base);
-  const grows =
-    listedBytes(nameOf(path), signatures) - bytesOf(nameOf(path), found?.entries.get(nameOf(path)));
-  if (grows > 0 && (found?.listedBytes ?? 0) + grows + more * ENTRY_BYTES_MAX > LISTING_BYTES_MAX)
-    return refused("catalog_full", base);
-  if (found === undefined && catalog.bases.size + more >= BASES_MAX)
-    return refused("catalog_full", "base directories");
+  const growthBytes =
+    listedBytes(nameOf(path), signatures) - listedBytesOf(nameOf(path), found?.entries.get(nameOf(path)));
+  if (
+    growthBytes > 0 &&
+    (found?.listedBytes ?? 0) + growthBytes + inFlight * ENTRY_BYTES_MAX > LISTING_BYTES_MAX
+  )
+    return errorResult("catalog_full", base);
+  if (found === undefined && catalog.bases.size + inFlight >= BASES_MAX)
+    return errorResult("catalog_full", "base directories");
   if (found?.entries.has(nameOf(path)) !== true) {
-    if (catalog.images + more >= IMAGES_MAX) return refused("catalog_full", "images");
-    if ((found?.entries.size ?? 0) + more >= BASE_ENTRIES_MAX) return refused("catalog_full", base);
+    if (catalog.images + inFlight >= IMAGES_MAX) return errorResult("catalog_full", "images");
+    if ((found?.entries.size ?? 0) + inFlight >= BASE_ENTRIES_MAX) return errorResult("catalog_full", base);
   }
-  return accepted(true);
+  return okResult(true);
 }
 
 /** Worst-case size of a listing entry. Reserved for each new image whose real size is not counted yet. */
 const ENTRY_BYTES_MAX = listedBytes("n".repeat(255), VERSION_SIGNATURES_MAX);
 
 /** Returns the encoded size of an entry in the listing, using the larger of its committed and pending versions. */
-function bytesOf(name: string, entry: Entry = NOTHING): number {
-  const count = signaturesOf(entry);
+function listedBytesOf(name: string, entry: CatalogEntry = EMPTY_CATALOG_ENTRY): number {
+  const count = signatureCountOf(entry);
   return count === null ? 0 : listedBytes(name, count);
 }
 
-function signaturesOf({ committed, pending: promised }: Entry): number | null {
-  if (committed === null && promised === null) return null;
-  return Math.max(committed?.signatures.length ?? 0, promised?.signatures.length ?? 0);
+function signatureCountOf({ committed, pending }: CatalogEntry): number | null {
+  if (committed === null && pending === null) return null;
+  return Math.max(committed?.signatures.length ?? 0, pending?.signatures.length ?? 0);
 }
 
 /** Stores an entry. Capacity is only checked for new paths, so updating a known path never fails. */
-function put(catalog: Catalog, path: VPath, entry: Entry): Result<Entry, "catalog_full"> {
+function put(catalog: Catalog, path: VPath, entry: CatalogEntry): Result<CatalogEntry, "catalog_full"> {
   const isNew = catalog.bases.get(baseOf(path))?.entries.has(nameOf(path)) !== true;
-  const room = isNew ? roomFor(catalog, path, signaturesOf(entry) ?? 0, 0) : accepted(true);
-  if (!room.ok) return room;
+  const capacity = isNew
+    ? checkCatalogCapacity(catalog, path, signatureCountOf(entry) ?? 0, 0)
+    : okResult(true);
+  if (!capacity.ok) return capacity;
   store(catalog, path, entry);
-  return accepted(entry);
+  return okResult(entry);
 }
 
-function store(catalog: Catalog, path: VPath, entry: Entry): void {
+function store(catalog: Catalog, path: VPath, entry: CatalogEntry): void {
   const base = baseOf(path);
   const name = nameOf(path);
   assert(joinVPath(base, name) === path, "an image's path consists of its base directory and its name");
   const found = catalog.bases.get(base) ?? {
-    entries: new Map<string, Entry>(),
+    entries: new Map<string, CatalogEntry>(),
     revision: 0,
     listedBytes: 0,
     encoded: null,
   };
   const before = found.entries.get(name);
-  if (!rareAt(catalog.sparse, path).isHidden && isLess(headOf(entry), headOf(before ?? NOTHING)))
+  if (
+    !sparseMetadataAt(catalog.sparse, path).isHidden &&
+    isRegression(headOf(entry), headOf(before ?? EMPTY_CATALOG_ENTRY))
+  )
     catalog.regressed.add(base);
-  keepSince(catalog, path, before?.committed ?? null, entry.committed);
-  for (const version of [entry.committed, entry.pending]) use(catalog, version, 1);
-  for (const version of [before?.committed, before?.pending]) use(catalog, version ?? null, -1);
+  updateFirstSigned(catalog, path, before?.committed ?? null, entry.committed);
+  for (const version of [entry.committed, entry.pending]) adjustRefCount(catalog, version, 1);
+  for (const version of [before?.committed, before?.pending]) adjustRefCount(catalog, version ?? null, -1);
   const gone = entry.committed === null && entry.pending === null;
-  found.listedBytes += bytesOf(name, entry) - bytesOf(name, before);
+  found.listedBytes += listedBytesOf(name, entry) - listedBytesOf(name, before);
   if (gone) found.entries.delete(name);
   else found.entries.set(name, entry);
   catalog.images += (gone ? 0 : 1) - (before === undefined ? 0 : 1);
@@ -380,31 +402,40 @@ function store(catalog: Catalog, path: VPath, entry: Entry): void {
   catalog.pendingUploads += (entry.pending === null ? 0 : 1) - ((before?.pending ?? null) === null ? 0 : 1);
   if (found.entries.size === 0) catalog.bases.delete(base);
   else catalog.bases.set(base, found);
-  touch(catalog, base, name);
+  markChanged(catalog, base, name);
 }
 
-function isLess(after: Version | null, before: Version | null): boolean {
+function isRegression(after: Version | null, before: Version | null): boolean {
   return before !== null && (after === null || compareVersions(after, before) < 0);
 }
 
 /** Preserves the first-signed time when the same image is re-signed, and resets it when the image changes. */
-function keepSince(catalog: Catalog, path: VPath, before: Version | null, after: Version | null): void {
+function updateFirstSigned(
+  catalog: Catalog,
+  path: VPath,
+  before: Version | null,
+  after: Version | null,
+): void {
   if (before !== null && before.image === after?.image) {
-    const since = Math.min(rareAt(catalog.sparse, path).firstSigned ?? before.timestamp, before.timestamp);
-    if (since < after.timestamp) putRare(catalog.sparse, path, { firstSigned: since });
+    const since = Math.min(
+      sparseMetadataAt(catalog.sparse, path).firstSigned ?? before.timestamp,
+      before.timestamp,
+    );
+    if (since < after.timestamp) updateSparseMetadata(catalog.sparse, path, { firstSigned: since });
     return;
   }
-  if (catalog.sparse.has(path)) putRare(catalog.sparse, path, { firstSigned: null, isHidden: false });
+  if (catalog.sparse.has(path))
+    updateSparseMetadata(catalog.sparse, path, { firstSigned: null, isHidden: false });
 }
 
-function use(catalog: Catalog, version: Version | null, more: 1 | -1): void {
+function adjustRefCount(catalog: Catalog, version: Version | null, delta: 1 | -1): void {
   if (version === null) return;
-  const uses = (catalog.refCounts.get(version.image) ?? 0) + more;
+  const uses = (catalog.refCounts.get(version.image) ?? 0) + delta;
   if (uses > 0) catalog.refCounts.set(version.image, uses);
   else catalog.refCounts.delete(version.image);
 }
 
-function touch(catalog: Catalog, base: VPath, name: string): void {
+function markChanged(catalog: Catalog, base: VPath, name: string): void {
   catalog.revision += 1;
   const found = catalog.bases.get(base);
   if (found !== undefined) found.revision = catalog.revision;

@@ -10,13 +10,17 @@ import {
   type Catalog,
   listedHead,
   listingOf,
-  newestIn,
-  NOTHING,
+  newestEntriesIn,
+  EMPTY_CATALOG_ENTRY,
   revisionOf,
 } from "./catalog.ts";
 import type { VPath } from "../ids.ts";
 import { compareText } from "../text.ts";
-import { bytesOfKept, keepListing, putListed } from "../wire/kept-listing.ts";
+import {
+  incrementalListingBytes,
+  createIncrementalListing,
+  updateListingEntry,
+} from "../wire/kept-listing.ts";
 import type { ListingPart } from "../wire/message.ts";
 import type { Listing, SignedState } from "../wire/signed-state.ts";
 import { encodeListing } from "../wire/state-file.ts";
@@ -39,23 +43,27 @@ export type ListingBytes = { readonly bytes: Uint8Array; readonly sameSince: num
  * Returns the same bytes as `encodeListing(listingOf(...))`. Long listings are cached and updated in place, so the
  * result is only valid until the next call.
  *
- * @param longMin  minimum number of entries for a listing to be cached
+ * @param longListingEntries  minimum number of entries for a listing to be cached
  */
-export function listingBytes(catalog: Catalog, base: VPath, longMin: number): ListingBytes {
+export function listingBytes(catalog: Catalog, base: VPath, longListingEntries: number): ListingBytes {
   const found = catalog.bases.get(base);
-  if (found === undefined || (found.encoded === null && found.entries.size < longMin))
+  if (found === undefined || (found.encoded === null && found.entries.size < longListingEntries))
     return { bytes: encodeListing(listingOf(catalog, base)), sameSince: null };
   const { encoded, revision } = found;
   if (encoded === null || encoded.changed.size > CHANGES_MAX) {
-    found.encoded = { listing: keepListing(listingOf(catalog, base)), revision, changed: new Set() };
-    return { bytes: bytesOfKept(found.encoded.listing), sameSince: null };
+    found.encoded = {
+      listing: createIncrementalListing(listingOf(catalog, base)),
+      revision,
+      changed: new Set(),
+    };
+    return { bytes: incrementalListingBytes(found.encoded.listing), sameSince: null };
   }
   let sameSince: number | null = encoded.revision;
   for (const name of encoded.changed)
-    if (putListed(encoded.listing, name, listedState(catalog, base, name))) sameSince = null;
+    if (updateListingEntry(encoded.listing, name, listedState(catalog, base, name))) sameSince = null;
   encoded.changed.clear();
   encoded.revision = revision;
-  return { bytes: bytesOfKept(encoded.listing), sameSince };
+  return { bytes: incrementalListingBytes(encoded.listing), sameSince };
 }
 
 /** Returns a partial listing, sorted by name: either one named entry or the newest entries. */
@@ -65,13 +73,18 @@ export function partOfListing(catalog: Catalog, base: VPath, part: ListingPart):
     return state === null ? [] : [[part.name, state]];
   }
   const count = Math.min(part.newest, NEWEST_MAX);
-  return newestIn(catalog, base, count, (entry, name) => listedHead(catalog, base, name, entry))
+  return newestEntriesIn(catalog, base, count, (entry, name) => listedHead(catalog, base, name, entry))
     .map(([name, version]) => [name, stateOf(version)] as const)
     .toSorted((a, b) => compareText(a[0], b[0]));
 }
 
 function listedState(catalog: Catalog, base: VPath, name: string): SignedState | null {
-  const head = listedHead(catalog, base, name, catalog.bases.get(base)?.entries.get(name) ?? NOTHING);
+  const head = listedHead(
+    catalog,
+    base,
+    name,
+    catalog.bases.get(base)?.entries.get(name) ?? EMPTY_CATALOG_ENTRY,
+  );
   return head === null ? null : stateOf(head);
 }
 
@@ -88,9 +101,9 @@ export function createListingCache(entriesMax = CACHED_ENTRIES_MAX): ListingCach
 /** Returns the current listing of `base`, from the cache if the directory has not changed. */
 export function cachedListing(cache: ListingCache, catalog: Catalog, base: VPath): Listing {
   const revision = revisionOf(catalog, base);
-  const known = cache.listings.get(base);
+  const cached = cache.listings.get(base);
   drop(cache, base);
-  const listing = known?.revision === revision ? known.listing : listingOf(catalog, base);
+  const listing = cached?.revision === revision ? cached.listing : listingOf(catalog, base);
   if (listing.length === 0) return listing;
   cache.listings.set(base, { revision, listing });
   cache.entries += listing.length;
@@ -102,8 +115,8 @@ export function cachedListing(cache: ListingCache, catalog: Catalog, base: VPath
 }
 
 function drop(cache: ListingCache, base: VPath): void {
-  const known = cache.listings.get(base);
-  if (known === undefined) return;
+  const cached = cache.listings.get(base);
+  if (cached === undefined) return;
   cache.listings.delete(base);
-  cache.entries -= known.listing.length;
+  cache.entries -= cached.listing.length;
 }

@@ -1,8 +1,8 @@
 /** Metadata that only a few paths have. It is stored outside the catalog entries to keep a million of them small. */
 import type { VPath } from "../ids.ts";
-import type { Rank } from "./version.ts";
+import type { VersionRank } from "./version.ts";
 
-export type Rare = {
+export type SparseMetadata = {
   /** When the committed image was first signed (Unix time in ms), or null if it has not been re-signed since. */
   readonly firstSigned: number | null;
   /** True if the committed image is about to be removed and is therefore left out of listings. */
@@ -13,17 +13,17 @@ export type Rare = {
    */
   readonly isMissing: boolean;
   /** The tombstone: this removed version and all older ones are rejected. */
-  readonly floor: Rank | null;
+  readonly floor: VersionRank | null;
   /**
    * The high-water mark read at start-up: the newest version ever published. Set only if the state file is lost or
    * older.
    */
-  readonly published: Rank | null;
+  readonly published: VersionRank | null;
 };
 
-export type RareFacts = Map<VPath, Rare>;
+export type SparseMetadataTable = Map<VPath, SparseMetadata>;
 
-const ORDINARY: Rare = {
+const DEFAULT_METADATA: SparseMetadata = {
   firstSigned: null,
   isHidden: false,
   isMissing: false,
@@ -31,14 +31,21 @@ const ORDINARY: Rare = {
   published: null,
 };
 
-export function rareAt(facts: ReadonlyMap<VPath, Rare>, path: VPath): Rare {
-  return facts.get(path) ?? ORDINARY;
+export function sparseMetadataAt(table: ReadonlyMap<VPath, SparseMetadata>, path: VPath): SparseMetadata {
+  return table.get(path) ?? DEFAULT_METADATA;
 }
 
 /** Updates the metadata of `path`, and deletes the record if all its fields return to their defaults. */
-export function putRare(facts: RareFacts, path: VPath, more: Partial<Rare>): void {
-  const { firstSigned, isHidden, isMissing, floor, published } = { ...rareAt(facts, path), ...more };
-  const isOrdinary = firstSigned === null && !isHidden && !isMissing && floor === null && published === null;
-  if (isOrdinary) facts.delete(path);
-  else facts.set(path, { firstSigned, isHidden, isMissing, floor, published });
+export function updateSparseMetadata(
+  table: SparseMetadataTable,
+  path: VPath,
+  changes: Partial<SparseMetadata>,
+): void {
+  const { firstSigned, isHidden, isMissing, floor, published } = {
+    ...sparseMetadataAt(table, path),
+    ...changes,
+  };
+  const isDefault = firstSigned === null && !isHidden && !isMissing && floor === null && published === null;
+  if (isDefault) table.delete(path);
+  else table.set(path, { firstSigned, isHidden, isMissing, floor, published });
 }

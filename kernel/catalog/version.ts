@@ -22,7 +22,7 @@ export type Version = {
 };
 
 /** The fields that determine the order of two versions. */
-export type Rank = Pick<Version, "timestamp" | "image">;
+export type VersionRank = Pick<Version, "timestamp" | "image">;
 
 /** Maximum number of signatures per version, which is the same as the limit for an upload. */
 export const VERSION_SIGNATURES_MAX = 16;
@@ -35,9 +35,13 @@ export const VERSION_SIGNATURES_MAX = 16;
  */
 export function versionOf(state: SignedState): Version | null {
   if (state.signatures.length === 0) return null;
-  const timestamp = state.signatures.reduce((most, each) => Math.max(most, each.timestamp), 0);
-  const made = state.signatures.filter((each) => each.timestamp === timestamp);
-  const version = { timestamp, image: state.image, signatures: smallest(made.map((each) => each.bytes)) };
+  const timestamp = state.signatures.reduce((latest, each) => Math.max(latest, each.timestamp), 0);
+  const latestSignatures = state.signatures.filter((each) => each.timestamp === timestamp);
+  const version = {
+    timestamp,
+    image: state.image,
+    signatures: normaliseSignatures(latestSignatures.map((each) => each.bytes)),
+  };
   return state.first === undefined ? version : { ...version, first: state.first };
 }
 
@@ -48,7 +52,7 @@ export function stateOf({ image, timestamp, signatures, first }: Version): Signe
 }
 
 /** Returns `after`, carrying over the original signing from `before` if both are versions of the same image. */
-export function signedAgain(before: Version | null, after: Version): Version {
+export function withOriginalSigning(before: Version | null, after: Version): Version {
   if (before?.image !== after.image) return after;
   const { timestamp, signatures } = before.first ?? before;
   return timestamp < (after.first ?? after).timestamp
@@ -61,25 +65,25 @@ export function signedAgain(before: Version | null, after: Version): Version {
  * releases and `ciruela release stop` sign rollbacks that way, and other uploads avoid that timestamp, so every server
  * can recognise a rollback.
  */
-export function takesBack(version: Rank, before: Rank): boolean {
-  return version.timestamp === before.timestamp + WAY_BACK_MS && version.image !== before.image;
+export function isRollbackOf(version: VersionRank, before: VersionRank): boolean {
+  return version.timestamp === before.timestamp + ROLLBACK_OFFSET_MS && version.image !== before.image;
 }
-export const WAY_BACK_MS = 1;
+export const ROLLBACK_OFFSET_MS = 1;
 
 /**
  * Chooses the timestamp for an upload: the current time, but later than the `newest` version and its possible rollback.
  * The result is even, so that two concurrent uploads are never one millisecond apart and mistaken for a rollback.
  */
-export function freeMoment(now: number, newest: number): number {
-  const least = newest + WAY_BACK_MS + 1;
-  return Math.max(now - (now % 2), least + (least % 2));
+export function nextUploadTimestamp(now: number, newest: number): number {
+  const earliest = newest + ROLLBACK_OFFSET_MS + 1;
+  return Math.max(now - (now % 2), earliest + (earliest % 2));
 }
 
 /**
  * Returns a negative number if `b` wins, and 0 if the versions are equal. Image IDs are lowercase hex, which sorts like
  * bytes.
  */
-export function compareVersions(a: Rank, b: Rank): number {
+export function compareVersions(a: VersionRank, b: VersionRank): number {
   return a.timestamp - b.timestamp || compareText(a.image, b.image);
 }
 
@@ -90,13 +94,13 @@ export function compareVersions(a: Rank, b: Rank): number {
 export function mergeVersions(a: Version, b: Version): Version {
   const order = compareVersions(a, b);
   if (order !== 0) return order > 0 ? a : b;
-  return { ...a, signatures: smallest([...a.signatures, ...b.signatures]) };
+  return { ...a, signatures: normaliseSignatures([...a.signatures, ...b.signatures]) };
 }
 
 /**
  * Sorts and deduplicates signatures. Keeps the smallest if there are too many, so that arrival order does not matter.
  */
-function smallest(signatures: readonly Uint8Array[]): readonly Uint8Array[] {
+function normaliseSignatures(signatures: readonly Uint8Array[]): readonly Uint8Array[] {
   const sorted = signatures.toSorted(compareBytes);
   const distinct = sorted.filter((each, at) => at === 0 || compareBytes(each, sorted[at - 1] ?? each) !== 0);
   return distinct.slice(0, VERSION_SIGNATURES_MAX);

@@ -7,40 +7,38 @@
  * (`spares.ts`).
  */
 import type { MonoMs } from "../ids.ts";
-import { cleanUp } from "./cleaning.ts";
+import { requestCleanup } from "./cleaning.ts";
 import type { NodeState } from "../node/state.ts";
-import { becomesSpare, expireSpares } from "./spares.ts";
+import { recycleExpiredTree, expireSpares } from "./spares.ts";
 import type { OldTree } from "./state.ts";
 
 /** Maximum number of old trees per path. At one deployment per second, a reader has eight seconds to finish. */
-export const OF_PATH_MAX = 8;
+export const OLD_TREES_PER_PATH_MAX = 8;
 /**
  * Maximum number of old trees in total. They use inodes even when their files are hard-linked into the next version.
  */
-const OF_ALL_MAX = 1_000;
+const OLD_TREES_TOTAL_MAX = 1_000;
 
-export function keepOldTree(node: NodeState, tree: Omit<OldTree, "at">): void {
+export function deferTreeDeletion(node: NodeState, tree: Omit<OldTree, "at">): void {
   node.gc.oldTrees.push({ ...tree, at: (node.now.mono + node.config.limits.oldTreeGraceMs) as MonoMs });
-  const kept = node.gc.oldTrees.filter(({ at }) => at > node.now.mono);
-  const ofPath = kept.filter(({ path }) => path === tree.path);
-  const isTooMany = ofPath.length > OF_PATH_MAX || kept.length > OF_ALL_MAX;
-  const [oldest] = ofPath.length > OF_PATH_MAX ? ofPath : kept;
-  if (isTooMany) endGrace(node, (each) => each === oldest);
+  const inGracePeriod = node.gc.oldTrees.filter(({ at }) => at > node.now.mono);
+  const samePath = inGracePeriod.filter(({ path }) => path === tree.path);
+  const isTooMany = samePath.length > OLD_TREES_PER_PATH_MAX || inGracePeriod.length > OLD_TREES_TOTAL_MAX;
+  const [oldest] = samePath.length > OLD_TREES_PER_PATH_MAX ? samePath : inGracePeriod;
+  if (isTooMany) endGracePeriod(node, (each) => each === oldest);
 }
 
 /** Schedules a tree left over from a previous process for deletion, without a grace period. */
-export function deleteSoon({ gc: chores, now }: NodeState, tree: Omit<OldTree, "at">): void {
-  chores.oldTrees.push({ ...tree, at: now.mono });
+export function scheduleTreeDeletion({ gc, now }: NodeState, tree: Omit<OldTree, "at">): void {
+  gc.oldTrees.push({ ...tree, at: now.mono });
 }
 
 /** Ends the grace period of the matching old trees, so that they are deleted next. Returns true if any tree matches. */
-export function endGrace(node: NodeState, isMeant: (tree: OldTree) => boolean): boolean {
+export function endGracePeriod(node: NodeState, matches: (tree: OldTree) => boolean): boolean {
   const before = node.gc.oldTrees.splice(0);
   for (const tree of before)
-    node.gc.oldTrees.push(
-      isMeant(tree) && tree.at > node.now.mono ? { ...tree, at: node.now.mono } : tree,
-    );
-  return before.some(isMeant);
+    node.gc.oldTrees.push(matches(tree) && tree.at > node.now.mono ? { ...tree, at: node.now.mono } : tree);
+  return before.some(matches);
 }
 
 export function deleteOldTrees(node: NodeState): void {
@@ -50,8 +48,8 @@ export function deleteOldTrees(node: NodeState): void {
       node.gc.oldTrees.push(old);
       continue;
     }
-    if (becomesSpare(node, old)) continue;
-    const place = { path: old.path, root: old.directory.root };
-    cleanUp(node, "delete_old", { kind: "delete_old", place, stage: old.stage });
+    if (recycleExpiredTree(node, old)) continue;
+    const location = { path: old.path, root: old.directory.root };
+    requestCleanup(node, "delete_old", { kind: "delete_old", place: location, stage: old.stage });
   }
 }

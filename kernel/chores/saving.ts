@@ -2,22 +2,22 @@
  * Persists the server's own bookkeeping: transfer counters, the last trusted clock reading and the clean-shutdown
  * marker.
  */
-import { isTimeToSave, isTrusted } from "../retention/clock.ts";
+import { isTimeToSave, isClockTrusted } from "../retention/clock.ts";
 import type { DiskRequest } from "../storage/request.ts";
-import { type NodeState, type Waiting, disk } from "../node/state.ts";
+import { type NodeState, type PendingOperation, requestDisk } from "../node/state.ts";
 
-export function saveInRound(node: NodeState): void {
+export function savePeriodically(node: NodeState): void {
   if (node.gc.isTransferDirty) saveTransfer(node);
   if (isTimeToSave(node.retention.clock, node.now)) saveTime(node);
 }
 
 /** Saves state at shutdown. `started` is true if the startup scan had completed. */
-export function saveAtEnd(node: NodeState, started: boolean): void {
-  const isQuiet = started && ![...node.runtime.operations.waiting.values()].some(isChange);
+export function saveOnShutdown(node: NodeState, started: boolean): void {
+  const isIdle = started && ![...node.runtime.operations.waiting.values()].some(isMutation);
   saveTransfer(node);
   if (!started) return;
-  if (isTrusted(node.retention.clock, node.now)) saveTime(node);
-  if (isQuiet) save(node, { kind: "mark_clean" });
+  if (isClockTrusted(node.retention.clock, node.now)) saveTime(node);
+  if (isIdle) save(node, { kind: "mark_clean" });
 }
 
 function saveTime(node: NodeState): void {
@@ -30,14 +30,14 @@ function saveTransfer(node: NodeState): void {
 }
 
 function save(node: NodeState, request: DiskRequest): void {
-  disk(node, { kind: "save" }, request);
+  requestDisk(node, { kind: "save" }, request);
 }
 
 /**
  * Returns true if the disk operation modifies images or their state files, so that interrupting it is an unclean
  * shutdown.
  */
-function isChange({ kind }: Waiting): boolean {
+function isMutation({ kind }: PendingOperation): boolean {
   switch (kind) {
     case "adopt":
     case "store":

@@ -1,15 +1,15 @@
 /** Monitors free disk space. Part of each disk is kept in reserve, so that running downloads can finish. */
-import type { About } from "../about.ts";
+import type { ProblemSubject } from "../about.ts";
 import { basesOf } from "../catalog/catalog.ts";
-import type { Space } from "../event.ts";
+import type { DiskSpace } from "../event.ts";
 import { keyOf } from "../ids.ts";
-import { makeRoom } from "../history/history.ts";
+import { freeDiskSpace } from "../history/history.ts";
 import type { NodeState } from "../node/state.ts";
-import { problem } from "../problems/state.ts";
+import { setProblem } from "../problems/state.ts";
 import { scrubBases } from "../scrub/state.ts";
 
 /** Fraction of a file system that is kept free, up to `RESERVE_BYTES_MAX`. */
-const RESERVE_PART = 1 / 32;
+const RESERVE_FRACTION = 1 / 32;
 /**
  * Upper limit of the disk reserve: enough for a few thousand state files and indexes, plus the in-flight writes of 20
  * downloads.
@@ -17,35 +17,35 @@ const RESERVE_PART = 1 / 32;
 export const RESERVE_BYTES_MAX = 256 * 1024 * 1024;
 
 /** Returns true if free space is below the reserve. A file system that does not report its size has no reserve. */
-export function isShort({ totalBytes, freeBytes }: Space): boolean {
-  return freeBytes < reserveOf(totalBytes);
+export function isBelowReserve({ totalBytes, freeBytes }: DiskSpace): boolean {
+  return freeBytes < diskReserveOf(totalBytes);
 }
 
-export function reserveOf(totalBytes: number): number {
-  return Math.min(RESERVE_BYTES_MAX, Math.floor(totalBytes * RESERVE_PART));
+export function diskReserveOf(totalBytes: number): number {
+  return Math.min(RESERVE_BYTES_MAX, Math.floor(totalBytes * RESERVE_FRACTION));
 }
 
 /**
  * Handles a free-space measurement. On a full disk, old versions are deleted first, and a problem is reported only if
  * none are left.
  */
-export function spaceFound(node: NodeState, places: readonly Space[]): void {
+export function handleSpaceMeasurement(node: NodeState, volumes: readonly DiskSpace[]): void {
   const before = node.gc.fullRoots;
-  const short = places.filter(isShort).map(({ root }) => root);
-  const freed = new Set(short.filter((root) => makeRoom(node, root)));
-  node.gc.fullRoots = new Set(short.filter((root) => !freed.has(root)));
-  for (const root of before) if (!node.gc.fullRoots.has(root)) problem(node, aboutSpace(root), null);
-  for (const { root, totalBytes } of places) {
+  const lowRoots = volumes.filter(isBelowReserve).map(({ root }) => root);
+  const freed = new Set(lowRoots.filter((root) => freeDiskSpace(node, root)));
+  node.gc.fullRoots = new Set(lowRoots.filter((root) => !freed.has(root)));
+  for (const root of before) if (!node.gc.fullRoots.has(root)) setProblem(node, spaceSubject(root), null);
+  for (const { root, totalBytes } of volumes) {
     if (!node.gc.fullRoots.has(root)) continue;
-    const mib = Math.ceil(reserveOf(totalBytes) / 2 ** 20);
-    const what = `less than ${mib} MiB of disk space is free, so deployments are rejected unless they free space: free up disk space`;
-    problem(node, aboutSpace(root), what);
+    const mib = Math.ceil(diskReserveOf(totalBytes) / 2 ** 20);
+    const message = `less than ${mib} MiB of disk space is free, so deployments are rejected unless they free space: free up disk space`;
+    setProblem(node, spaceSubject(root), message);
   }
 }
 
 /** Detects root directories that were replaced or remounted. Their content is unknown, so their images are scrubbed. */
-export function directoriesFound(node: NodeState, places: readonly Space[]): void {
-  for (const { root, identity } of places) {
+export function detectReplacedRoots(node: NodeState, volumes: readonly DiskSpace[]): void {
+  for (const { root, identity } of volumes) {
     if (root === null || identity === undefined) continue;
     const before = node.gc.identities.get(root);
     node.gc.identities.set(root, identity);
@@ -58,10 +58,10 @@ export function directoriesFound(node: NodeState, places: readonly Space[]): voi
   }
 }
 
-function aboutSpace(root: Space["root"]): About {
-  return `space in ${nameOfPlace(root)}`;
+function spaceSubject(root: DiskSpace["root"]): ProblemSubject {
+  return `space in ${volumeNameOf(root)}`;
 }
 
-export function nameOfPlace(root: Space["root"]): string {
+export function volumeNameOf(root: DiskSpace["root"]): string {
   return root ?? "the database";
 }

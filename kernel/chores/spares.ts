@@ -9,14 +9,14 @@
  * trees expire normally, and the next version is hard-linked and verified in full.
  */
 import { getEntry } from "../catalog/catalog.ts";
-import { rareAt } from "../catalog/rare.ts";
+import { sparseMetadataAt } from "../catalog/rare.ts";
 import type { DirectoryConfig } from "../config.ts";
 import type { Download } from "../fetch/state.ts";
 import type { MonoMs, VPath } from "../ids.ts";
-import { disk, type NodeState } from "../node/state.ts";
-import { AGE_MAX, NOTHING_INHERITED, type Present, type Spare } from "../storage/descent.ts";
+import { requestDisk, type NodeState } from "../node/state.ts";
+import { AGE_MAX, NOTHING_INHERITED, type CurrentVersionAges, type SpareTree } from "../storage/descent.ts";
 import type { DiskRequest, DiskResult } from "../storage/request.ts";
-import type { ChoresWaiting, Lineage, OldTree } from "./state.ts";
+import type { GcOperation, TreeLineage, OldTree } from "./state.ts";
 
 /**
  * Maximum number of paths tracked for tree recycling, evicted in LRU order. Each costs a spare tree and one byte of
@@ -27,37 +27,38 @@ const LINEAGES_MAX = 1_000;
 const SUPERSEDED_MS = 5_000;
 
 /** Adds the reusable spare tree, and the files inherited from it, to a download's disk request. */
-export function withSpare(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
-  const { path, pending: promised } = download;
-  const { successors: heirs } = node.gc;
-  const heir = heirs.get(path);
+export function withSpareTree(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
+  const { path, pending } = download;
+  const { successors } = node.gc;
+  const successor = successors.get(path);
   if (request.kind === "prepare_stage") {
-    if (!isLarge(node, download) || isInDoubt(node, download)) forgetLineage(node, path);
+    if (!isLarge(node, download) || isRecyclingUnsafe(node, download)) discardLineage(node, path);
     if (!isLarge(node, download)) return request;
     // Preparing the same stage again resumes it, so files inherited earlier no longer count as verified.
-    const lineage = heir?.stage === promised.stage ? undefined : node.gc.lineages.get(path);
-    heirs.set(path, {
-      stage: promised.stage,
+    const lineage = successor?.stage === pending.stage ? undefined : node.gc.lineages.get(path);
+    successors.set(path, {
+      stage: pending.stage,
       inherited: lineage === undefined ? null : "awaited",
       ready: null,
     });
     if (lineage === undefined) return request;
     // A restored version is linked from its own retained tree, so it needs no spare tree.
     const spare = request.kept === undefined ? takeSpare(node, path, lineage) : null;
-    return { ...request, heritage: { present: presentOf(lineage), spare } };
+    return { ...request, heritage: { present: liveVersionOf(lineage), spare } };
   }
-  if ((request.kind !== "ready_stage" && request.kind !== "commit") || heir?.stage !== promised.stage)
+  if ((request.kind !== "ready_stage" && request.kind !== "commit") || successor?.stage !== pending.stage)
     return request;
   if (request.kind === "commit" && request.isReady === true) return request;
   // Inherited files skip verification only once. After a failure, or a `check` hook that may have written, the whole
   // tree is read.
-  const inherited = isInDoubt(node, download) || heir.inherited === "awaited" ? null : heir.inherited;
-  heirs.set(path, { ...heir, inherited: null, ready: null });
-  if (inherited === null) forgetLineage(node, path);
+  const inherited =
+    isRecyclingUnsafe(node, download) || successor.inherited === "awaited" ? null : successor.inherited;
+  successors.set(path, { ...successor, inherited: null, ready: null });
+  if (inherited === null) discardLineage(node, path);
   // Verify every file before a `check` hook runs. Otherwise the hook would be blamed for another process's
   // modifications.
-  const unsettled = request.kind === "ready_stage" ? { settled: NOTHING_INHERITED.settled } : {};
-  return { ...request, inherited: { ...(inherited ?? NOTHING_INHERITED), ...unsettled } };
+  const unverified = request.kind === "ready_stage" ? { settled: NOTHING_INHERITED.settled } : {};
+  return { ...request, inherited: { ...(inherited ?? NOTHING_INHERITED), ...unverified } };
 }
 
 function isLarge({ config }: NodeState, { directory, index }: Download): boolean {
@@ -68,23 +69,26 @@ function isLarge({ config }: NodeState, { directory, index }: Download): boolean
  * Returns true if recycling is unsafe: an operation failed, or the live tree may be damaged or differ from the recorded
  * one.
  */
-function isInDoubt({ catalog, gc: chores, scrub }: NodeState, { path, pending: promised, failures }: Download): boolean {
+function isRecyclingUnsafe(
+  { catalog, gc, scrub }: NodeState,
+  { path, pending, failures }: Download,
+): boolean {
   const present = getEntry(catalog, path).committed?.image;
-  const isSure = !chores.uncertainCommits.has(path) && !rareAt(catalog.sparse, path).isMissing;
-  const isRepair = present === promised.image;
-  const isOther = present !== chores.lineages.get(path)?.image;
-  return failures > 0 || !isSure || isRepair || isOther || scrub.damaged.has(path);
+  const isLiveTreeKnown = !gc.uncertainCommits.has(path) && !sparseMetadataAt(catalog.sparse, path).isMissing;
+  const isRepair = present === pending.image;
+  const isLineageStale = present !== gc.lineages.get(path)?.image;
+  return failures > 0 || !isLiveTreeKnown || isRepair || isLineageStale || scrub.damaged.has(path);
 }
 
-function presentOf({ image, generations: descent }: Lineage): Present {
-  return { image, ages: descent.ages };
+function liveVersionOf({ image, generations }: TreeLineage): CurrentVersionAges {
+  return { image, ages: generations.ages };
 }
 
 /**
  * Takes the spare tree that expires first, or else a just-expired old tree. Its remainder is deleted after the request
  * that reuses it.
  */
-function takeSpare(node: NodeState, path: VPath, lineage: Lineage): Spare | null {
+function takeSpare(node: NodeState, path: VPath, lineage: TreeLineage): SpareTree | null {
   const taken = lineage.spares.shift();
   if (taken !== undefined) {
     node.gc.oldTrees.push({
@@ -95,47 +99,51 @@ function takeSpare(node: NodeState, path: VPath, lineage: Lineage): Spare | null
     });
     return taken.spare;
   }
-  const over = node.gc.oldTrees.find(
+  const expired = node.gc.oldTrees.find(
     (each) => each.path === path && each.at <= node.now.mono && lineage.replaced.has(each.stage),
   );
-  return over === undefined ? null : release(lineage, over.stage);
+  return expired === undefined ? null : takeReplacedTree(lineage, expired.stage);
 }
 
-function release({ replaced }: Lineage, stage: string): Spare | null {
+function takeReplacedTree({ replaced }: TreeLineage, stage: string): SpareTree | null {
   const spare = replaced.get(stage) ?? null;
   replaced.delete(stage);
   return spare;
 }
 
 /** Records the inherited files and file generations from a disk result of a large image's download. */
-export function heirAnswered({ gc: { successors: heirs } }: NodeState, download: Download, result: DiskResult): void {
-  const heir = heirs.get(download.path);
-  if (heir?.stage !== download.pending.stage || !result.ok) return;
+export function recordRecyclingResult(
+  { gc: { successors } }: NodeState,
+  download: Download,
+  result: DiskResult,
+): void {
+  const successor = successors.get(download.path);
+  if (successor?.stage !== download.pending.stage || !result.ok) return;
   const { value } = result;
-  if (value.kind === "stage" && heir.inherited === "awaited")
-    heirs.set(download.path, { ...heir, inherited: value.inherited ?? null });
+  if (value.kind === "stage" && successor.inherited === "awaited")
+    successors.set(download.path, { ...successor, inherited: value.inherited ?? null });
   if ((value.kind === "ready" || value.kind === "committed") && value.descent !== undefined)
-    heirs.set(download.path, { ...heir, ready: value.descent });
+    successors.set(download.path, { ...successor, ready: value.descent });
 }
 
 /** Updates the recycling state after a commit. The replaced tree now has the name of the download's stage. */
-export function heirCommitted(node: NodeState, { path, directory, pending: promised }: Download): void {
-  const { successors: heirs, lineages } = node.gc;
-  const { stage, image } = promised;
-  const heir = heirs.get(path);
-  heirs.delete(path);
-  const descent = heir?.stage === stage ? heir.ready : null;
-  if (descent === null) return forgetLineage(node, path);
+export function advanceLineage(node: NodeState, { path, directory, pending }: Download): void {
+  const { successors, lineages } = node.gc;
+  const { stage, image } = pending;
+  const successor = successors.get(path);
+  successors.delete(path);
+  const generations = successor?.stage === stage ? successor.ready : null;
+  if (generations === null) return discardLineage(node, path);
   const before = lineages.get(path);
-  const older = (spare: Spare): Spare => ({ ...spare, behind: spare.behind + 1 });
+  const aged = (spare: SpareTree): SpareTree => ({ ...spare, behind: spare.behind + 1 });
   const displaced = before === undefined ? [] : [{ stage, behind: 0, stamps: before.generations.stamps }];
-  const trees = [...(before?.replaced.values() ?? []), ...displaced].map(older);
+  const trees = [...(before?.replaced.values() ?? []), ...displaced].map(aged);
   const replaced = new Map(trees.filter(({ behind }) => behind < AGE_MAX).map((each) => [each.stage, each]));
-  const spares = (before?.spares ?? []).map((each) => ({ ...each, spare: older(each.spare) }));
+  const spares = (before?.spares ?? []).map((each) => ({ ...each, spare: aged(each.spare) }));
   lineages.delete(path);
-  lineages.set(path, { image, directory, generations: descent, replaced, spares });
+  lineages.set(path, { image, directory, generations, replaced, spares });
   const [oldest] = lineages.keys();
-  if (oldest !== undefined && lineages.size > LINEAGES_MAX) forgetLineage(node, oldest);
+  if (oldest !== undefined && lineages.size > LINEAGES_MAX) discardLineage(node, oldest);
 }
 
 /**
@@ -143,17 +151,18 @@ export function heirCommitted(node: NodeState, { path, directory, pending: promi
  * which happens when it reused a spare tree and a newer download is about to start. The directories that it moved match
  * the live version.
  */
-export function heirEnded(node: NodeState, download: Download, isSuperseded: boolean): boolean {
-  const { path, pending: promised, phase } = download;
-  const heir = node.gc.successors.get(path);
+export function endRecycling(node: NodeState, download: Download, isSuperseded: boolean): boolean {
+  const { path, pending, phase } = download;
+  const successor = node.gc.successors.get(path);
   node.gc.successors.delete(path);
   // A `check` hook may have modified shared files.
-  if (phase.kind === "held" && phase.isTouched) forgetLineage(node, path);
+  if (phase.kind === "held" && phase.isTouched) discardLineage(node, path);
   const lineage = node.gc.lineages.get(path);
-  const inherited = heir?.stage === promised.stage && heir.inherited !== "awaited" ? heir.inherited : null;
+  const inherited =
+    successor?.stage === pending.stage && successor.inherited !== "awaited" ? successor.inherited : null;
   if (!isSuperseded || lineage === undefined || inherited === null || inherited.stamps.length === 0)
     return false;
-  const spare = { stage: promised.stage, behind: 0, stamps: inherited.stamps };
+  const spare = { stage: pending.stage, behind: 0, stamps: inherited.stamps };
   lineage.spares.unshift({ spare, until: (node.now.mono + SUPERSEDED_MS) as MonoMs });
   return true;
 }
@@ -163,11 +172,11 @@ export function heirEnded(node: NodeState, download: Download, isSuperseded: boo
  * previous spare tree stays for one more grace period: when versions arrive about as often as trees expire, two trees
  * may expire between one pair of versions and none between the next.
  */
-export function becomesSpare(node: NodeState, { path, stage }: OldTree): boolean {
+export function recycleExpiredTree(node: NodeState, { path, stage }: OldTree): boolean {
   const lineage = node.gc.lineages.get(path);
   if (lineage === undefined || !lineage.replaced.has(stage)) return false;
-  const spare = release(lineage, stage);
-  const isUseful = spare !== null && 2 * sharedBy(lineage, spare) >= node.config.limits.spareEntriesMin;
+  const spare = takeReplacedTree(lineage, stage);
+  const isUseful = spare !== null && 2 * countUnchanged(lineage, spare) >= node.config.limits.spareEntriesMin;
   if (isUseful) {
     const last = lineage.spares.at(-1);
     dropSpares(node, path, (each) => each !== last);
@@ -175,16 +184,21 @@ export function becomesSpare(node: NodeState, { path, stage }: OldTree): boolean
     lineage.spares.push({ spare, until: null });
   } else dropSpares(node, path, () => true);
   // Trim all spare trees, because an older spare also shares files with the tree that just expired.
-  const place = { path, root: lineage.directory.root };
+  const location = { path, root: lineage.directory.root };
   for (const { spare: each } of lineage.spares) {
-    const request = { kind: "trim_spare", place, spare: each, present: presentOf(lineage) } as const;
-    disk(node, { kind: "trim_spare", path, stage: each.stage }, request);
+    const request = {
+      kind: "trim_spare",
+      place: location,
+      spare: each,
+      present: liveVersionOf(lineage),
+    } as const;
+    requestDisk(node, { kind: "trim_spare", path, stage: each.stage }, request);
   }
   return isUseful;
 }
 
 /** Counts the entries of a spare tree that are unchanged in the live version. */
-function sharedBy({ generations: { ages } }: Lineage, { behind }: Spare): number {
+function countUnchanged({ generations: { ages } }: TreeLineage, { behind }: SpareTree): number {
   let count = 0;
   for (let at = 0; at < ages.length; at++) if ((ages[at] ?? 0) >= behind) count += 1;
   return count;
@@ -194,16 +208,16 @@ function sharedBy({ generations: { ages } }: Lineage, { behind }: Spare): number
  * Handles the result of trimming a spare tree. If trimming failed, the tree is deleted, and a failed deletion is
  * reported as a problem.
  */
-export function spareTrimmed(
+export function handleSpareTrimmed(
   node: NodeState,
-  { path, stage }: Extract<ChoresWaiting, { kind: "trim_spare" }>,
+  { path, stage }: Extract<GcOperation, { kind: "trim_spare" }>,
   result: DiskResult,
 ): void {
-  const held = node.gc.lineages.get(path)?.spares.find(({ spare }) => spare.stage === stage);
-  if (held === undefined) return;
+  const entry = node.gc.lineages.get(path)?.spares.find(({ spare }) => spare.stage === stage);
+  if (entry === undefined) return;
   if (result.ok && result.value.kind === "trimmed")
-    held.spare = { ...held.spare, stamps: result.value.stamps };
-  else dropSpares(node, path, (each) => each === held);
+    entry.spare = { ...entry.spare, stamps: result.value.stamps };
+  else dropSpares(node, path, (each) => each === entry);
 }
 
 /** Deletes the spare trees whose expiry time has passed. */
@@ -213,37 +227,37 @@ export function expireSpares(node: NodeState): void {
 }
 
 function dropSpares(
-  { gc: chores, now }: NodeState,
+  { gc, now }: NodeState,
   path: VPath,
-  isMeant: (held: Lineage["spares"][number]) => boolean,
+  matches: (entry: TreeLineage["spares"][number]) => boolean,
 ): void {
-  const lineage = chores.lineages.get(path);
+  const lineage = gc.lineages.get(path);
   if (lineage === undefined) return;
-  for (const held of lineage.spares.splice(0)) {
-    if (!isMeant(held)) lineage.spares.push(held);
-    else chores.oldTrees.push({ path, directory: lineage.directory, stage: held.spare.stage, at: now.mono });
+  for (const entry of lineage.spares.splice(0)) {
+    if (!matches(entry)) lineage.spares.push(entry);
+    else gc.oldTrees.push({ path, directory: lineage.directory, stage: entry.spare.stage, at: now.mono });
   }
 }
 
-export function forgetLineage(node: NodeState, path: VPath): void {
+export function discardLineage(node: NodeState, path: VPath): void {
   dropSpares(node, path, () => true);
   node.gc.lineages.delete(path);
 }
 
 /** Discards the recycling state of the matching directories. Returns true if they had any spare trees. */
-export function forgetLineages(node: NodeState, isMeant: (directory: DirectoryConfig) => boolean): boolean {
-  const meant = [...node.gc.lineages].filter(([, { directory }]) => isMeant(directory));
-  const hadSpares = meant.some(([, { spares }]) => spares.length > 0);
-  for (const [path] of meant) forgetLineage(node, path);
+export function discardLineages(node: NodeState, matches: (directory: DirectoryConfig) => boolean): boolean {
+  const matching = [...node.gc.lineages].filter(([, { directory }]) => matches(directory));
+  const hadSpares = matching.some(([, { spares }]) => spares.length > 0);
+  for (const [path] of matching) discardLineage(node, path);
   return hadSpares;
 }
 
 /** Returns the stage names of the spare trees at a path. */
-export function sparesAt({ gc: chores }: NodeState, path: VPath): readonly string[] {
-  return chores.lineages.get(path)?.spares.map(({ spare }) => spare.stage) ?? [];
+export function spareStagesAt({ gc }: NodeState, path: VPath): readonly string[] {
+  return gc.lineages.get(path)?.spares.map(({ spare }) => spare.stage) ?? [];
 }
 
 /** Returns true if a commit at this path may reuse files from a spare tree without verifying them. */
-export function isInheriting({ gc: chores }: NodeState, path: VPath): boolean {
-  return chores.lineages.has(path) || chores.successors.has(path);
+export function mayRecycleFiles({ gc }: NodeState, path: VPath): boolean {
+  return gc.lineages.has(path) || gc.successors.has(path);
 }

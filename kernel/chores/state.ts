@@ -1,32 +1,32 @@
 /** State of garbage collection: trees and indexes awaiting deletion, disk space accounting, and transfer counters. */
-import type { Rank } from "../catalog/version.ts";
+import type { VersionRank } from "../catalog/version.ts";
 import type { DirectoryConfig, Limits } from "../config.ts";
-import type { Space } from "../event.ts";
+import type { DiskSpace } from "../event.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
-import type { Removal } from "../retention/state.ts";
+import type { ImageRemoval } from "../retention/state.ts";
 import type { RootName } from "../storage/call.ts";
-import type { Descent, Inherited, Spare } from "../storage/descent.ts";
-import type { DiskRequest, Transfer } from "../storage/request.ts";
+import type { FileGenerations, InheritedEntries, SpareTree } from "../storage/descent.ts";
+import type { DiskRequest, TransferCounters } from "../storage/request.ts";
 
-export type ChoresState = {
+export type GcState = {
   readonly oldTrees: OldTree[];
   /** Recycling state of each path with a large image (see `spares.ts`), least recently updated first. */
-  readonly lineages: Map<VPath, Lineage>;
-  readonly successors: Map<VPath, Heir>;
-  readonly failedCleanups: Uncleaned[];
+  readonly lineages: Map<VPath, TreeLineage>;
+  readonly successors: Map<VPath, RecyclingDownload>;
+  readonly failedCleanups: FailedCleanup[];
   /** Image removals that failed partway, each with the time of its next retry. */
-  readonly failedRemovals: { readonly waiting: Removing; readonly at: MonoMs }[];
+  readonly failedRemovals: { readonly waiting: RemovalOperation; readonly at: MonoMs }[];
   /** Root directories whose disks are full. Null stands for the database directory. */
   fullRoots: ReadonlySet<RootName | null>;
-  readonly space: Grants;
+  readonly space: SpaceAccounting;
   /** Last seen file-system identity of each root directory, used to detect that it was replaced. */
   readonly identities: Map<RootName, string>;
   /**
    * State of index garbage collection. Null (disabled) if a state file was unreadable, since its image may use any
    * index.
    */
-  indexGc: CollectState | null;
+  indexGc: IndexGcState | null;
   /**
    * Images whose commit failed and was not retried. Each may be on disk at its path until another version is committed.
    */
@@ -36,9 +36,9 @@ export type ChoresState = {
    * pauses until they return.
    */
   readonly unservedKeys: Set<string>;
-  transfer: Transfer;
+  transfer: TransferCounters;
   /** Transfer counters accumulated before this process started. */
-  transferAtStart: Transfer;
+  transferAtStart: TransferCounters;
   isTransferDirty: boolean;
 };
 
@@ -50,41 +50,41 @@ export type OldTree = {
 };
 
 /** Recycling state of a path: the live version that this process committed, and the trees that it replaced. */
-export type Lineage = {
+export type TreeLineage = {
   readonly image: ImageId;
   readonly directory: DirectoryConfig;
-  readonly generations: Descent;
+  readonly generations: FileGenerations;
   /** Replaced trees that are in their grace period or retained, keyed by stage name. */
-  readonly replaced: Map<string, Spare>;
+  readonly replaced: Map<string, SpareTree>;
   /** Spare trees in the order in which they are reused. An unused tree is deleted at `until`. */
-  readonly spares: { spare: Spare; until: MonoMs | null }[];
+  readonly spares: { spare: SpareTree; until: MonoMs | null }[];
 };
 
 /** Recycling state of a running download of a large image. */
-export type Heir = {
+export type RecyclingDownload = {
   readonly stage: string;
   /**
    * Files reused from the spare tree. Set by the first `prepare_stage` result, and consumed by the request that
    * finalises the stage.
    */
-  readonly inherited: Inherited | "awaited" | null;
+  readonly inherited: InheritedEntries | "awaited" | null;
   /** File generations of the finalised stage: how many versions each file has been unchanged for. */
-  readonly ready: Descent | null;
+  readonly ready: FileGenerations | null;
 };
 
 /** A disk request that deletes a tree. */
-export type Cleanup = Extract<DiskRequest, { kind: "delete_old" | "abort" }>;
+export type CleanupRequest = Extract<DiskRequest, { kind: "delete_old" | "abort" }>;
 /** A deletion that failed. It is retried at `at`, which is infinite while the retry is in flight. */
-export type Uncleaned = {
+export type FailedCleanup = {
   readonly what: string;
-  readonly request: Cleanup;
+  readonly request: CleanupRequest;
   readonly tries: number;
   readonly at: MonoMs;
   readonly failure: { readonly code: string; readonly detail: string };
 };
 
 /** State of the garbage collection of unused indexes (see `indexes.ts`). */
-export type CollectState = {
+export type IndexGcState = {
   /** Index directories still to be listed, used as a stack. Null if no collection pass is running. */
   directories: string[] | null;
   readonly waiting: ImageId[];
@@ -97,7 +97,7 @@ export type CollectState = {
   storedBytes: number;
 };
 
-export type Removing = Removal & {
+export type RemovalOperation = ImageRemoval & {
   readonly kind: "remove";
   /** Stage name under which the removed tree is hidden until it is deleted. */
   readonly stage: string;
@@ -105,14 +105,14 @@ export type Removing = Removal & {
   readonly tries: number;
 };
 
-export type ChoresWaiting =
+export type GcOperation =
   | { readonly kind: "revert_records"; readonly path: VPath }
-  | Removing
+  | RemovalOperation
   | {
       readonly kind: "cleanup";
       readonly what: string;
       readonly path: VPath;
-      readonly request: Cleanup;
+      readonly request: CleanupRequest;
       /** Number of failed attempts so far. */
       readonly tries: number;
     }
@@ -123,7 +123,7 @@ export type ChoresWaiting =
   | { readonly kind: "save" };
 
 /** Disk space reserved for one stage, in bytes. */
-export type Reservation = {
+export type SpaceReservation = {
   /** Bytes reserved for missing blocks and for directories. */
   blockBytes: number;
   /** Bytes reserved for hard links that the commit replaces with copies. */
@@ -133,31 +133,31 @@ export type Reservation = {
 };
 
 /** Disk space accounting for downloads (see `grants.ts`). */
-type Grants = {
+type SpaceAccounting = {
   /** The latest free-space measurement of each root directory. */
-  volumes: ReadonlyMap<Space["root"], Space>;
+  volumes: ReadonlyMap<DiskSpace["root"], DiskSpace>;
   measuredAt: MonoMs;
   /** Bytes per device that are reserved for downloads or were written since the last measurement. */
   readonly chargedBytes: Map<string, number>;
   /** Space reservations, keyed by stage name. */
-  readonly reservations: Map<string, Reservation>;
+  readonly reservations: Map<string, SpaceReservation>;
   /** Stages that did not fit on the disk. Each waits for a free-space measurement taken after the given time. */
   readonly awaitingMeasurement: Map<string, MonoMs>;
   /** Versions aborted for lack of space, with the number of bytes that each needs. */
   readonly oversized: Map<
     VPath,
-    { readonly version: Rank; readonly root: RootName; readonly bytes: number; readonly at: MonoMs }
+    { readonly version: VersionRank; readonly root: RootName; readonly bytes: number; readonly at: MonoMs }
   >;
 };
 
-const NOTHING_MOVED: Transfer = {
+const ZERO_TRANSFER: TransferCounters = {
   fetched: { bytes: 0, blocks: 0 },
   reused: { bytes: 0, blocks: 0 },
   linked: { bytes: 0, blocks: 0 },
   served: { bytes: 0, blocks: 0 },
 };
 
-export function createChores(now: Now, { indexCollectMs, indexCollectBytes }: Limits): ChoresState {
+export function createGcState(now: Now, { indexCollectMs, indexCollectBytes }: Limits): GcState {
   return {
     oldTrees: [],
     lineages: new Map(),
@@ -185,59 +185,63 @@ export function createChores(now: Now, { indexCollectMs, indexCollectBytes }: Li
     },
     uncertainCommits: new Map(),
     unservedKeys: new Set(),
-    transfer: NOTHING_MOVED,
-    transferAtStart: NOTHING_MOVED,
+    transfer: ZERO_TRANSFER,
+    transferAtStart: ZERO_TRANSFER,
     isTransferDirty: false,
   };
 }
 
-export function removeLater({ failedRemovals: unremoved }: ChoresState, waiting: Removing, at: MonoMs): void {
-  unremoved.push({ waiting, at });
+export function scheduleRemovalRetry(
+  { failedRemovals }: GcState,
+  waiting: RemovalOperation,
+  at: MonoMs,
+): void {
+  failedRemovals.push({ waiting, at });
 }
 
-export function takeUnremoved({ failedRemovals: unremoved }: ChoresState): ChoresState["failedRemovals"] {
-  return unremoved.splice(0);
+export function takeFailedRemovals({ failedRemovals }: GcState): GcState["failedRemovals"] {
+  return failedRemovals.splice(0);
 }
 
 /** Counts a removed image towards the next index collection, since its index may now be unused. */
-export function indexUnused({ indexGc: collect }: ChoresState): void {
-  if (collect !== null) collect.removedImages += 1;
+export function countRemovedImage({ indexGc }: GcState): void {
+  if (indexGc !== null) indexGc.removedImages += 1;
 }
 
 /**
  * Counts a finished download towards the next index collection: either its index or the previous version's may now be
  * unused.
  */
-export function indexStored({ indexGc: collect }: ChoresState, { textBytes }: PackedIndex): void {
-  if (collect !== null) collect.storedBytes += Math.max(FILE_BYTES_MIN, textBytes);
+export function countStoredIndex({ indexGc }: GcState, { textBytes }: PackedIndex): void {
+  if (indexGc !== null) indexGc.storedBytes += Math.max(FILE_BYTES_MIN, textBytes);
 }
 const FILE_BYTES_MIN = 4_096; // a file occupies at least one disk block
 
 /** Pauses index collection while a directory is not served, because we cannot tell which indexes its images use. */
-export function leaveIndexes({ unservedKeys }: ChoresState, directory: DirectoryConfig): void {
-  unservedKeys.add(levelsOf(directory));
+export function pauseIndexGc({ unservedKeys }: GcState, directory: DirectoryConfig): void {
+  unservedKeys.add(layoutKeyOf(directory));
 }
 
-export function indexesKnown({ unservedKeys }: ChoresState, directory: DirectoryConfig): void {
-  unservedKeys.delete(levelsOf(directory));
+export function resumeIndexGc({ unservedKeys }: GcState, directory: DirectoryConfig): void {
+  unservedKeys.delete(layoutKeyOf(directory));
 }
 
 /** Identifies a directory by key and depth. Its state files are only found again if it returns with the same depth. */
-function levelsOf({ key, numLevels }: DirectoryConfig): string {
+function layoutKeyOf({ key, numLevels }: DirectoryConfig): string {
   return `${key} ${numLevels}`;
 }
 
 /** Disables index collection. Called when a state file is unreadable, because its image may use any index. */
-export function keepAllIndexes(chores: ChoresState): void {
-  chores.indexGc = null;
+export function disableIndexGc(gc: GcState): void {
+  gc.indexGc = null;
 }
 
 /**
  * Records the `image` that a failed commit may have left at the path (null for none). A successful commit clears the
  * record.
  */
-export function perhapsHere(
-  { uncertainCommits: images }: ChoresState,
+export function recordUncertainCommit(
+  { uncertainCommits: images }: GcState,
   path: VPath,
   image: ImageId | null,
   isReplaced: boolean,

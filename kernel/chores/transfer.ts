@@ -1,28 +1,28 @@
 /** Counts the bytes and blocks that a server has fetched, reused, linked and served. The totals survive restarts. */
-import type { Transfer } from "../storage/request.ts";
-import type { ChoresState } from "./state.ts";
+import type { TransferCounters } from "../storage/request.ts";
+import type { GcState } from "./state.ts";
 
-export function countMoved(chores: ChoresState, amount: Partial<Transfer>): void {
-  const total = { ...chores.transfer };
+export function countTransfer(gc: GcState, amount: Partial<TransferCounters>): void {
+  const total = { ...gc.transfer };
   for (const name of ["fetched", "reused", "linked", "served"] as const) {
-    const moved = amount[name];
-    if (moved === undefined) continue;
+    const delta = amount[name];
+    if (delta === undefined) continue;
     const { bytes, blocks } = total[name];
-    total[name] = { bytes: counted(bytes, moved.bytes), blocks: counted(blocks, moved.blocks) };
+    total[name] = { bytes: saturatingAdd(bytes, delta.bytes), blocks: saturatingAdd(blocks, delta.blocks) };
   }
-  chores.transfer = total;
-  chores.isTransferDirty = true;
+  gc.transfer = total;
+  gc.isTransferDirty = true;
 }
 
 /**
  * Adds with saturation. The previous total comes from a file and may be arbitrarily large, but must stay serialisable.
  */
-function counted(before: number, more: number): number {
+function saturatingAdd(before: number, more: number): number {
   return Math.min(before + more, Number.MAX_SAFE_INTEGER);
 }
 
 /** Restores the transfer counters that were read from the database at startup. */
-export function transferRead(chores: ChoresState, transfer: Transfer): void {
-  chores.transfer = transfer;
-  chores.transferAtStart = transfer;
+export function restoreTransferCounters(gc: GcState, transfer: TransferCounters): void {
+  gc.transfer = transfer;
+  gc.transferAtStart = transfer;
 }

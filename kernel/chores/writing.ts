@@ -1,27 +1,27 @@
 /** Reports directories that cannot be written to, even while no upload is running. */
-import type { About } from "../about.ts";
-import type { Space } from "../event.ts";
+import type { ProblemSubject } from "../about.ts";
+import type { DiskSpace } from "../event.ts";
 import type { NodeState } from "../node/state.ts";
-import { problem } from "../problems/state.ts";
-import { directoryMended } from "../problems/texts.ts";
-import { wordsOfDisk } from "../storage/words.ts";
-import { nameOfPlace } from "./space.ts";
+import { setProblem } from "../problems/state.ts";
+import { clearRootProblem } from "../problems/texts.ts";
+import { describeDiskError } from "../storage/words.ts";
+import { volumeNameOf } from "./space.ts";
 
-export function writingTried(node: NodeState, places: readonly Space[]): void {
+export function reportWriteFailures(node: NodeState, volumes: readonly DiskSpace[]): void {
   const served = new Set(node.config.directories.map(({ root }) => root));
-  const barred = new Map<About, string>();
-  for (const { root, refusal } of places) {
+  const failures = new Map<ProblemSubject, string>();
+  for (const { root, refusal } of volumes) {
     if (refusal === undefined || (root !== null && !served.has(root))) continue; // reported as a separate problem
-    barred.set(aboutDisk(root), `cannot write new files there: ${wordsOfDisk(refusal)}`);
+    failures.set(diskSubject(root), `cannot write new files there: ${describeDiskError(refusal)}`);
     // Replace the equivalent startup problem, which would not be cleared when the directory becomes writable.
-    if (root !== null) directoryMended(node, root);
+    if (root !== null) clearRootProblem(node, root);
   }
-  for (const about of node.problems.list.keys())
-    if (about.startsWith(DISK) && !barred.has(about)) problem(node, about, null);
-  for (const [about, what] of barred) problem(node, about, what);
+  for (const subject of node.problems.list.keys())
+    if (subject.startsWith(DISK_SUBJECT_PREFIX) && !failures.has(subject)) setProblem(node, subject, null);
+  for (const [subject, message] of failures) setProblem(node, subject, message);
 }
-const DISK = "disk of ";
+const DISK_SUBJECT_PREFIX = "disk of ";
 
-function aboutDisk(root: Space["root"]): About {
-  return `${DISK}${nameOfPlace(root)}`;
+function diskSubject(root: DiskSpace["root"]): ProblemSubject {
+  return `${DISK_SUBJECT_PREFIX}${volumeNameOf(root)}`;
 }

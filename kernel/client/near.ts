@@ -5,7 +5,7 @@
 import type { Address } from "../ids.ts";
 
 /** Matches unspecified, loopback and link-local addresses (RFC 1122 and RFC 4291). */
-const MACHINE_OR_LINK = /^(0\.0\.0\.0:|127\.|169\.254\.|\[::1?\]|\[fe[89ab])/;
+const LOCAL_ADDRESS = /^(0\.0\.0\.0:|127\.|169\.254\.|\[::1?\]|\[fe[89ab])/;
 
 /**
  * Removes loopback and link-local addresses from those that a server reported. A malicious server could otherwise make
@@ -14,8 +14,11 @@ const MACHINE_OR_LINK = /^(0\.0\.0\.0:|127\.|169\.254\.|\[::1?\]|\[fe[89ab])/;
  * @param initial the entry points that the user gave. If one of them is local, the whole cluster may be, so nothing is
  *   removed.
  */
-export function withoutNear(told: readonly Address[], initial: Iterable<Address>): readonly Address[] {
-  return [...initial].some(isNear) ? told : told.filter((each) => !isNear(each));
+export function withoutLocalAddresses(
+  reported: readonly Address[],
+  initial: Iterable<Address>,
+): readonly Address[] {
+  return [...initial].some(isLocalAddress) ? reported : reported.filter((each) => !isLocalAddress(each));
 }
 
 const IP_AND_PORT =
@@ -26,6 +29,6 @@ export function isIpAndPort(text: string): boolean {
   return IP_AND_PORT.test(text);
 }
 
-function isNear(address: Address): boolean {
-  return MACHINE_OR_LINK.test(address);
+function isLocalAddress(address: Address): boolean {
+  return LOCAL_ADDRESS.test(address);
 }

@@ -5,10 +5,10 @@
  * Histories differ between servers, because a server may have been down, have refused a version, or be waiting for
  * canaries. The newest version is the one with the newest signature, whichever server has it.
  */
-import { compareVersions, type Rank, takesBack, WAY_BACK_MS } from "../catalog/version.ts";
+import { compareVersions, type VersionRank, isRollbackOf, ROLLBACK_OFFSET_MS } from "../catalog/version.ts";
 import type { Address, ImageId } from "../ids.ts";
 import { parseRfc3339 } from "../rfc3339.ts";
-import type { ListedVersion, Surveyed } from "./survey.ts";
+import type { ListedVersion, SurveyedServer } from "./survey.ts";
 
 /**
  * A version across the cluster. `isPresent` marks the newest one served anywhere, and `afterFailed` a failure on every
@@ -20,37 +20,42 @@ export type ClusterVersion = ListedVersion & {
   readonly shownBy: number;
 };
 
-export type Releases = {
+export type ClusterReleases = {
   /** All known versions, newest first. */
   readonly versions: readonly ClusterVersion[];
   /** The newest version that some server is downloading but does not serve yet. */
-  readonly arriving: Arriving | null;
+  readonly arriving: IncomingRelease | null;
   /**
    * Servers that neither serve the current version nor have a download running, or whose `after` hook failed for it.
    */
-  readonly behind: readonly Surveyed[];
+  readonly behind: readonly SurveyedServer[];
   /** The newest version that a server's `check` hook has refused. */
-  readonly refused: Rank | null;
+  readonly refused: VersionRank | null;
 };
-export type Arriving = Rank & { readonly servers: readonly Surveyed[] };
+export type IncomingRelease = VersionRank & { readonly servers: readonly SurveyedServer[] };
 
 /**
  * Merges the servers' histories into one view of the path's releases.
  *
  * @param servers the servers that responded
  */
-export function releasesAt(servers: readonly Surveyed[]): Releases {
-  const all = versionsOf(servers);
-  const present = all.find(({ isPresent }) => isPresent); // a lagging server serves an older version
+export function mergeReleaseHistories(servers: readonly SurveyedServer[]): ClusterReleases {
+  const all = mergeVersions(servers);
+  const current = all.find(({ isPresent }) => isPresent); // a lagging server serves an older version
   const versions = all.map((each) => {
-    const isBack = isTakenBackAt(servers, each) || all.some((other) => takesBack(other, each));
-    const shown = servers.filter((server) => shownBy(server) === each.image).length;
-    return { ...each, shownBy: shown, isPresent: each === present, isTakenBack: each !== present && isBack };
+    const isRolledBack = isMostlyRolledBack(servers, each) || all.some((other) => isRollbackOf(other, each));
+    const servingCount = servers.filter((server) => servedImageOf(server) === each.image).length;
+    return {
+      ...each,
+      shownBy: servingCount,
+      isPresent: each === current,
+      isTakenBack: each !== current && isRolledBack,
+    };
   });
   return {
     versions,
-    arriving: arrivingAt(servers),
-    behind: present === undefined ? [] : servers.filter((each) => isBehind(each, present.image)),
+    arriving: findIncomingRelease(servers),
+    behind: current === undefined ? [] : servers.filter((each) => isBehind(each, current.image)),
     refused: newestOf(servers.flatMap(({ refused }) => refused ?? [])),
   };
 }
@@ -63,22 +68,22 @@ export function isHistoryIncomplete(reporting: number, silent: number): boolean 
   return silent > 0 && silent >= reporting;
 }
 
-type Judged = Pick<
+type VersionSummary = Pick<
   ClusterVersion,
   "image" | "timestamp" | "isPresent" | "isTakenBack" | "afterFailed" | "holders"
 >;
-type Signed = Judged & { readonly first: { readonly timestamp: number } | null };
-/** Like `Releases`, but generic in the version type, so that callers can attach more details. */
-type Situation<Version extends Judged> = Omit<Releases, "versions"> & {
+type SignedVersionSummary = VersionSummary & { readonly first: { readonly timestamp: number } | null };
+/** Like `ClusterReleases`, but generic in the version type, so that callers can attach more details. */
+type ReleaseView<Version extends VersionSummary> = Omit<ClusterReleases, "versions"> & {
   readonly versions: readonly Version[];
 };
 
 /** Returns the newest version, whether it is still being downloaded or already served. */
-export function newestIn({ versions, arriving }: Situation<Judged>): Rank | null {
-  const present = versions.find(({ isPresent }) => isPresent) ?? null;
-  return arriving !== null && (present === null || compareVersions(arriving, present) >= 0)
+export function newestReleaseIn({ versions, arriving }: ReleaseView<VersionSummary>): VersionRank | null {
+  const current = versions.find(({ isPresent }) => isPresent) ?? null;
+  return arriving !== null && (current === null || compareVersions(arriving, current) >= 0)
     ? arriving
-    : present;
+    : current;
 }
 
 type VersionList<Version> = { readonly versions: readonly Version[] };
@@ -88,9 +93,9 @@ type VersionList<Version> = { readonly versions: readonly Version[] };
  * were rolled back, and versions that were superseded while on only a few canaries, which shows in an older version
  * having at least twice as many holders.
  */
-export function predecessorIn<Version extends Judged>(
+export function findPredecessor<Version extends VersionSummary>(
   { versions }: VersionList<Version>,
-  { image, timestamp }: Rank,
+  { image, timestamp }: VersionRank,
 ): Version | null {
   const before = versions.filter(
     (each) => !each.isTakenBack && each.image !== image && each.timestamp < timestamp,
@@ -104,9 +109,12 @@ export function predecessorIn<Version extends Judged>(
  * Returns the version to fall back on when a release is stopped. One whose `after` hook failed everywhere is the last
  * resort.
  */
-export function beforeIn<Version extends Judged>(found: VersionList<Version>, newest: Rank): Version | null {
-  const healthy = found.versions.filter(({ afterFailed }) => !afterFailed);
-  return predecessorIn({ versions: healthy }, newest) ?? predecessorIn(found, newest);
+export function findFallbackVersion<Version extends VersionSummary>(
+  releases: VersionList<Version>,
+  newest: VersionRank,
+): Version | null {
+  const healthy = releases.versions.filter(({ afterFailed }) => !afterFailed);
+  return findPredecessor({ versions: healthy }, newest) ?? findPredecessor(releases, newest);
 }
 
 /**
@@ -115,23 +123,23 @@ export function beforeIn<Version extends Judged>(found: VersionList<Version>, ne
  *
  * @param candidates the versions that may be chosen
  */
-export function rollbackTargetIn<Version extends Judged>(
+export function findRollbackTarget<Version extends VersionSummary>(
   { versions }: VersionList<Version>,
-  newest: Rank,
+  newest: VersionRank,
   candidates: readonly Version[] = versions,
 ): Version | null {
-  const before = beforeIn({ versions: candidates }, newest);
+  const before = findFallbackVersion({ versions: candidates }, newest);
   const hasCurrentFailed = versions.some(({ isPresent, afterFailed }) => isPresent && afterFailed);
   return before?.afterFailed === true && !hasCurrentFailed ? null : before;
 }
 
 /** Returns the version that `rollback` skipped because its `after` hook failed, or null if none was skipped. */
-export function skippedForHookIn<Version extends Judged>(
-  found: VersionList<Version>,
-  newest: Rank,
-  target: Rank,
+export function findVersionSkippedForHook<Version extends VersionSummary>(
+  releases: VersionList<Version>,
+  newest: VersionRank,
+  target: VersionRank,
 ): Version | null {
-  const previous = predecessorIn(found, newest);
+  const previous = findPredecessor(releases, newest);
   return previous?.afterFailed === true && previous.timestamp > target.timestamp ? previous : null;
 }
 
@@ -139,19 +147,19 @@ export function skippedForHookIn<Version extends Judged>(
  * Returns the version that can be released again. This is the current version if some server is behind. Otherwise it is
  * the version that was last refused or rolled back, unless there has been a newer upload since.
  */
-export function againIn<Version extends Signed>({
+export function findVersionToRerelease<Version extends SignedVersionSummary>({
   versions,
   behind,
   refused,
-}: Situation<Version>): Version | null {
-  const present = versions.find(({ isPresent }) => isPresent) ?? null;
-  if (behind.length > 0 && present !== null) return present;
-  if (refused !== null && refused.timestamp > (present?.timestamp ?? 0))
+}: ReleaseView<Version>): Version | null {
+  const current = versions.find(({ isPresent }) => isPresent) ?? null;
+  if (behind.length > 0 && current !== null) return current;
+  if (refused !== null && refused.timestamp > (current?.timestamp ?? 0))
     return versions.find(({ image }) => image === refused.image) ?? null;
-  const cameAt = (present?.first ?? present)?.timestamp ?? 0;
-  const isOpen = (each: Version): boolean =>
-    each.timestamp > cameAt || (present !== null && takesBack(present, each));
-  return versions.find((each) => each.isTakenBack && isOpen(each)) ?? null;
+  const currentSince = (current?.first ?? current)?.timestamp ?? 0;
+  const isCandidate = (each: Version): boolean =>
+    each.timestamp > currentSince || (current !== null && isRollbackOf(current, each));
+  return versions.find((each) => each.isTakenBack && isCandidate(each)) ?? null;
 }
 
 /**
@@ -161,61 +169,63 @@ export function againIn<Version extends Signed>({
  *
  * @param now the current time in Unix milliseconds
  */
-export function comingBackIn<Version extends Signed>(
-  found: Situation<Version> & { readonly silent: readonly Surveyed[] },
+export function findUnfinishedRollback<Version extends SignedVersionSummary>(
+  releases: ReleaseView<Version> & { readonly silent: readonly SurveyedServer[] },
   now: number,
 ): Version | null {
-  const { versions, arriving, behind, silent } = found;
-  const newest = newestIn(found);
-  const back = versions.find(({ image }) => image === newest?.image);
-  if (newest === null || back === undefined || now - newest.timestamp >= COMING_BACK_MS) return null;
-  const start = { image: back.image, timestamp: back.first?.timestamp ?? back.timestamp };
+  const { versions, arriving, behind, silent } = releases;
+  const newest = newestReleaseIn(releases);
+  const target = versions.find(({ image }) => image === newest?.image);
+  if (newest === null || target === undefined || now - newest.timestamp >= ROLLBACK_WINDOW_MS) return null;
+  const start = { image: target.image, timestamp: target.first?.timestamp ?? target.timestamp };
   // Releasing a rolled-back version again is not a rollback: the only version in between is its own pre-signed
   // rollback.
-  const isBack = versions.some(
+  const isRollback = versions.some(
     (each) =>
-      each !== back &&
+      each !== target &&
       each.timestamp > start.timestamp &&
       each.timestamp < newest.timestamp &&
-      !takesBack(each, start),
+      !isRollbackOf(each, start),
   );
-  if (!isBack) return null;
-  if (arriving?.image === newest.image) return back;
-  return behind.length + silent.length > 0 && takenBackBy(found, newest) === null ? back : null;
+  if (!isRollback) return null;
+  if (arriving?.image === newest.image) return target;
+  return behind.length + silent.length > 0 && findVersionRolledBackBy(releases, newest) === null
+    ? target
+    : null;
 }
-const COMING_BACK_MS = 1_800_000; // the client's default upload deadline
+const ROLLBACK_WINDOW_MS = 1_800_000; // the client's default upload deadline
 
 /** Returns the version that `newest` rolls back, or null if `newest` is not a rollback. */
-export function takenBackBy<Version extends Judged>(
+export function findVersionRolledBackBy<Version extends VersionSummary>(
   { versions }: { readonly versions: readonly Version[] },
-  newest: Rank,
+  newest: VersionRank,
 ): Version | null {
-  return versions.find((each) => takesBack(newest, each)) ?? null;
+  return versions.find((each) => isRollbackOf(newest, each)) ?? null;
 }
 
 /**
  * Returns the timestamp to sign a rollback of this version with. It identifies that version, and still loses to newer
  * uploads.
  */
-export function wayBackFrom({ timestamp }: Rank): number {
-  return timestamp + WAY_BACK_MS;
+export function rollbackTimestampOf({ timestamp }: VersionRank): number {
+  return timestamp + ROLLBACK_OFFSET_MS;
 }
 
 /**
  * Timestamp offset for re-signing a completed canary release, so that it outranks its pre-signed rollback and a
  * reversal of it.
  */
-export const RELEASE_END_MS = 2 * WAY_BACK_MS + 1;
+export const RELEASE_END_OFFSET_MS = 2 * ROLLBACK_OFFSET_MS + 1;
 
 /** Merges the histories into one entry per image, with its latest signature and all of its holders, newest first. */
-function versionsOf(servers: readonly Surveyed[]): readonly Omit<ClusterVersion, "shownBy">[] {
-  const found = new Map<ImageId, Omit<ClusterVersion, "shownBy">>();
+function mergeVersions(servers: readonly SurveyedServer[]): readonly Omit<ClusterVersion, "shownBy">[] {
+  const byImage = new Map<ImageId, Omit<ClusterVersion, "shownBy">>();
   for (const { address, versions } of servers)
     for (const each of versions ?? []) {
-      const known = found.get(each.image);
+      const known = byImage.get(each.image);
       const newest = known !== undefined && known.timestamp >= each.timestamp ? known : each;
       const first = [known?.first, each.first].flatMap((one) => one ?? []);
-      found.set(each.image, {
+      byImage.set(each.image, {
         ...newest,
         isPresent: each.isPresent || known?.isPresent === true,
         afterFailed: each.afterFailed && known?.afterFailed !== false,
@@ -223,54 +233,54 @@ function versionsOf(servers: readonly Surveyed[]): readonly Omit<ClusterVersion,
         holders: [...new Set([...(known?.holders ?? []), address])],
       });
     }
-  return [...found.values()].toSorted((a, b) => compareVersions(b, a));
+  return [...byImage.values()].toSorted((a, b) => compareVersions(b, a));
 }
 
 /**
  * Returns true if at least half of a version's holders report it as rolled back. They can disagree, because a server
  * may have received the rollback too late, or its `check` hook may have refused a version that the others served.
  */
-function isTakenBackAt(servers: readonly Surveyed[], { image, timestamp }: Rank): boolean {
-  const said = servers
+function isMostlyRolledBack(servers: readonly SurveyedServer[], { image, timestamp }: VersionRank): boolean {
+  const reports = servers
     .flatMap(({ versions }) => versions ?? [])
     .filter((each) => each.image === image && each.timestamp === timestamp);
-  return 2 * said.filter(({ isTakenBack }) => isTakenBack).length >= said.length;
+  return 2 * reports.filter(({ isTakenBack }) => isTakenBack).length >= reports.length;
 }
 
-function arrivingAt(servers: readonly Surveyed[]): Arriving | null {
-  const coming = servers.flatMap((server) => {
-    const shown = shownBy(server);
+function findIncomingRelease(servers: readonly SurveyedServer[]): IncomingRelease | null {
+  const downloads = servers.flatMap((server) => {
+    const served = servedImageOf(server);
     // A download of the image that is already being served is a repair, not a new version.
     return server.holdings
-      .filter(({ state, image }) => state === "downloading" && image !== shown)
+      .filter(({ state, image }) => state === "downloading" && image !== served)
       .map(({ image, since }) => ({ image, timestamp: parseRfc3339(since) ?? 0, server }));
   });
-  const newest = newestOf(coming);
+  const newest = newestOf(downloads);
   if (newest === null) return null;
   const { image, timestamp } = newest;
   return {
     image,
     timestamp,
-    servers: coming.filter((each) => each.image === image).map(({ server }) => server),
+    servers: downloads.filter((each) => each.image === image).map(({ server }) => server),
   };
 }
 
-function isBehind(server: Surveyed, image: ImageId): boolean {
+function isBehind(server: SurveyedServer, image: ImageId): boolean {
   const isFetching = server.holdings.some(({ state }) => state === "downloading");
-  const lacks = shownBy(server) !== image && !isFetching;
+  const isMissing = servedImageOf(server) !== image && !isFetching;
   const hasFailed = server.versions?.some(({ isPresent, afterFailed }) => isPresent && afterFailed) === true;
-  return server.isConfigured !== false && (lacks || hasFailed);
+  return server.isConfigured !== false && (isMissing || hasFailed);
 }
 
 /**
  * Returns the image that a server currently serves. Uses its listing if it reports no history, which is the case for
  * 0.6.12.
  */
-export function shownBy({ versions, holdings }: Surveyed): ImageId | null {
-  const present = versions?.find(({ isPresent }) => isPresent)?.image;
-  return present ?? holdings.find(({ state }) => state === "complete")?.image ?? null;
+export function servedImageOf({ versions, holdings }: SurveyedServer): ImageId | null {
+  const current = versions?.find(({ isPresent }) => isPresent)?.image;
+  return current ?? holdings.find(({ state }) => state === "complete")?.image ?? null;
 }
 
-function newestOf<Each extends Rank>(all: readonly Each[]): Each | null {
+function newestOf<Each extends VersionRank>(all: readonly Each[]): Each | null {
   return all.toSorted((a, b) => compareVersions(b, a))[0] ?? null;
 }

@@ -3,11 +3,11 @@
  *
  * `docs/reference/server.md` documents the fields of the page.
  */
-import type { Contact } from "../contact.ts";
+import type { ConnectivityError } from "../contact.ts";
 import { keyOf, type MachineId, type VPath } from "../ids.ts";
-import { isOfOurs, isPage, machineIn, type Page, textIn } from "../page.ts";
+import { isNonLegacyStatus, isJsonObject, machineIdFieldOf, type JsonPage, stringFieldOf } from "../page.ts";
 
-export type Problem = { readonly about: string; readonly what: string };
+export type ReportedProblem = { readonly about: string; readonly what: string };
 
 /** An address in the server's peer list from which it receives no gossip. */
 export type SilentPeer = {
@@ -20,7 +20,7 @@ export type SilentPeer = {
 };
 
 /** A listed peer that shares its machine ID with another server. */
-export type CopiedPeer = {
+export type DuplicateIdPeer = {
   readonly addr: string;
   readonly name: string;
   readonly machine: MachineId | null;
@@ -28,12 +28,12 @@ export type CopiedPeer = {
 };
 
 /** Describes a server that does not respond to the client, or whose gossip does not reach other servers. */
-export type Silence = {
+export type SilenceReport = {
   /** The server's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
   /** When any peer last saw the server, in RFC 3339. Null if none has seen it since starting. */
   readonly since: string | null;
-  readonly contact: Contact;
+  readonly contact: ConnectivityError;
   /** The name of a peer that receives no gossip from the server, although the server responds to this client. */
   readonly by: string | null;
   /**
@@ -56,7 +56,7 @@ export type RelayObstacle = "relay_too_old" | "target_too_old" | "target_closed"
 /** A version that is already being served, but whose `after` hook has not finished. */
 export type PendingHook = { readonly path: string; readonly image: string };
 
-export type ServerPage = {
+export type ServerStatus = {
   /** True if the server runs this implementation, false if it runs 0.6.12. */
   readonly isOurs: boolean;
   readonly machine: MachineId | null;
@@ -66,7 +66,7 @@ export type ServerPage = {
   /** The start time by the server's own clock, followed by its uptime. Both are null if it does not report them. */
   readonly startedAt: number | null;
   readonly upMs: number | null;
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ReportedProblem[];
   /**
    * The listed peers from which the server receives no gossip. Null for releases before 1.0, which do not report them.
    */
@@ -75,7 +75,7 @@ export type ServerPage = {
   readonly hasSeenNoPeers: boolean;
   /** The number of peers that the server has seen, or null if its release does not report that. */
   readonly knownPeers: number | null;
-  readonly copies: readonly CopiedPeer[];
+  readonly copies: readonly DuplicateIdPeer[];
   /** Whether every name in the server's `peers.txt` has resolved, or null if its release does not report that. */
   readonly isListResolved: boolean | null;
   readonly afterPending: readonly PendingHook[];
@@ -88,52 +88,52 @@ const ROWS_MAX = 1_000;
 const FEATURES_MAX = 64; // the most that a handshake can offer
 
 /** Returns `text` if it is a host name, or null if it is an IP address. Peer lists may contain either. */
-export function hostnameIn(text: string | null): string | null {
+export function asHostname(text: string | null): string | null {
   return text === null || /^[0-9.]+$|:/.test(text) ? null : text;
 }
 
-export function serverPage(page: Page): ServerPage {
+export function parseServerStatus(page: JsonPage): ServerStatus {
   const { problems, features } = page;
-  const [peers, process] = [page["peers"], page["process"]].map((each) => (isPage(each) ? each : {}));
+  const [peers, process] = [page["peers"], page["process"]].map((each) => (isJsonObject(each) ? each : {}));
   const { silent, copies, known, resolved } = peers ?? {};
   const [startedAt, at] = [process?.["start_time"], process?.["timestamp"]].map((each) =>
     typeof each === "number" ? each : null,
   );
   return {
-    isOurs: isOfOurs(page),
-    machine: machineIn(page),
-    hostname: textIn(page, "hostname"),
-    run: textIn(page, "run"),
+    isOurs: isNonLegacyStatus(page),
+    machine: machineIdFieldOf(page),
+    hostname: stringFieldOf(page, "hostname"),
+    run: stringFieldOf(page, "run"),
     startedAt: startedAt ?? null,
     upMs: startedAt == null || at == null ? null : at - startedAt,
     problems: rowsOf(problems).flatMap((row) => {
-      const [about, what] = [textIn(row, "about"), textIn(row, "what")];
+      const [about, what] = [stringFieldOf(row, "about"), stringFieldOf(row, "what")];
       return about === null || what === null ? [] : [{ about, what }];
     }),
     silent: Array.isArray(silent)
       ? rowsOf(silent).flatMap((row) => {
-          const addr = textIn(row, "addr");
+          const addr = stringFieldOf(row, "addr");
           return addr === null
             ? []
-            : [{ addr, name: textIn(row, "name") ?? addr, since: textIn(row, "since") }];
+            : [{ addr, name: stringFieldOf(row, "name") ?? addr, since: stringFieldOf(row, "since") }];
         })
       : null,
     hasSeenNoPeers: known === 0,
     knownPeers: typeof known === "number" ? known : null,
     isListResolved: typeof resolved === "boolean" ? resolved : null,
     afterPending: rowsOf(page["after_pending"]).flatMap((row) => {
-      const [path, image] = [textIn(row, "path"), textIn(row, "image")];
+      const [path, image] = [stringFieldOf(row, "path"), stringFieldOf(row, "image")];
       return path === null || image === null ? [] : [{ path, image }];
     }),
     copies: rowsOf(copies).flatMap((row) => {
-      const addr = textIn(row, "addr");
+      const addr = stringFieldOf(row, "addr");
       if (addr === null) return [];
       return [
         {
           addr,
-          name: textIn(row, "name") ?? addr,
-          machine: machineIn(row),
-          lastHeard: textIn(row, "last_heard"),
+          name: stringFieldOf(row, "name") ?? addr,
+          machine: machineIdFieldOf(row),
+          lastHeard: stringFieldOf(row, "last_heard"),
         },
       ];
     }),
@@ -145,56 +145,64 @@ function isText(value: unknown): value is string {
   return typeof value === "string";
 }
 
-function rowsOf(value: unknown): readonly Page[] {
-  return (Array.isArray(value) ? value.slice(0, ROWS_MAX) : []).filter(isPage);
+function rowsOf(value: unknown): readonly JsonPage[] {
+  return (Array.isArray(value) ? value.slice(0, ROWS_MAX) : []).filter(isJsonObject);
 }
 
 /**
  * Patterns for problem identifiers: those that name a path, those that name a directory key, and those that block no
  * image.
  */
-const OF_PATH = /^(?:download|damage of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
-const OF_KEY = /^(?:upload-keys of|num-levels of|directory|images of) (.*)$/;
-const HARMLESS = /^(?:keep list of|removal of|cleanup of|peer) |^(?:certificate|modes|page tokens)$/;
+const PATH_PROBLEM = /^(?:download|damage of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
+const DIRECTORY_PROBLEM = /^(?:upload-keys of|num-levels of|directory|images of) (.*)$/;
+const HARMLESS_PROBLEM = /^(?:keep list of|removal of|cleanup of|peer) |^(?:certificate|modes|page tokens)$/;
 
 /**
  * Returns the problems that could explain why a server is missing an image, with those about the path itself first.
  *
  * @param path an image or a base directory, or null for any path
  */
-export function hindrances(problems: readonly Problem[], path: VPath | null): readonly Problem[] {
-  const weighed = problems.map((problem) => ({ problem, weight: weightOf(problem.about, path) }));
-  return weighed
+export function problemsRelevantTo(
+  problems: readonly ReportedProblem[],
+  path: VPath | null,
+): readonly ReportedProblem[] {
+  const scored = problems.map((problem) => ({ problem, weight: relevanceOf(problem.about, path) }));
+  return scored
     .filter(({ weight }) => weight > 0)
     .toSorted((a, b) => b.weight - a.weight)
     .map(({ problem }) => problem);
 }
 
 /** Returns true if the problem blocks downloads until an operator fixes it. */
-export function isObstacle({ about }: Problem): boolean {
+export function blocksDownloads({ about }: ReportedProblem): boolean {
   return /^(?:download|upload-keys of|num-levels of|directory|space in|clocks of) /.test(about);
 }
 
 /**
  * Returns true if the server is isolated from its peers, so it will miss the next version even if it is up to date now.
  */
-export function isCutOff({ about }: Problem): boolean {
+export function isIsolationProblem({ about }: ReportedProblem): boolean {
   return about === "network";
 }
 
 /** Returns true if a problem affects the image at `path` even when the server has the newest version. */
-export function affectsCurrentVersion(problem: Problem, path: VPath): boolean {
-  return problem.about === `hooks of ${path}` || problem.about === `mount in ${path}` || isCutOff(problem);
+export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): boolean {
+  return (
+    problem.about === `hooks of ${path}` ||
+    problem.about === `mount in ${path}` ||
+    isIsolationProblem(problem)
+  );
 }
 
 /** Scores how relevant a problem is to `path`. Zero means that it is unrelated. */
-function weightOf(about: string, path: VPath | null): number {
-  const place = OF_PATH.exec(about)?.[1];
-  if (place !== undefined) {
-    if (path !== null && !`${path}/`.startsWith(`${place}/`) && !place.startsWith(`${path}/`)) return 0;
+function relevanceOf(about: string, path: VPath | null): number {
+  const problemPath = PATH_PROBLEM.exec(about)?.[1];
+  if (problemPath !== undefined) {
+    if (path !== null && !`${path}/`.startsWith(`${problemPath}/`) && !problemPath.startsWith(`${path}/`))
+      return 0;
     return about.startsWith("mount in ") ? 1 : 3; // a mount rarely blocks an upload
   }
-  const key = OF_KEY.exec(about)?.[1];
+  const key = DIRECTORY_PROBLEM.exec(about)?.[1];
   if (key !== undefined) return path === null || key === keyOf(path) ? 2 : 0;
-  return HARMLESS.test(about) ? 0 : 1;
+  return HARMLESS_PROBLEM.test(about) ? 0 : 1;
 }

@@ -8,10 +8,10 @@
 import type { Address, ImageId, MachineId } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
 import { differencesBetween } from "../index/difference.ts";
-import type { Report } from "../report.ts";
-import { sourcesAmong, type Surveyed } from "./survey.ts";
+import type { UploaderReport } from "../report.ts";
+import { readableAddressesOf, type SurveyedServer } from "./survey.ts";
 
-export type Settled =
+export type ReplaceConvergence =
   | { readonly kind: "open" } // the servers disagree, or still have the old image
   | { readonly kind: "ours" }
   /** Another image won. `isIn` is set if it was built on top of our change, so that the change is not lost. */
@@ -26,49 +26,56 @@ export type Settled =
  *
  * @param before the image that we are replacing, or null if a server has reported a version newer than ours
  */
-export function settled(servers: readonly Surveyed[], before: ImageId | null, ours: ImageId): Settled {
+export function checkConvergence(
+  servers: readonly SurveyedServer[],
+  before: ImageId | null,
+  ours: ImageId,
+): ReplaceConvergence {
   const holdings = servers.flatMap((each) => each.holdings);
   const [first] = holdings;
   if (first === undefined || first.image === before) return { kind: "open" };
   if (!holdings.every(({ image, state }) => image === first.image && state === "complete"))
     return { kind: "open" };
   if (first.image !== ours) return { kind: "superseded", by: first.image };
-  return { kind: isOnHalf(servers, ours) ? "ours" : "open" };
+  return { kind: isServedByHalf(servers, ours) ? "ours" : "open" };
 }
 
 /** Returns true if at least half of the servers serve the image. Unresponsive servers count as not having it. */
-export function isOnHalf(servers: readonly Surveyed[], wanted: ImageId): boolean {
-  return isHalf(servers, (each) => shows(each, (image) => image === wanted));
+export function isServedByHalf(servers: readonly SurveyedServer[], wanted: ImageId): boolean {
+  return holdsForHalf(servers, (each) => servesImage(each, (image) => image === wanted));
 }
 
 /**
  * Returns the servers that have replaced `before`, but only if they are at least half of the cluster. A lagging server
  * would still accept a change that is based on `before`.
  */
-export function replacedAt(servers: readonly Surveyed[], before: ImageId): readonly Address[] {
-  const hasOther = (each: Surveyed): boolean => shows(each, (image) => image !== before);
-  return isHalf(servers, hasOther) ? sourcesAmong(servers.filter(hasOther)) : [];
+export function serversThatReplaced(servers: readonly SurveyedServer[], before: ImageId): readonly Address[] {
+  const hasOther = (each: SurveyedServer): boolean => servesImage(each, (image) => image !== before);
+  return holdsForHalf(servers, hasOther) ? readableAddressesOf(servers.filter(hasOther)) : [];
 }
 
 /**
  * Returns true if the image is in the history of at least half of the servers. If not, a later upload may have missed
  * it.
  */
-export function wasOnHalf(servers: readonly Surveyed[], wanted: ImageId): boolean {
-  return isHalf(servers, ({ versions }) => versions?.some(({ image }) => image === wanted) === true);
+export function wasServedByHalf(servers: readonly SurveyedServer[], wanted: ImageId): boolean {
+  return holdsForHalf(servers, ({ versions }) => versions?.some(({ image }) => image === wanted) === true);
 }
 
-function shows({ holdings }: Surveyed, is: (image: ImageId) => boolean): boolean {
-  return holdings.some(({ image, state }) => state === "complete" && is(image));
+function servesImage({ holdings }: SurveyedServer, matches: (image: ImageId) => boolean): boolean {
+  return holdings.some(({ image, state }) => state === "complete" && matches(image));
 }
 
-function isHalf(servers: readonly Surveyed[], counts: (server: Surveyed) => boolean): boolean {
+function holdsForHalf(
+  servers: readonly SurveyedServer[],
+  counts: (server: SurveyedServer) => boolean,
+): boolean {
   const count = servers.filter(counts).length;
   return count > 0 && 2 * count >= servers.filter(({ isConfigured }) => isConfigured !== false).length;
 }
 
 /** Returns true if a later tree already contains all of our changes, so that they must not be applied again. */
-export function hasChange(before: IndexBody, ours: IndexBody, later: IndexBody): boolean {
+export function containsChange(before: IndexBody, ours: IndexBody, later: IndexBody): boolean {
   const changed = new Set(differencesBetween(before, ours).map(({ path }) => path));
   return changed.size > 0 && !differencesBetween(ours, later).some(({ path }) => changed.has(path));
 }
@@ -88,19 +95,19 @@ export function isConflict(reason: string): boolean {
 }
 
 /** Returns true if a server that rejected our version for this reason may still adopt it when the cluster converges. */
-export function isUndecided(reason: string): boolean {
+export function isUndecidedConflict(reason: string): boolean {
   return CONFLICTS.get(reason) === true;
 }
 
 /**
  * Returns true if the upload failed only because of concurrent replaces, so that the winner is still to be determined.
  */
-export function isContested(refusals: readonly string[]): boolean {
+export function areAllConflicts(refusals: readonly string[]): boolean {
   return refusals.length > 0 && refusals.every(isConflict);
 }
 
 /** The client's knowledge of a conditional replace, collected from upload reports and from polling the servers. */
-export type Contest = {
+export type ReplaceAttempt = {
   readonly before: ImageId;
   /** Our image ID, or null until the scan has computed it. */
   ours: ImageId | null;
@@ -118,7 +125,7 @@ export type Contest = {
   wasOurs: boolean;
 };
 
-export function createContest(before: ImageId): Contest {
+export function createReplaceAttempt(before: ImageId): ReplaceAttempt {
   return {
     before,
     ours: null,
@@ -130,42 +137,50 @@ export function createContest(before: ImageId): Contest {
   };
 }
 
-export function heard(contest: Contest, report: Report): void {
-  if (report.type === "scanned") contest.ours = report.image;
-  if (report.type === "rejected" || report.type === "aborted") contest.refusals.push(report.reason);
-  if (report.type === "error") contest.refusals.push(report.code);
-  if (report.type === "slow_clock" && report.isDoubted === true) contest.isTooEarly = true;
-  if (report.type === "received") contest.received.add(report.machine);
-  if ("hooks" in report && report.hooks?.after === "failed") contest.hasHookFailed = true;
+export function recordReplaceReport(attempt: ReplaceAttempt, report: UploaderReport): void {
+  if (report.type === "scanned") attempt.ours = report.image;
+  if (report.type === "rejected" || report.type === "aborted") attempt.refusals.push(report.reason);
+  if (report.type === "error") attempt.refusals.push(report.code);
+  if (report.type === "slow_clock" && report.isDoubted === true) attempt.isTooEarly = true;
+  if (report.type === "received") attempt.received.add(report.machine);
+  if ("hooks" in report && report.hooks?.after === "failed") attempt.hasHookFailed = true;
 }
 
 /**
  * Returns true if a server reported a version newer than ours. The winner may then be the old image with a newer
  * signature.
  */
-export function isOvertaken({ refusals, isTooEarly }: Contest): boolean {
-  return !isTooEarly && refusals.some((each) => isConflict(each) && !isUndecided(each));
+export function hasSeenNewerVersion({ refusals, isTooEarly }: ReplaceAttempt): boolean {
+  return !isTooEarly && refusals.some((each) => isConflict(each) && !isUndecidedConflict(each));
 }
 
 /**
  * The upload's state when a poll of the servers began. `mustSay` means that servers must confirm the image directly.
  */
-export type Look = { readonly isOvertaken: boolean; readonly hasEnded: boolean; readonly mustSay: boolean };
+export type ReplacePollContext = {
+  readonly isOvertaken: boolean;
+  readonly hasEnded: boolean;
+  readonly mustSay: boolean;
+};
 
 /** Evaluates a poll of the servers. While the upload is running, we win only once every holder has sent a receipt. */
-export function looked(contest: Contest, servers: readonly Surveyed[], look: Look): Settled {
-  const { before, ours, received, hasHookFailed: isTroubled } = contest;
+export function evaluateReplacePoll(
+  attempt: ReplaceAttempt,
+  servers: readonly SurveyedServer[],
+  context: ReplacePollContext,
+): ReplaceConvergence {
+  const { before, ours, received, hasHookFailed } = attempt;
   if (ours === null) return { kind: "open" };
-  const found = settled(servers, look.isOvertaken ? null : before, ours);
-  if (found.kind === "superseded" && contest.wasOurs) return { ...found, isIn: true };
+  const found = checkConvergence(servers, context.isOvertaken ? null : before, ours);
+  if (found.kind === "superseded" && attempt.wasOurs) return { ...found, isIn: true };
   if (found.kind !== "ours") return found;
-  contest.wasOurs = true;
+  attempt.wasOurs = true;
   const isReported = received.size >= servers.filter(({ holdings }) => holdings.length > 0).length;
-  return look.hasEnded || (isReported && !isTroubled && !look.mustSay) ? found : { kind: "open" };
+  return context.hasEnded || (isReported && !hasHookFailed && !context.mustSay) ? found : { kind: "open" };
 }
 
 /** The final outcome of a change after its upload has ended. */
-export type Outcome =
+export type ReplaceOutcome =
   | { readonly kind: "made" }
   | { readonly kind: "redo" | "superseded"; readonly by: ImageId; readonly isIn?: true }
   | { readonly kind: "failed" };
@@ -174,15 +189,20 @@ export type Outcome =
  * Decides whether a change succeeded, failed, or should be redone on top of the winning version.
  *
  * @param succeeded whether the upload met its own success rules, including any required confirmations
- * @param seen the result of the latest poll of the servers
- * @param mustSay true if polling results are not enough for success, as with `--confirm`
- * @param left the number of redo attempts that remain
+ * @param convergence the result of the latest poll of the servers
+ * @param requiresConfirmation true if polling results are not enough for success, as with `--confirm`
+ * @param redosLeft the number of redo attempts that remain
  */
-export function outcomeOf(succeeded: boolean, seen: Settled, mustSay: boolean, left: number): Outcome {
+export function decideReplaceOutcome(
+  succeeded: boolean,
+  convergence: ReplaceConvergence,
+  requiresConfirmation: boolean,
+  redosLeft: number,
+): ReplaceOutcome {
   if (succeeded) return { kind: "made" };
-  if (seen.kind === "superseded")
-    return seen.isIn === true && !mustSay
+  if (convergence.kind === "superseded")
+    return convergence.isIn === true && !requiresConfirmation
       ? { kind: "made" }
-      : { ...seen, kind: left > 0 ? "redo" : "superseded" };
-  return { kind: seen.kind === "ours" && !mustSay ? "made" : "failed" };
+      : { ...convergence, kind: redosLeft > 0 ? "redo" : "superseded" };
+  return { kind: convergence.kind === "ours" && !requiresConfirmation ? "made" : "failed" };
 }

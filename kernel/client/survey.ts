@@ -21,42 +21,49 @@ import {
   parseVPath,
   type VPath,
 } from "../ids.ts";
-import { isIpAndPort, withoutNear } from "./near.ts";
-import { operation, takeWaiting } from "../operations.ts";
-import { HISTORY, historyPagePath, isPage, listPagePath, type Page, textIn } from "../page.ts";
+import { isIpAndPort, withoutLocalAddresses } from "./near.ts";
+import { registerOperation, takeOperation } from "../operations.ts";
+import {
+  HISTORY_ROUTE,
+  historyPagePath,
+  isJsonObject,
+  listPagePath,
+  type JsonPage,
+  stringFieldOf,
+} from "../page.ts";
 import { parseRfc3339, rfc3339 } from "../rfc3339.ts";
-import { hostnameIn, type ServerPage, serverPage, type SilentPeer } from "./server-page.ts";
-import { machinesOf } from "./survey/machines.ts";
-import { advance, createRoute, isPastFirstAttempts, recheck } from "./survey/routing.ts";
-import { type HttpGot, receive } from "./survey/responses.ts";
-import { refusedIn, versionsIn } from "./survey/versions.ts";
+import { asHostname, type ServerStatus, parseServerStatus, type SilentPeer } from "./server-page.ts";
+import { buildSurveyResults } from "./survey/machines.ts";
+import { advanceSurveyRequests, createRoute, isPastFirstAttempts, refetchPage } from "./survey/routing.ts";
+import { type HttpResponseEvent, receiveSurveyResponse } from "./survey/responses.ts";
+import { parseRefusedVersion, parseListedVersions } from "./survey/versions.ts";
 import type {
-  Asked,
-  Heard,
-  PageRequest,
-  Server,
-  Surveyed,
+  SurveyOperation,
+  PeerSighting,
+  SurveyPageRequest,
+  SurveyTarget,
+  SurveyedServer,
   SurveyConfig,
   SurveyState,
 } from "./survey/state.ts";
 
-export type { Hold } from "./arriving.ts";
-export { type ListedSigning, type ListedVersion, versionsIn } from "./survey/versions.ts";
+export type { CommitHold } from "./arriving.ts";
+export { type ListedSigning, type ListedVersion, parseListedVersions } from "./survey/versions.ts";
 export {
   affectsCurrentVersion,
-  hostnameIn,
-  isCutOff,
-  type Problem,
+  asHostname,
+  isIsolationProblem,
+  type ReportedProblem,
   type RelayObstacle,
-  type Silence,
+  type SilenceReport,
 } from "./server-page.ts";
-export type { Holding, RelayRoute, Surveyed, SurveyConfig, SurveyState } from "./survey/state.ts";
+export type { ServerHolding, RelayRoute, SurveyedServer, SurveyConfig, SurveyState } from "./survey/state.ts";
 
 /** Maximum number of servers to query. A cluster has at most a few thousand. */
 const SERVERS_MAX = 10_000;
-const ASKED_AT_ONCE_MAX = 32;
+const CONCURRENT_SERVERS_MAX = 32;
 /** Number of servers from which we fetch `/cluster/configs/`. The page is large, with one entry per server. */
-const CONFIGS_ASKED_MAX = 3;
+const CONFIG_REQUESTS_MAX = 3;
 const TICK_MS = 250;
 /** A tick this late means that the client process was paused. The deadline is then extended by the same amount. */
 const PAUSE_MS = 1_000;
@@ -64,13 +71,13 @@ const PAUSE_MS = 1_000;
  * A peer counts as recently seen within this time. Even in a large cluster, a live server reaches every peer that
  * often.
  */
-const FRESH_MS = 90_000;
+const RECENTLY_SEEN_MS = 90_000;
 /** Maximum number of servers whose peer lists are fetched again at the end of the survey. */
-const LISTENERS_MAX = 3;
+const PEER_RECHECKS_MAX = 3;
 /** Grace period after a server starts, during which it is not expected to have seen all of its peers. */
-const HEARING_MS = 10_000;
+const STARTUP_GRACE_MS = 10_000;
 /** A server derives `last_heard` from two clocks, so the time of one packet varies slightly between requests. */
-const LAST_HEARD_JITTER_MS = 5;
+const LAST_SEEN_JITTER_MS = 5;
 
 export function createSurvey(config: SurveyConfig, now: Now): SurveyState {
   return {
@@ -108,8 +115,11 @@ export function wakeAt(state: SurveyState): MonoMs {
  *
  * @param path the path to report on, if it differs from the path of the survey
  */
-export function surveyed(state: SurveyState, path: VPath | null = state.config.path): readonly Surveyed[] {
-  return machinesOf(state, path);
+export function surveyResults(
+  state: SurveyState,
+  path: VPath | null = state.config.path,
+): readonly SurveyedServer[] {
+  return buildSurveyResults(state, path);
 }
 
 /**
@@ -117,7 +127,7 @@ export function surveyed(state: SurveyState, path: VPath | null = state.config.p
  * server is directly reachable we return their relays, which may have the same data or be load balancers in front of
  * them.
  */
-export function sourcesAmong(servers: readonly Surveyed[]): readonly Address[] {
+export function readableAddressesOf(servers: readonly SurveyedServer[]): readonly Address[] {
   const direct = servers.filter(({ relayedBy }) => relayedBy === undefined);
   if (direct.length > 0) return direct.map(({ address }) => address);
   return [...new Set(servers.flatMap(({ relayedBy }) => relayedBy ?? []))];
@@ -135,15 +145,17 @@ export function step(state: SurveyState, event: Event, now: Now): readonly Effec
     state.tickAt = (now.mono + TICK_MS) as MonoMs;
     if (!state.started) {
       state.started = true;
-      for (const name of state.config.entryPoints) resolve(state, name, false, out);
+      for (const name of state.config.entryPoints) resolveName(state, name, false, out);
     }
   } else if (event.kind === "resolved" || event.kind === "http_got") {
-    const asked = takeWaiting(state, event.op);
-    if (event.kind === "http_got" && asked?.kind === "pages") got(state, asked, event, now, out);
-    if (event.kind === "resolved" && asked?.kind === "resolve") resolved(state, event.addresses, asked);
+    const pending = takeOperation(state, event.op);
+    if (event.kind === "http_got" && pending?.kind === "pages")
+      handlePageResponse(state, pending, event, now, out);
+    if (event.kind === "resolved" && pending?.kind === "resolve")
+      handleResolved(state, event.addresses, pending);
   }
   plan(state, now, out);
-  if (isIdle(state) && !state.hasRecheckedPeers) listen(state, out);
+  if (isIdle(state) && !state.hasRecheckedPeers) recheckPeerLists(state, out);
   if (event.kind === "stop" || now.mono >= state.deadline || isIdle(state)) {
     state.ended = true;
     out.push({ kind: "stopped" });
@@ -164,29 +176,30 @@ export function isRetrying(state: SurveyState): boolean {
   return !isResolving && [...state.servers.values()].every((server) => isPastFirstAttempts(state, server));
 }
 
-function resolve(state: SurveyState, name: string, isTold: boolean, out: Effect[]): void {
-  out.push({ kind: "resolve", op: operation(state, { kind: "resolve", name, isDiscovered: isTold }), name });
+function resolveName(state: SurveyState, name: string, isDiscovered: boolean, out: Effect[]): void {
+  out.push({ kind: "resolve", op: registerOperation(state, { kind: "resolve", name, isDiscovered }), name });
 }
 
-function resolved(
+function handleResolved(
   state: SurveyState,
   addresses: readonly Address[],
-  { name, isDiscovered: isTold }: Extract<Asked, { kind: "resolve" }>,
+  { name, isDiscovered }: Extract<SurveyOperation, { kind: "resolve" }>,
 ): void {
   const { initial } = state;
-  if (!isTold) for (const address of addresses) initial.add(address);
-  for (const address of isTold ? withoutNear(addresses, initial) : addresses) add(state, address, name);
+  if (!isDiscovered) for (const address of addresses) initial.add(address);
+  for (const address of isDiscovered ? withoutLocalAddresses(addresses, initial) : addresses)
+    addServer(state, address, name);
 }
 
 function plan(state: SurveyState, now: Now, out: Effect[]): void {
   const servers = [...state.servers.values()];
   let active = 0;
   for (const server of servers) {
-    if (server.phase === "asked") advance(state, server, now, out);
+    if (server.phase === "asked") advanceSurveyRequests(state, server, now, out);
     if (server.phase === "asked") active += 1;
   }
   for (const server of servers) {
-    if (active >= ASKED_AT_ONCE_MAX) return;
+    if (active >= CONCURRENT_SERVERS_MAX) return;
     if (server.phase !== "waiting") continue;
     active += 1;
     server.phase = "asked";
@@ -195,50 +208,67 @@ function plan(state: SurveyState, now: Now, out: Effect[]): void {
     if (state.config.holdings !== false) pages.push("/downloading/", "/base-dirs/");
     if (state.config.history === true && state.config.path !== null)
       pages.push(historyPagePath(state.config.path));
-    if (state.configRequests < CONFIGS_ASKED_MAX) {
+    if (state.configRequests < CONFIG_REQUESTS_MAX) {
       state.configRequests += 1;
       pages.push("/cluster/configs/");
     }
     for (const page of pages) server.needed.set(page, null);
-    advance(state, server, now, out);
+    advanceSurveyRequests(state, server, now, out);
   }
 }
 
-function got(state: SurveyState, request: PageRequest, event: HttpGot, now: Now, out: Effect[]): void {
+function handlePageResponse(
+  state: SurveyState,
+  request: SurveyPageRequest,
+  event: HttpResponseEvent,
+  now: Now,
+  out: Effect[],
+): void {
   const { server } = request;
-  for (const { path, base, page, date } of receive(state, request, event, now)) {
+  for (const { path, base, page, date } of receiveSurveyResponse(state, request, event, now)) {
     if (date !== undefined) server.aheadMs = date - now.wall;
     server.hasResponded = true;
     if (base !== null) server.listings.set(base, page);
-    else read(state, server, path, page, out);
+    else applyPage(state, server, path, page, out);
   }
 }
 
-function read(state: SurveyState, server: Server, page: string, body: Page, out: Effect[]): void {
+function applyPage(
+  state: SurveyState,
+  server: SurveyTarget,
+  page: string,
+  body: JsonPage,
+  out: Effect[],
+): void {
   switch (page) {
     case "/status/":
-      server.page = serverPage(body);
+      server.page = parseServerStatus(body);
       for (const peer of server.page.silent ?? [])
-        if (tell(state, peer.addr, out)) notHeard(state, server, server.page, peer);
-      for (const { addr, name, machine, lastHeard } of server.page.copies) {
-        if (!tell(state, addr, out)) continue;
+        if (discoverAddress(state, peer.addr, out)) recordSilentPeer(state, server, server.page, peer);
+      for (const { addr, name, machine, lastHeard: lastSeen } of server.page.copies) {
+        if (!discoverAddress(state, addr, out)) continue;
         state.duplicateIdAddresses.add(addr);
-        heard(state, server, addr, { machine, hostname: null, name, lastHeard });
+        recordSighting(state, server, addr, { machine, hostname: null, name, lastHeard: lastSeen });
       }
-      askNamesakes(state, server, server.page, out);
+      recheckDuplicateId(state, server, server.page, out);
       return;
     case "/downloading/":
       server.downloading = body;
       return;
     case "/peers/":
       for (const [id, peer] of Object.entries(body)) {
-        const addr = isPage(peer) ? textIn(peer, "addr") : null;
-        if (!isPage(peer) || addr === null || !tell(state, addr, out)) continue;
+        const addr = isJsonObject(peer) ? stringFieldOf(peer, "addr") : null;
+        if (!isJsonObject(peer) || addr === null || !discoverAddress(state, addr, out)) continue;
         const machine = parseMachineId(id.toLowerCase());
         if (machine !== null) server.peers.add(machine);
-        const hostname = hostnameIn(textIn(peer, "hostname"));
-        const name = textIn(peer, "name") ?? addr;
-        heard(state, server, addr, { machine, hostname, name, lastHeard: textIn(peer, "last_heard") });
+        const hostname = asHostname(stringFieldOf(peer, "hostname"));
+        const name = stringFieldOf(peer, "name") ?? addr;
+        recordSighting(state, server, addr, {
+          machine,
+          hostname,
+          name,
+          lastHeard: stringFieldOf(peer, "last_heard"),
+        });
       }
       return;
     case "/configs/":
@@ -246,7 +276,7 @@ function read(state: SurveyState, server: Server, page: string, body: Page, out:
       return;
     case "/cluster/configs/":
       for (const [machine, each] of Object.entries(body).slice(0, SERVERS_MAX)) {
-        const configs: unknown = isPage(each) ? each["configs"] : null;
+        const configs: unknown = isJsonObject(each) ? each["configs"] : null;
         // An empty list means that the machine has not announced its configuration yet.
         if (!Array.isArray(configs) || configs.length === 0) continue;
         // Merge the lists, because a server in closed mode omits the paths that this user may not read there.
@@ -254,14 +284,14 @@ function read(state: SurveyState, server: Server, page: string, body: Page, out:
       }
       return;
     default:
-      if (page.startsWith(HISTORY)) {
-        if (state.config.path !== null) server.versions = versionsIn(body, state.config.path);
-        server.refused = refusedIn(body);
+      if (page.startsWith(HISTORY_ROUTE)) {
+        if (state.config.path !== null) server.versions = parseListedVersions(body, state.config.path);
+        server.refused = parseRefusedVersion(body);
         return;
       }
       for (const name of Object.keys(body)) {
         const base = parseVPath(name);
-        if (base !== null && isWanted(state, base)) server.needed.set(listPagePath(base), base);
+        if (base !== null && needsListing(state, base)) server.needed.set(listPagePath(base), base);
       }
   }
 }
@@ -270,40 +300,59 @@ function read(state: SurveyState, server: Server, page: string, body: Page, out:
  * Fetches `/peers/` again from servers that have seen an unresponsive server. If they have received gossip from it in
  * the meantime, that server is running and only its TCP port is unreachable.
  */
-function listen(state: SurveyState, out: Effect[]): void {
+function recheckPeerLists(state: SurveyState, out: Effect[]): void {
   state.hasRecheckedPeers = true;
   const silent = [...state.servers.values()].filter(({ phase }) => phase === "silent");
-  const hearers = silent
+  const sightings = silent
     .flatMap(({ names }) => [...names].flatMap((name) => state.sightings.get(name) ?? []))
-    .filter(({ witnessCount: count, by }) => count > 0 && by.phase === "done");
-  for (const server of [...new Set(hearers.map(({ by }) => by))].slice(0, LISTENERS_MAX))
-    recheck(state, server, "/peers/", out);
+    .filter(({ witnessCount: count, by: reporter }) => count > 0 && reporter.phase === "done");
+  for (const server of [...new Set(sightings.map(({ by: reporter }) => reporter))].slice(
+    0,
+    PEER_RECHECKS_MAX,
+  ))
+    refetchPage(state, server, "/peers/", out);
 }
 
-type Said = Omit<Heard, "witnessCount" | "by" | "isSpeaking">;
+type SightingDetails = Omit<PeerSighting, "witnessCount" | "by" | "isSpeaking">;
 
-function heard(state: SurveyState, by: Server, addr: string, said: Said): void {
+function recordSighting(
+  state: SurveyState,
+  reporter: SurveyTarget,
+  addr: string,
+  details: SightingDetails,
+): void {
   const before = state.sightings.get(addr);
-  const moment = rfc3339(state.wall + (by.aheadMs ?? 0) - FRESH_MS);
-  const hearers = (before?.witnessCount ?? 0) + Number((said.lastHeard ?? "") > moment);
-  const isNewer = before === undefined || (said.lastHeard ?? "") > (before.lastHeard ?? "");
-  const laterByMs = (parseRfc3339(said.lastHeard ?? "") ?? 0) - (parseRfc3339(before?.lastHeard ?? "") ?? 0);
-  const isHeardAgain = laterByMs > LAST_HEARD_JITTER_MS && state.hasRecheckedPeers && before?.by === by;
-  const isSpeaking = before?.isSpeaking === true || isHeardAgain;
-  state.sightings.set(addr, isNewer ? { ...said, witnessCount: hearers, by, isSpeaking } : { ...before, witnessCount: hearers, isSpeaking });
+  const recentCutoff = rfc3339(state.wall + (reporter.aheadMs ?? 0) - RECENTLY_SEEN_MS);
+  const witnessCount = (before?.witnessCount ?? 0) + Number((details.lastHeard ?? "") > recentCutoff);
+  const isNewer = before === undefined || (details.lastHeard ?? "") > (before.lastHeard ?? "");
+  const laterByMs =
+    (parseRfc3339(details.lastHeard ?? "") ?? 0) - (parseRfc3339(before?.lastHeard ?? "") ?? 0);
+  const isSeenAgain = laterByMs > LAST_SEEN_JITTER_MS && state.hasRecheckedPeers && before?.by === reporter;
+  const isGossiping = before?.isSpeaking === true || isSeenAgain;
+  state.sightings.set(
+    addr,
+    isNewer
+      ? { ...details, witnessCount, by: reporter, isSpeaking: isGossiping }
+      : { ...before, witnessCount, isSpeaking: isGossiping },
+  );
 }
 
-function notHeard(state: SurveyState, by: Server, page: ServerPage, peer: SilentPeer): void {
+function recordSilentPeer(
+  state: SurveyState,
+  reporter: SurveyTarget,
+  page: ServerStatus,
+  peer: SilentPeer,
+): void {
   const { name, since } = peer;
   const before = state.silent.get(peer.addr);
   const from = parseRfc3339(since ?? "") ?? page.startedAt ?? state.wall;
-  const isNew = page.upMs !== null && page.upMs < HEARING_MS;
+  const isNew = page.upMs !== null && page.upMs < STARTUP_GRACE_MS;
   const newest = before !== undefined && (before.since ?? "") >= (since ?? "") ? before : { name, since };
   state.silent.set(peer.addr, {
     name: newest.name,
     since: newest.since,
     from: Math.min(from, before?.from ?? from),
-    by: [...(before?.by ?? []), ...(isNew ? [] : [by])],
+    by: [...(before?.by ?? []), ...(isNew ? [] : [reporter])],
   });
 }
 
@@ -311,28 +360,33 @@ function notHeard(state: SurveyState, by: Server, page: ServerPage, peer: Silent
  * Detects duplicate machine IDs. If the same ID responds at another address with a different process ID, there are
  * either two servers or one that has just restarted. Fetching the older status page again distinguishes the two cases.
  */
-function askNamesakes(state: SurveyState, server: Server, { machine, run }: ServerPage, out: Effect[]): void {
+function recheckDuplicateId(
+  state: SurveyState,
+  server: SurveyTarget,
+  { machine, run }: ServerStatus,
+  out: Effect[],
+): void {
   if (machine === null || server.isBalancer) return;
   const other = state.byMachine.get(machine);
   state.byMachine.set(machine, server);
   if (other === undefined || other === server || other.page?.run === run || other.isRechecked) return;
   other.isRechecked = true;
-  recheck(state, other, "/status/", out);
+  refetchPage(state, other, "/status/", out);
 }
 
 /**
  * Adds a peer address that a server has reported to the survey. Returns false if it is invalid or there are too many.
  */
-function tell(state: SurveyState, address: string, out: Effect[]): boolean {
+function discoverAddress(state: SurveyState, address: string, out: Effect[]): boolean {
   if (state.reportedAddresses.has(address)) return true;
   if (!isIpAndPort(address) || state.reportedAddresses.size >= SERVERS_MAX) return false;
   state.reportedAddresses.add(address);
-  resolve(state, address, true, out);
+  resolveName(state, address, true, out);
   return true;
 }
 
 /** Returns true if the survey needs the listing of this base directory. */
-function isWanted({ config: { path } }: SurveyState, base: VPath): boolean {
+function needsListing({ config: { path } }: SurveyState, base: VPath): boolean {
   return path === null || base === path || base === parentOf(path);
 }
 
@@ -341,7 +395,7 @@ function isWanted({ config: { path } }: SurveyState, base: VPath): boolean {
  *
  * @param name the name or address before resolution, by which other servers refer to it
  */
-function add(state: SurveyState, address: Address, name: string): void {
+function addServer(state: SurveyState, address: Address, name: string): void {
   const known = state.servers.get(address);
   if (known !== undefined) {
     known.names.add(name);

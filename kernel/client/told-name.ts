@@ -12,7 +12,7 @@ import { type Address, hostOf, type OpId } from "../ids.ts";
 /**
  * A reported peer name as `NAME:PORT`, where NAME may itself contain colons. A different port means a different server.
  */
-export type ToldName = Brand<string, "ToldName">;
+export type ReportedPeerName = Brand<string, "ToldName">;
 
 /**
  * Appends the sender's port to a peer name that it has reported.
@@ -20,16 +20,16 @@ export type ToldName = Brand<string, "ToldName">;
  * @param port the sender's listening port, if it reported one. Behind a tunnel it differs from the port that we
  *   dialled.
  */
-export function toldBy(teller: Address, name: string, port?: number): ToldName {
-  return (name + (port === undefined ? teller.slice(hostOf(teller).length) : `:${port}`)) as ToldName;
+export function qualifyPeerName(sender: Address, name: string, port?: number): ReportedPeerName {
+  return (name + (port === undefined ? sender.slice(hostOf(sender).length) : `:${port}`)) as ReportedPeerName;
 }
 
 /** Returns the peer name as the server reported it, without the appended port. */
-export function plainName(told: ToldName): string {
-  return told.slice(0, told.lastIndexOf(":"));
+export function unqualifiedPeerName(peerName: ReportedPeerName): string {
+  return peerName.slice(0, peerName.lastIndexOf(":"));
 }
 
-export function resolveTold(op: OpId, told: ToldName): Effect {
-  const name = plainName(told);
-  return { kind: "resolve", op, name, port: Number(told.slice(name.length + 1)) };
+export function resolvePeerName(op: OpId, peerName: ReportedPeerName): Effect {
+  const name = unqualifiedPeerName(peerName);
+  return { kind: "resolve", op, name, port: Number(peerName.slice(name.length + 1)) };
 }

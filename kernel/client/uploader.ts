@@ -17,64 +17,81 @@ import type { Event } from "../event.ts";
 import { DEFAULT_LIMITS } from "../config.ts";
 import { FEATURES } from "../features/feature.ts";
 import type { ConnId, MonoMs, Now, OpId } from "../ids.ts";
-import { keyed } from "../prng.ts";
-import { answered, countRefusal, createLinks, expire, opened, send } from "../rpc/links.ts";
+import { keyedPrng } from "../prng.ts";
+import {
+  completeRpcRequest,
+  countMalformedFrame,
+  createConnectionTable,
+  expireRpcRequests,
+  handleConnOpened,
+  sendRpcMessage,
+} from "../rpc/links.ts";
 import type { RootName } from "../storage/call.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { createScan } from "../storage/source-scan.ts";
 import { createAddressBook } from "./uploader/addresses.ts";
 import {
-  announce,
-  connClosed,
-  connect,
-  notification,
-  reportFailures,
-  response,
+  announceTransfer,
+  handleUploadConnectionClosed,
+  connectTransfer,
+  handleUploadNotification,
+  reportUnreachableEntryPoints,
+  handleUploadResponse,
 } from "./uploader/announce.ts";
-import { createSurveys, surveyWhenDue, surveyAnswered } from "./uploader/surveys.ts";
-import { confirm, confirmed } from "./uploader/confirm.ts";
-import { pollThroughRelays, relayedPollAnswered } from "./uploader/relayed-confirm.ts";
-import { indexOfKnown } from "./uploader/known-image.ts";
-import { createMembership } from "./uploader/membership.ts";
-import { createMeter, measure } from "./uploader/meter.ts";
-import { lookedUp, resolve, resolved } from "./uploader/names.ts";
-import { isLooking, look, looked, verified } from "./uploader/newest.ts";
+import { createSurveys, surveyWhenDue, handleSurveyResponse } from "./uploader/surveys.ts";
+import { pollForConfirmations, handleConfirmResponse } from "./uploader/confirm.ts";
+import { pollThroughRelays, handleRelayedPollResponse } from "./uploader/relayed-confirm.ts";
+import { placeholderIndexFor } from "./uploader/known-image.ts";
+import { createClusterMembership } from "./uploader/membership.ts";
+import { createThroughputMeter, recordThroughputSample } from "./uploader/meter.ts";
+import { handleCandidateResolved, resolveEntryPoint, handleEntryPointResolved } from "./uploader/names.ts";
+import {
+  awaitsTimestampQuery,
+  queryLatestTimestamps,
+  handleTimestampPage,
+  handleTimestampVerified,
+} from "./uploader/newest.ts";
 import {
   advanceScan,
   isRefusedAsEmpty,
-  planSign,
+  requestSignatures,
   reportScan,
-  scanStepDone,
-  sealed,
-  signed,
+  handleScanStep,
+  handleIndexSealed,
+  attachSignatures,
   SOURCE_EMPTY,
 } from "./uploader/scan.ts";
-import { blockRead, blocksRead, indexCut, serve } from "./uploader/serve.ts";
-import { askShares, shareCame } from "./uploader/shares.ts";
-import { divide } from "./uploader/sharing.ts";
 import {
-  type Cluster,
-  report,
-  type Source,
-  subjectOf,
-  type Transfer,
+  handleBlockRead,
+  handleBlocksRead,
+  handleIndexDelta,
+  serveUploaderRequest,
+} from "./uploader/serve.ts";
+import { pollServerProgress, handleProgressResponse } from "./uploader/shares.ts";
+import { assignShares } from "./uploader/sharing.ts";
+import {
+  type UploadCluster,
+  emitReport,
+  type UploadSource,
+  reportSubjectOf,
+  type UploadTransfer,
   type UploaderConfig,
   type UploaderState,
   type UploadJob,
 } from "./uploader/state.ts";
-import { sumsRead } from "./uploader/sums.ts";
-import { beginTurn, endTurn, firstTurn, underWay } from "./uploader/turns.ts";
-import { judge, progressOf, tellEnd } from "./uploader/verdict.ts";
+import { handleChecksumsRead } from "./uploader/sums.ts";
+import { beginBatch, endBatch, createFirstBatch, activeTransfers } from "./uploader/turns.ts";
+import { finishIfDecided, transferProgressOf, reportOutcome } from "./uploader/verdict.ts";
 import { createWaitLog, reportWait } from "./uploader/waiting.ts";
-import { type About, decodeFrame } from "../wire/frame.ts";
+import { type FrameRequestRef, decodeFrame } from "../wire/frame.ts";
 import { INDEX_FRAME_BYTES_MAX } from "../wire/limits.ts";
-import { takeWaiting } from "../operations.ts";
+import { takeOperation } from "../operations.ts";
 
 export type {
   ClusterJob,
-  Confirm,
-  Prepared,
-  Run,
+  ConfirmRequirement,
+  PreparedTree,
+  SourceBlockRange,
   UploaderConfig,
   UploaderState,
   UploadJob,
@@ -98,13 +115,13 @@ export const UPLOADER_DEFAULTS = {
 } as const;
 const TICK_MS = 250;
 /** Maximum interval between progress polls, so that an interrupted client can report which servers have all blocks. */
-const SHARES_MS = 1_000;
+const PROGRESS_POLL_MS = 1_000;
 
 export function createUploader(config: UploaderConfig, seed: string, now: Now): UploaderState {
-  const sources = new Map<RootName, Source>();
+  const sources = new Map<RootName, UploadSource>();
   for (const job of config.uploads) sources.set(job.source, newSource(job));
   const clusters = config.clusters.map(
-    (job): Cluster => ({
+    (job): UploadCluster => ({
       job,
       resolving: 0,
       initial: new Set(),
@@ -115,7 +132,7 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
       firstResponseAt: null,
       surveys: createSurveys(now),
       book: createAddressBook(),
-      membership: createMembership(),
+      membership: createClusterMembership(),
       pollCursor: 0,
     }),
   );
@@ -124,18 +141,18 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
   );
   return {
     config,
-    prng: keyed(seed, "uploader"),
+    prng: keyedPrng(seed, "uploader"),
     sources,
     clusters,
     transfers,
     batches: clusters.map((cluster) =>
-      firstTurn(
+      createFirstBatch(
         cluster,
         transfers.filter((each) => each.cluster === cluster),
         config,
       ),
     ),
-    links: createLinks(config.limits, config.features),
+    links: createConnectionTable(config.limits, config.features),
     waiting: new Map(),
     nextOp: 1,
     started: false,
@@ -148,7 +165,7 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
   };
 }
 
-function newSource({ source: root, base, baseText, prepared, known: image }: UploadJob): Source {
+function newSource({ source: root, base, baseText, prepared, known: image }: UploadJob): UploadSource {
   return {
     root,
     base: base ?? null,
@@ -162,7 +179,7 @@ function newSource({ source: root, base, baseText, prepared, known: image }: Upl
     closed: [],
     closedCount: 0,
     privileged: [],
-    index: image === undefined ? null : indexOfKnown(image),
+    index: image === undefined ? null : placeholderIndexFor(image),
     text: null,
     sentBlocks: new Uint8Array(0),
     sums: new Map(),
@@ -170,7 +187,7 @@ function newSource({ source: root, base, baseText, prepared, known: image }: Upl
   };
 }
 
-function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now): Transfer {
+function newTransfer(job: UploadJob, cluster: UploadCluster, source: UploadSource, now: Now): UploadTransfer {
   return {
     job,
     cluster,
@@ -203,7 +220,7 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     waitLog: createWaitLog(),
     percent: null,
     servedBytes: 0,
-    meter: createMeter(),
+    meter: createThroughputMeter(),
     safe: false,
     hasLostBlock: false,
     sharing: { conns: [], parts: 0 },
@@ -232,178 +249,183 @@ export function wakeAt(state: UploaderState): MonoMs {
 }
 
 /** Returns true if every upload succeeded. This determines the client's exit status. */
-export function succeeded(state: UploaderState): boolean {
+export function didUploadsSucceed(state: UploaderState): boolean {
   return !state.failed && state.transfers.every((transfer) => transfer.finished?.ok === true);
 }
 
 function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): void {
   switch (event.kind) {
     case "wake":
-      return wake(state, now, out);
+      return handleWake(state, now, out);
     case "conn_open":
-      return opened(state.links, event, now.mono, out);
+      return handleConnOpened(state.links, event, now.mono, out);
     case "conn_closed":
-      return connClosed(state, event.conn, now, out);
+      return handleUploadConnectionClosed(state, event.conn, now, out);
     case "frame":
-      return frame(state, event.conn, event.bytes, now, out);
+      return handleFrame(state, event.conn, event.bytes, now, out);
     case "disk_done":
-      return diskDone(state, event.op, event.result, now, out);
+      return handleDiskResult(state, event.op, event.result, now, out);
     case "resolved": {
-      const waiting = takeWaiting(state, event.op);
-      if (waiting?.kind === "resolve") resolved(waiting, event.addresses, out);
-      if (waiting?.kind === "look_up") lookedUp(waiting, event.addresses);
-      if (waiting?.kind === "survey") surveyAnswered(state, waiting, event, now, out);
+      const pending = takeOperation(state, event.op);
+      if (pending?.kind === "resolve") handleEntryPointResolved(pending, event.addresses, out);
+      if (pending?.kind === "look_up") handleCandidateResolved(pending, event.addresses);
+      if (pending?.kind === "survey") handleSurveyResponse(state, pending, event, now, out);
       return;
     }
     case "http_got": {
-      const waiting = takeWaiting(state, event.op);
-      if (waiting?.kind === "page") looked(state, waiting, event.body, now, out);
-      if (waiting?.kind === "survey") surveyAnswered(state, waiting, event, now, out);
-      if (waiting?.kind === "relayed_confirm") relayedPollAnswered(waiting, event.body, now, out);
-      if (waiting?.kind === "share") shareCame(state, waiting, event.body, out);
+      const pending = takeOperation(state, event.op);
+      if (pending?.kind === "page") handleTimestampPage(state, pending, event.body, now, out);
+      if (pending?.kind === "survey") handleSurveyResponse(state, pending, event, now, out);
+      if (pending?.kind === "relayed_confirm") handleRelayedPollResponse(pending, event.body, now, out);
+      if (pending?.kind === "share") handleProgressResponse(state, pending, event.body, out);
       return;
     }
     case "verified": {
-      const waiting = takeWaiting(state, event.op);
-      if (waiting?.kind === "verify") verified(waiting, event.holds, now);
+      const pending = takeOperation(state, event.op);
+      if (pending?.kind === "verify") handleTimestampVerified(pending, event.holds, now);
       return;
     }
     case "signed": {
-      const waiting = takeWaiting(state, event.op);
-      if (waiting?.kind !== "sign") return;
-      signed(waiting.transfers, event.timestamp, event.signatures);
-      for (const transfer of waiting.transfers) {
+      const pending = takeOperation(state, event.op);
+      if (pending?.kind !== "sign") return;
+      attachSignatures(pending.transfers, event.timestamp, event.signatures);
+      for (const transfer of pending.transfers) {
         transfer.startedAt = now.mono;
         transfer.disconnectedSince = now.mono;
         if (!state.batches.some(({ transfers }) => transfers.includes(transfer))) continue;
         transfer.begunAt = now.mono;
         transfer.batchStartedAt = now.mono;
-        reportFailures(state, transfer, out);
+        reportUnreachableEntryPoints(state, transfer, out);
       }
       return;
     }
     case "stop":
       state.failed = true;
-      return end(state, out);
+      return stopUploader(state, out);
     default:
       return;
   }
 }
 
-function wake(state: UploaderState, now: Now, out: Effect[]): void {
+function handleWake(state: UploaderState, now: Now, out: Effect[]): void {
   if (!state.started) {
     state.started = true;
     for (const source of state.sources.values()) advanceScan(state, source, now, out);
     for (const cluster of state.clusters)
-      for (const name of cluster.job.entryPoints) resolve(state, cluster, name, out);
+      for (const name of cluster.job.entryPoints) resolveEntryPoint(state, cluster, name, out);
   }
   state.tickAt = (now.mono + TICK_MS) as MonoMs;
   // Close connections with overdue requests. They are then redialled like any other lost connection.
-  for (const { conn } of expire(state.links, now.mono)) out.push({ kind: "close", conn });
+  for (const { conn } of expireRpcRequests(state.links, now.mono)) out.push({ kind: "close", conn });
   for (const transfer of state.transfers)
     if (transfer.signed !== null && transfer.finished === null)
-      measure(transfer.meter, transfer.servedBytes, now.mono);
+      recordThroughputSample(transfer.meter, transfer.servedBytes, now.mono);
   if (now.mono >= state.progressPollAt) {
-    state.progressPollAt = (now.mono + Math.min(SHARES_MS, state.config.progressMs)) as MonoMs;
-    askShares(state, out);
+    state.progressPollAt = (now.mono + Math.min(PROGRESS_POLL_MS, state.config.progressMs)) as MonoMs;
+    pollServerProgress(state, out);
   }
-  for (const transfer of underWay(state)) reportWait(state, transfer, now, out);
+  for (const transfer of activeTransfers(state)) reportWait(state, transfer, now, out);
   if (now.mono < state.progressAt) return;
   state.progressAt = (now.mono + state.config.progressMs) as MonoMs;
   for (const source of state.sources.values()) reportScan(source, out);
-  for (const transfer of underWay(state)) {
-    const subject = subjectOf(transfer);
+  for (const transfer of activeTransfers(state)) {
+    const subject = reportSubjectOf(transfer);
     if (subject !== null && transfer.signed !== null && transfer.finished === null) {
-      report(out, { type: "progress", ...subject, ...progressOf(state, transfer) });
+      emitReport(out, { type: "progress", ...subject, ...transferProgressOf(state, transfer) });
     }
   }
 }
 
 function plan(state: UploaderState, now: Now, out: Effect[]): void {
-  look(state, now, out);
-  const looking = new Set(
-    state.transfers.filter((each) => isLooking(state, each, now)).map(({ source }) => source),
+  queryLatestTimestamps(state, now, out);
+  const awaitingTimestamps = new Set(
+    state.transfers.filter((each) => awaitsTimestampQuery(state, each, now)).map(({ source }) => source),
   );
   for (const source of state.sources.values()) {
     advanceScan(state, source, now, out);
-    if (!looking.has(source)) planSign(state, source, now, out);
+    if (!awaitingTimestamps.has(source)) requestSignatures(state, source, now, out);
   }
   // Announce nothing until every source is signed, because one unreadable source fails the whole command.
-  if (state.transfers.some((transfer) => transfer.signed === null)) return dialAhead(state, now, out);
+  if (state.transfers.some((transfer) => transfer.signed === null)) return connectEarly(state, now, out);
   for (const cluster of state.clusters) surveyWhenDue(state, cluster, now, out);
-  for (const turn of state.batches) beginTurn(state, turn, now);
-  for (const transfer of underWay(state)) {
-    tellEnd(state, transfer, now, out);
+  for (const batch of state.batches) beginBatch(state, batch, now);
+  for (const transfer of activeTransfers(state)) {
+    reportOutcome(state, transfer, now, out);
     if (transfer.finished !== null) continue;
-    connect(state, transfer, now, out);
-    announce(state, transfer, now, out);
-    divide(state, transfer, out);
-    confirm(state, transfer, now, out);
+    connectTransfer(state, transfer, now, out);
+    announceTransfer(state, transfer, now, out);
+    assignShares(state, transfer, out);
+    pollForConfirmations(state, transfer, now, out);
     pollThroughRelays(state, transfer, now, out);
-    judge(state, transfer, now, out);
+    finishIfDecided(state, transfer, now, out);
   }
-  for (const turn of state.batches) endTurn(state, turn, now, out);
-  if (state.transfers.every(({ finished, unreportedSince: untoldSince }) => finished !== null && untoldSince === null))
-    end(state, out);
+  for (const batch of state.batches) endBatch(state, batch, now, out);
+  if (state.transfers.every(({ finished, unreportedSince }) => finished !== null && unreportedSince === null))
+    stopUploader(state, out);
 }
 
 /**
  * Connects to servers while the sources are still being scanned and signed. Stops after the first connection failure.
  */
-function dialAhead(state: UploaderState, now: Now, out: Effect[]): void {
+function connectEarly(state: UploaderState, now: Now, out: Effect[]): void {
   const isWalking = [...state.sources.values()].some(({ phase }) => phase === "walking");
   if (isWalking || state.links.failures.size > 0) return;
-  for (const transfer of underWay(state)) connect(state, transfer, now, out);
+  for (const transfer of activeTransfers(state)) connectTransfer(state, transfer, now, out);
 }
 
-function diskDone(state: UploaderState, op: OpId, result: DiskResult, now: Now, out: Effect[]): void {
-  const waiting = takeWaiting(state, op);
-  if (waiting === null) return;
-  if (waiting.kind === "index") return indexCut(state, waiting, result, out);
-  if (waiting.kind === "blocks") return blocksRead(state, waiting, result, out);
-  if (waiting.kind === "sums") return sumsRead(state, waiting, result, out);
-  if (waiting.kind === "block") return blockRead(state, waiting, result, out);
-  if (waiting.kind === "scan") {
-    const failure = scanStepDone(state, waiting, result, now, out);
-    if (failure !== null) sourceFailed(state, waiting.source, failure.code, failure.detail, out);
+function handleDiskResult(state: UploaderState, op: OpId, result: DiskResult, now: Now, out: Effect[]): void {
+  const pending = takeOperation(state, op);
+  if (pending === null) return;
+  if (pending.kind === "index") return handleIndexDelta(state, pending, result, out);
+  if (pending.kind === "blocks") return handleBlocksRead(state, pending, result, out);
+  if (pending.kind === "sums") return handleChecksumsRead(state, pending, result, out);
+  if (pending.kind === "block") return handleBlockRead(state, pending, result, out);
+  if (pending.kind === "scan") {
+    const failure = handleScanStep(state, pending, result, now, out);
+    if (failure !== null) failSource(state, pending.source, failure.code, failure.detail, out);
   }
-  if (waiting.kind !== "seal") return;
-  if (!result.ok) return sourceFailed(state, waiting.source, result.code, result.detail, out);
+  if (pending.kind !== "seal") return;
+  if (!result.ok) return failSource(state, pending.source, result.code, result.detail, out);
   const { value } = result;
   if (value.kind !== "sealed") return;
   if (value.text.length > INDEX_FRAME_BYTES_MAX) {
     const detail = `the index is ${value.text.length} bytes, and the limit is ${INDEX_FRAME_BYTES_MAX}`;
-    return sourceFailed(state, waiting.source, "index_too_large", detail, out);
+    return failSource(state, pending.source, "index_too_large", detail, out);
   }
-  sealed(state, waiting.source, value.index, value.text, out);
-  if (isRefusedAsEmpty(state, waiting.source))
-    sourceFailed(state, waiting.source, SOURCE_EMPTY, "not a regular file or symbolic link", out);
+  handleIndexSealed(state, pending.source, value.index, value.text, out);
+  if (isRefusedAsEmpty(state, pending.source))
+    failSource(state, pending.source, SOURCE_EMPTY, "not a regular file or symbolic link", out);
 }
 
 /** Fails all uploads because a source cannot be read. Nothing has been announced at this point. */
-function sourceFailed(
+function failSource(
   state: UploaderState,
-  source: Source,
+  source: UploadSource,
   code: string,
   detail: string,
   out: Effect[],
 ): void {
-  report(out, { type: "error", code, detail, source: source.root });
+  emitReport(out, { type: "error", code, detail, source: source.root });
   state.failed = true;
-  end(state, out);
+  stopUploader(state, out);
 }
 
 /** Handles a malformed frame. A request gets an error response; a malformed response closes the connection. */
-function frameRefused(
+function handleMalformedFrame(
   state: UploaderState,
   conn: ConnId,
   code: string,
-  about: About | null,
+  about: FrameRequestRef | null,
   out: Effect[],
 ): void {
-  countRefusal(state.links, conn, out);
+  countMalformedFrame(state.links, conn, out);
   if (about?.kind === "request") {
-    send(state.links, conn, { kind: "response", id: about.id, response: { type: "Error", text: code } }, out);
+    sendRpcMessage(
+      state.links,
+      conn,
+      { kind: "response", id: about.id, response: { type: "Error", text: code } },
+      out,
+    );
     return;
   }
   // Leave the request outstanding, so that closing the connection counts as a failure and the address backs off.
@@ -411,28 +433,29 @@ function frameRefused(
     out.push({ kind: "close", conn });
 }
 
-function frame(state: UploaderState, conn: ConnId, bytes: Uint8Array, now: Now, out: Effect[]): void {
+function handleFrame(state: UploaderState, conn: ConnId, bytes: Uint8Array, now: Now, out: Effect[]): void {
   const decoded = decodeFrame(bytes);
-  if (!decoded.ok) return frameRefused(state, conn, decoded.code, decoded.about, out);
+  if (!decoded.ok) return handleMalformedFrame(state, conn, decoded.code, decoded.about, out);
   const { message } = decoded;
   switch (message.kind) {
     case "request":
-      return serve(state, conn, message.id, message.request, out);
+      return serveUploaderRequest(state, conn, message.id, message.request, out);
     case "response": {
-      const tag = answered(state.links, conn, message.id);
+      const tag = completeRpcRequest(state.links, conn, message.id);
       const transfer = tag === null ? undefined : state.transfers[tag.at];
       if (transfer === undefined) return;
-      if (tag?.kind === "confirm") return confirmed(state, transfer, conn, message.response, now, out);
-      return response(state, transfer, conn, message.response, now, out);
+      if (tag?.kind === "confirm")
+        return handleConfirmResponse(state, transfer, conn, message.response, now, out);
+      return handleUploadResponse(state, transfer, conn, message.response, now, out);
     }
     case "notification":
-      return notification(state, conn, message.notification, now, out);
+      return handleUploadNotification(state, conn, message.notification, now, out);
     default:
       return unreachable(message);
   }
 }
 
-function end(state: UploaderState, out: Effect[]): void {
+function stopUploader(state: UploaderState, out: Effect[]): void {
   state.ended = true;
   for (const conn of state.links.conns.keys()) out.push({ kind: "close", conn });
   out.push({ kind: "stopped" });

@@ -5,35 +5,35 @@
  * one check runs at a time. A finding without a check concerns a single image, and is cleared when that image is stored
  * or removed.
  */
-import type { About } from "../about.ts";
-import { againAt } from "../chores/cleaning.ts";
+import type { ProblemSubject } from "../about.ts";
+import { nextRetryAt } from "../chores/cleaning.ts";
 import { keyOf, type MonoMs } from "../ids.ts";
-import { disk, type NodeState } from "../node/state.ts";
-import { next } from "../prng.ts";
+import { requestDisk, type NodeState } from "../node/state.ts";
+import { nextUint32 } from "../prng.ts";
 import type { StartFinding } from "../problems/state.ts";
 import { setStartFindings } from "../problems/texts.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { describeLeftover, type StartCheck } from "../storage/start-checks.ts";
 
 /** Starts the next due re-check of a startup problem. Called once per gossip round, and after each check. */
-export function checkStartProblems(node: NodeState): void {
+export function recheckStartupProblems(node: NodeState): void {
   const { startFindings, list } = node.problems;
   if (startFindings.size === 0 || node.directories.isChecking || node.runtime.phase !== "running") return;
-  for (const [about, findings] of startFindings) {
-    if (!list.has(about)) {
-      startFindings.delete(about); // already cleared by a commit or a reload
+  for (const [subject, findings] of startFindings) {
+    if (!list.has(subject)) {
+      startFindings.delete(subject); // already cleared by a commit or a reload
       continue;
     }
     const check = findings.find((each) => each.check !== null && each.dueAt <= node.now.mono)?.check;
     if (check == null) continue;
     node.directories.isChecking = true;
-    const tag = next(node.runtime.prng).toString(16);
-    return disk(node, { kind: "check_start", check }, { kind: "check_start", check, tag });
+    const tag = nextUint32(node.runtime.prng).toString(16);
+    return requestDisk(node, { kind: "check_start", check }, { kind: "check_start", check, tag });
   }
 }
 
 /** Applies a check's result to all startup findings that share the check: clears them, or schedules a retry. */
-export function startChecked(node: NodeState, check: StartCheck, result: DiskResult): void {
+export function handleStartupCheck(node: NodeState, check: StartCheck, result: DiskResult): void {
   node.directories.isChecking = false;
   const id = JSON.stringify(check);
   const isChecked = (finding: StartFinding): boolean =>
@@ -44,13 +44,15 @@ export function startChecked(node: NodeState, check: StartCheck, result: DiskRes
     if (isAwaitingRescan) return [{ ...finding, dueAt: Infinity as MonoMs }];
     if (result.ok) return [];
     const text = check.kind === "leftover" ? describeLeftover(result) : finding.text;
-    return [{ text, check, failures: finding.failures + 1, dueAt: againAt(finding.failures + 1, node.now) }];
+    return [
+      { text, check, failures: finding.failures + 1, dueAt: nextRetryAt(finding.failures + 1, node.now) },
+    ];
   };
-  const affected: [About, readonly StartFinding[]][] = [...node.problems.startFindings].filter(
-    ([about, findings]) => node.problems.list.has(about) && findings.some(isChecked),
+  const affected: [ProblemSubject, readonly StartFinding[]][] = [...node.problems.startFindings].filter(
+    ([subject, findings]) => node.problems.list.has(subject) && findings.some(isChecked),
   );
-  for (const [about, findings] of affected) setStartFindings(node, about, findings.flatMap(update));
-  checkStartProblems(node);
+  for (const [subject, findings] of affected) setStartFindings(node, subject, findings.flatMap(update));
+  recheckStartupProblems(node);
 }
 
 /**

@@ -1,7 +1,7 @@
 /** State of the directories that the server serves or is scanning in order to serve. */
 import type { DirectoryConfig } from "../config.ts";
 import type { Digest, MonoMs, VPath } from "../ids.ts";
-import type { Inventory } from "../storage/request.ts";
+import type { DirectoryInventory } from "../storage/request.ts";
 import type { StartCheck } from "../storage/start-checks.ts";
 import { digestOfConfigList } from "../wire/state-file.ts";
 
@@ -16,44 +16,44 @@ export type DirectoriesState = {
   /** The directories of a reloaded configuration, until all of them are served. Null if no reload is in progress. */
   wanted: readonly DirectoryConfig[] | null;
   /** The disk error that prevents each directory from being served, by directory key. */
-  readonly failures: Map<string, Failure>;
+  readonly failures: Map<string, ScanFailure>;
   /** Scan results of directories that are not served yet, by directory key. */
-  readonly scans: Map<string, Scan>;
+  readonly scans: Map<string, DirectoryScan>;
   /** Directories that could not be scanned completely. They may hold images that are missing from the catalog. */
-  readonly partlyRead: Map<string, PartlyRead>;
+  readonly partlyRead: Map<string, PartlyReadDirectory>;
   /** True while the re-check of a startup problem is in flight. */
   isChecking: boolean;
 };
 
-export type Scan = {
+export type DirectoryScan = {
   readonly directory: DirectoryConfig;
-  readonly inventory: Inventory;
+  readonly inventory: DirectoryInventory;
   /** Number of scan attempts so far. */
   readonly scans: number;
-  /** Time of the next scan attempt, or `SEEN` if the scan is final. */
+  /** Time of the next scan attempt, or `SCAN_FINISHED` if the scan is final. */
   readonly at: MonoMs;
 };
 /** A directory with read errors: when they began, and when to rescan it if none of its images are known. */
-export type PartlyRead = {
+export type PartlyReadDirectory = {
   readonly since: MonoMs;
   readonly rescanAt: MonoMs;
-  readonly unread: Inventory["unread"];
+  readonly unread: DirectoryInventory["unread"];
   /**
    * Set once a readability check succeeds. The directory is then rescanned even if some of its images are being served.
    */
   readonly isReadable?: true;
 };
-export const SEEN = Infinity as MonoMs;
+export const SCAN_FINISHED = Infinity as MonoMs;
 
-export type Failure = { readonly code: string; readonly detail: string };
+export type ScanFailure = { readonly code: string; readonly detail: string };
 
-export type DirectoriesWaiting =
+export type DirectoriesOperation =
   | { readonly kind: "recover" }
   | { readonly kind: "check_start"; readonly check: StartCheck }
   | { readonly kind: "adopt"; readonly directory: DirectoryConfig };
 
-export function createDirectories(directories: readonly DirectoryConfig[]): DirectoriesState {
-  const paths = pathsOf(directories);
+export function createDirectoriesState(directories: readonly DirectoryConfig[]): DirectoriesState {
+  const paths = directoryPathsOf(directories);
   return {
     paths: new Set(paths),
     digest: digestOfConfigList(paths),
@@ -67,6 +67,6 @@ export function createDirectories(directories: readonly DirectoryConfig[]): Dire
   };
 }
 
-export function pathsOf(directories: readonly DirectoryConfig[]): readonly VPath[] {
+export function directoryPathsOf(directories: readonly DirectoryConfig[]): readonly VPath[] {
   return directories.map(({ key }) => `/${key}` as VPath);
 }

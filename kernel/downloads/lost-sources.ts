@@ -8,50 +8,53 @@ import { MASK_SLICES } from "../fetch/plan.ts";
 import { type Download, progressMask } from "../fetch/state.ts";
 import { parentOf } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
-import { servers } from "../receipts/watchers.ts";
-import { forgetContained } from "../reconcile/state.ts";
+import { clientsServing } from "../receipts/watchers.ts";
+import { invalidateReconciledBase } from "../reconcile/state.ts";
 
 /** Records for each download when it lost its last source, or clears that time if it has a source again. */
-export function watchSources(node: NodeState): void {
+export function trackOrphanedDownloads(node: NodeState): void {
   for (const download of node.downloads.running.values()) {
     const { path } = download;
-    if (isFed(node, download)) download.sourceLostSince = null;
+    if (hasSource(node, download)) download.sourceLostSince = null;
     else if (download.sourceLostSince === null) {
       download.sourceLostSince = node.now.mono;
       const base = parentOf(path);
       // Reconcile again: a peer's image was rejected earlier because it conflicted with this download.
-      if (base !== null && node.antiEntropy.conflicts.has(path)) forgetContained(node.antiEntropy, base);
+      if (base !== null && node.antiEntropy.conflicts.has(path))
+        invalidateReconciledBase(node.antiEntropy, base);
     }
   }
 }
 
-function isFed(node: NodeState, download: Download): boolean {
-  const { phase, sourceLostSince: aloneSince } = download;
+function hasSource(node: NodeState, download: Download): boolean {
+  const { phase, sourceLostSince } = download;
   // An orphaned download stays orphaned while its index is evicted from memory and reloaded.
-  const isBeside = aloneSince !== null && (phase.kind === "waiting" || phase.kind === "loading");
-  if (!isBeside && phase.kind !== "asking" && phase.kind !== "blocks") return true; // busy with local disk work
-  return giversOf(node, download) !== null;
+  const isReloadingIndex = sourceLostSince !== null && (phase.kind === "waiting" || phase.kind === "loading");
+  if (!isReloadingIndex && phase.kind !== "asking" && phase.kind !== "blocks") return true; // busy with local disk work
+  return remainingSourceOf(node, download) !== null;
 }
 
 /**
  * Returns who has the missing blocks, whether or not they can be requested right now: the servers between them, or a
  * client that is connected to this or another server.
  */
-export function giversOf(
-  { receipts: watch, gossip: { view } }: NodeState,
+export function remainingSourceOf(
+  { receipts, gossip: { view } }: NodeState,
   download: Download,
 ): "servers" | "client" | null {
-  const { path, pending: promised, sources } = download;
-  const { image } = promised;
-  let hasClient = servers(watch, image).some((conn) => sources.get(`conn:${conn}`)?.hasRefused !== true);
-  let together = progressMask(download);
+  const { path, pending, sources } = download;
+  const { image } = pending;
+  let hasClient = clientsServing(receipts, image).some(
+    (conn) => sources.get(`conn:${conn}`)?.hasRefused !== true,
+  );
+  let combinedMask = progressMask(download);
   for (const { complete, inProgress } of view.activePeers) {
     const progress = inProgress.get(path);
     if (complete.get(path) === image) return "servers";
     if (progress?.image !== image) continue;
     hasClient ||= progress.source;
-    together |= progress.mask;
+    combinedMask |= progress.mask;
   }
-  if ((together & MASK_SLICES) === MASK_SLICES) return "servers";
+  if ((combinedMask & MASK_SLICES) === MASK_SLICES) return "servers";
   return hasClient ? "client" : null;
 }

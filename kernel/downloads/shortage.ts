@@ -5,64 +5,64 @@
  * already hold. If that data is damaged or missing, the client would wait without explanation until the download is
  * abandoned.
  *
- *   the uploader declines a block -> no data for `REPORT_MS`: report a problem -> every peer has refused too: abort
+ *   the uploader declines a block -> no data for `REPORT_AFTER_MS`: report a problem -> every peer has refused too: abort
  *
  * Aborting requires a refusal from every server that could have the image. While one of them is silent, the download
  * continues until `abandonMs`. Only a definitive refusal by an authorised uploader starts this process, because a read
  * error may be temporary.
  */
-import { isMoving } from "../fetch/moved.ts";
-import type { Holder } from "../fetch/slots.ts";
+import { isSearchingShiftedBlocks } from "../fetch/moved.ts";
+import type { BlockSourceId } from "../fetch/slots.ts";
 import { probeSource, retrySource } from "../fetch/download.ts";
 import {
-  type AskPurpose,
-  type DiskPurpose,
+  type DownloadRequestPurpose,
+  type DownloadDiskPurpose,
   type Download,
-  type FetchOut,
-  type FetchView,
+  type DownloadOutput,
+  type DownloadContext,
   hasStored,
-  type Shortage,
+  type MissingDataEvidence,
 } from "../fetch/state.ts";
-import { mayBeFor, peersOf, strangersOf } from "../gossip/view.ts";
-import { keptAt } from "../history/state.ts";
+import { mayServePath, peersOf, unresponsiveAddressesOf } from "../gossip/view.ts";
+import { retainedAt } from "../history/state.ts";
 import type { Address, ConnId, MonoMs } from "../ids.ts";
-import { pathOf, placeOfBlock } from "../index/view.ts";
+import { pathOf, locateBlock } from "../index/view.ts";
 import type { NodeState } from "../node/state.ts";
-import { endSeen, tellSeen } from "../problems/sightings.ts";
-import { problem } from "../problems/state.ts";
-import { isUploader, servers } from "../receipts/watchers.ts";
-import { speaks } from "../rpc/links.ts";
-import { namesOf } from "../storage/words.ts";
+import { clearExpiringProblem, reportExpiringProblem } from "../problems/sightings.ts";
+import { setProblem } from "../problems/state.ts";
+import { isUploader, clientsServing } from "../receipts/watchers.ts";
+import { connSupports } from "../rpc/links.ts";
+import { formatFileList } from "../storage/words.ts";
 import { INDEX_NOT_FOUND, NO_SUCH_BLOCK, type Response } from "../wire/message.ts";
 import { MASK_WHOLE } from "../wire/packet.ts";
-import { giversOf } from "./lost-sources.ts";
+import { remainingSourceOf } from "./lost-sources.ts";
 
 /** How long a download may receive no data before the missing blocks are reported as a problem. */
-const REPORT_MS = 2_000;
+const REPORT_AFTER_MS = 2_000;
 /**
  * Minimum time without new data before aborting. It covers one gossip round, in which a new source may be announced.
  */
 const SHORTAGE_ABORT_MS = 3_000;
 /**
- * Interval at which sources are retried regardless of their backoff, for up to `RETRYING_MS` after the last new data.
+ * Interval at which sources are retried regardless of their backoff, for up to `RETRY_WINDOW_MS` after the last new data.
  */
 const RETRY_INTERVAL_MS = 500;
-const RETRYING_MS = 60_000;
+const RETRY_WINDOW_MS = 60_000;
 const DECLINED_MAX = 256;
 const NAMED_SERVERS_MAX = 3;
-/** Pseudo block number that represents the image's index in `Shortage.declined`. */
-const INDEX = -1;
+/** Pseudo block number that represents the image's index in `MissingDataEvidence.declined`. */
+const INDEX_BLOCK = -1;
 
 /** Records that a source responded without the requested data. Must be called before the source is penalised. */
 export function noteRefusal(
   node: NodeState,
   download: Download,
-  purpose: AskPurpose,
+  purpose: DownloadRequestPurpose,
   response: Response,
 ): void {
   if (purpose.kind === "sums") return;
   const { holder } = purpose;
-  const wanted = purpose.kind === "index" ? [INDEX] : purpose.blocks;
+  const wanted = purpose.kind === "index" ? [INDEX_BLOCK] : purpose.blocks;
   const source = download.sources.get(holder);
   if (source === undefined) return;
   if (source.client) {
@@ -74,13 +74,20 @@ export function noteRefusal(
   // A request by block number finds retained versions, and a request by hash finds other versions. A peer that is not
   // downloading the image receives both, in that order.
   const conn = node.connections.dialled.get(holder as Address);
-  const takesNumbers = conn !== undefined && speaks(node.connections, conn, "many-blocks");
-  const isLastForm =
-    purpose.kind === "index" || !takesNumbers || (source.mask === null ? source.needsSingleRequests : purpose.isNumbered);
-  if (isLastForm) noteExhausted(node, download, holder, wanted);
+  const supportsBlockNumbers = conn !== undefined && connSupports(node.connections, conn, "many-blocks");
+  const isFinalRequestKind =
+    purpose.kind === "index" ||
+    !supportsBlockNumbers ||
+    (source.mask === null ? source.needsSingleRequests : purpose.isNumbered);
+  if (isFinalRequestKind) noteExhausted(node, download, holder, wanted);
 }
 
-function noteDeclined(node: NodeState, download: Download, holder: Holder, wanted: readonly number[]): void {
+function noteDeclined(
+  node: NodeState,
+  download: Download,
+  holder: BlockSourceId,
+  wanted: readonly number[],
+): void {
   if (!isUploader(node.receipts, Number(holder.slice("conn:".length)) as ConnId, download.pending.image))
     return;
   const { clients, declined } = (download.shortage ??= {
@@ -104,7 +111,7 @@ function noteDeclined(node: NodeState, download: Download, holder: Holder, wante
 export function noteDamagedBlock(
   node: NodeState,
   download: Download,
-  { holder, slots }: Extract<DiskPurpose, { kind: "write" }>,
+  { holder, slots }: Extract<DownloadDiskPurpose, { kind: "write" }>,
 ): void {
   if (slots.length === 1)
     noteExhausted(
@@ -115,33 +122,43 @@ export function noteDamagedBlock(
     );
 }
 
-function noteExhausted(node: NodeState, download: Download, holder: Holder, wanted: readonly number[]): void {
+function noteExhausted(
+  node: NodeState,
+  download: Download,
+  holder: BlockSourceId,
+  wanted: readonly number[],
+): void {
   const { shortage } = download;
   if (shortage === null || isPreparing(node, download, holder as Address)) return;
   if (wanted.some((block) => shortage.declined.has(block))) shortage.exhausted.add(holder);
 }
 
 /** Returns true if the peer is still preparing its stage, in which case it may yet find the blocks on its own disk. */
-function isPreparing(node: NodeState, { path, pending: promised, index }: Download, address: Address): boolean {
+function isPreparing(node: NodeState, { path, pending, index }: Download, address: Address): boolean {
   const progress = node.gossip.view.listed.get(address)?.currentPeer?.inProgress.get(path);
-  return index !== null && progress?.image === promised.image && progress.mask === 0;
+  return index !== null && progress?.image === pending.image && progress.mask === 0;
 }
 
 /** Returns true if a connected client may have the missing data. This flag is gossiped to peers. */
-export function hasSupplyingClient(node: NodeState, { pending: promised, shortage, sources }: Download): boolean {
-  const clients = servers(node.receipts, promised.image);
+export function hasSupplyingClient(node: NodeState, { pending, shortage, sources }: Download): boolean {
+  const clients = clientsServing(node.receipts, pending.image);
   return clients.some(
-    (conn) => shortage?.clients.has(`conn:${conn}`) !== true || sources.get(`conn:${conn}`)?.hasRefused !== true,
+    (conn) =>
+      shortage?.clients.has(`conn:${conn}`) !== true || sources.get(`conn:${conn}`)?.hasRefused !== true,
   );
 }
 
 /** Returns retries of the requests for unavailable data, or aborts the download. Called on each periodic sweep. */
-export function checkShortage(node: NodeState, download: Download, view: FetchView): readonly FetchOut[] {
+export function checkShortage(
+  node: NodeState,
+  download: Download,
+  view: DownloadContext,
+): readonly DownloadOutput[] {
   const { shortage, index } = download;
   if (shortage === null) return [];
   const { now } = view;
   for (const block of shortage.declined)
-    if (block === INDEX ? index !== null : hasStored(download, block)) shortage.declined.delete(block);
+    if (block === INDEX_BLOCK ? index !== null : hasStored(download, block)) shortage.declined.delete(block);
   if (shortage.arrivals !== download.arrivals || !isWaitingForData(node, download)) {
     Object.assign(shortage, { arrivals: download.arrivals, since: now });
     shortage.exhausted.clear();
@@ -151,32 +168,37 @@ export function checkShortage(node: NodeState, download: Download, view: FetchVi
   const [missing] = shortage.declined;
   if (
     missing !== undefined &&
-    now - shortage.since >= REPORT_MS &&
-    report(node, download, shortage, missing)
+    now - shortage.since >= REPORT_AFTER_MS &&
+    reportShortage(node, download, shortage, missing)
   ) {
     shortage.isAborting = true;
-    const reason = missing === INDEX ? "cant_fetch_index" : "cluster_abort_no_file_source";
+    const reason = missing === INDEX_BLOCK ? "cant_fetch_index" : "cluster_abort_no_file_source";
     return [{ kind: "aborted", download, reason }];
   }
   const idleMs = now - shortage.since;
-  const isRetryDue = now >= shortage.retryAt && idleMs >= RETRY_INTERVAL_MS && idleMs < RETRYING_MS;
+  const isRetryDue = now >= shortage.retryAt && idleMs >= RETRY_INTERVAL_MS && idleMs < RETRY_WINDOW_MS;
   return isRetryDue ? retrySources(download, shortage, view) : [];
 }
 
 /**
  * Updates the "no source" problem. Returns true if every source is exhausted, so that the download should be aborted.
  */
-function report(node: NodeState, download: Download, shortage: Shortage, missing: number): boolean {
-  if (giversOf(node, download) !== null || hasSupplyingClient(node, download)) {
+function reportShortage(
+  node: NodeState,
+  download: Download,
+  shortage: MissingDataEvidence,
+  missing: number,
+): boolean {
+  if (remainingSourceOf(node, download) !== null || hasSupplyingClient(node, download)) {
     withdrawReport(node, download, shortage);
     return false;
   }
   const undecided = undecidedPeers(node, download, shortage);
-  const hasUploader = servers(node.receipts, download.pending.image).length > 0;
-  const about = `download ${download.path}` as const;
-  const text = describe(node, download, missing, undecided);
-  problem(node, about, text);
-  tellSeen(node, about, text); // keep it visible for a while after the abort
+  const hasUploader = clientsServing(node.receipts, download.pending.image).length > 0;
+  const subject = `download ${download.path}` as const;
+  const text = describeShortage(node, download, missing, undecided);
+  setProblem(node, subject, text);
+  reportExpiringProblem(node, subject, text); // keep it visible for a while after the abort
   shortage.isReported = true;
   return hasUploader && undecided.length === 0 && node.now.mono - shortage.since >= SHORTAGE_ABORT_MS;
 }
@@ -185,12 +207,12 @@ function report(node: NodeState, download: Download, shortage: Shortage, missing
 function isWaitingForData({ downloads }: NodeState, download: Download): boolean {
   const { phase } = download;
   if (phase.kind === "asking") return true;
-  const isDiskBusy = isMoving(download) || download.duplicates.running.size > 0;
+  const isDiskBusy = isSearchingShiftedBlocks(download) || download.duplicates.running.size > 0;
   return phase.kind === "blocks" && !isDiskBusy && downloads.pacing.throttledSince === null;
 }
 
-function withdrawReport(node: NodeState, { path }: Download, shortage: Shortage): void {
-  if (shortage.isReported) endSeen(node, `download ${path}`);
+function withdrawReport(node: NodeState, { path }: Download, shortage: MissingDataEvidence): void {
+  if (shortage.isReported) clearExpiringProblem(node, `download ${path}`);
   shortage.isReported = false;
 }
 
@@ -198,39 +220,50 @@ function withdrawReport(node: NodeState, { path }: Download, shortage: Shortage)
  * Retries the client until it declines a missing block, and then probes each peer for that block. The scheduler would
  * be too slow: its backoff can last half a minute, and it requests a different block from each source.
  */
-function retrySources(download: Download, shortage: Shortage, view: FetchView): readonly FetchOut[] {
+function retrySources(
+  download: Download,
+  shortage: MissingDataEvidence,
+  view: DownloadContext,
+): readonly DownloadOutput[] {
   shortage.retryAt = (view.now + RETRY_INTERVAL_MS) as MonoMs;
   const [missing] = shortage.declined;
-  const out: FetchOut[] = [];
+  const actions: DownloadOutput[] = [];
   for (const source of download.sources.values()) {
-    const isItsTurn = source.client === (missing === undefined);
-    if (!isItsTurn || source.inflight > 0 || shortage.exhausted.has(source.holder)) continue;
+    const isEligible = source.client === (missing === undefined);
+    if (!isEligible || source.inflight > 0 || shortage.exhausted.has(source.holder)) continue;
     if (!source.client && source.mask === MASK_WHOLE) continue; // the scheduler is already using this source
-    if (missing !== undefined && missing !== INDEX) out.push(...probeSource(download, source, missing, view));
+    if (missing !== undefined && missing !== INDEX_BLOCK)
+      actions.push(...probeSource(download, source, missing, view));
     else if (source.hasRefused) retrySource(source, view.now);
   }
-  return out;
+  return actions;
 }
 
 /** Returns the names of the servers that may still have the missing data. */
-function undecidedPeers(node: NodeState, download: Download, { exhausted }: Shortage): readonly string[] {
+function undecidedPeers(
+  node: NodeState,
+  download: Download,
+  { exhausted }: MissingDataEvidence,
+): readonly string[] {
   const { view } = node.gossip;
-  return [...peersOf(view).filter(mayBeFor(download.path)), ...strangersOf(view)]
+  return [...peersOf(view).filter(mayServePath(download.path)), ...unresponsiveAddressesOf(view)]
     .filter(({ address }) => !exhausted.has(address) || isPreparing(node, download, address))
     .map(({ name }) => name);
 }
 
-function describe(
+function describeShortage(
   node: NodeState,
   download: Download,
   missing: number,
   undecided: readonly string[],
 ): string {
-  const { index, path, pending: promised } = download;
-  const what =
-    index === null ? "the index" : `the file ${namesOf([pathOf(index, placeOfBlock(index, missing).entry)])}`;
-  const isRetained = keptAt(node.history, path).some(({ version }) => version.image === promised.image);
-  const here = isRetained
+  const { index, path, pending } = download;
+  const missingItem =
+    index === null
+      ? "the index"
+      : `the file ${formatFileList([pathOf(index, locateBlock(index, missing).entry)])}`;
+  const isRetained = retainedAt(node.history, path).some(({ version }) => version.image === pending.image);
+  const localStatus = isRetained
     ? "it is damaged or missing in the version that this server has retained"
     : "this server has no intact copy";
   const names = `${undecided.slice(0, NAMED_SERVERS_MAX).join(", ")}${undecided.length > NAMED_SERVERS_MAX ? ", ..." : ""}`;
@@ -239,5 +272,5 @@ function describe(
       ? "no other server has it"
       : `no other server has supplied it (waiting for ${names})`;
   const remedy = "upload the complete directory with `ciruela sync`, or choose another version";
-  return `no source for ${what}: ${here}, the client does not have it, and ${peers}; ${remedy}`;
+  return `no source for ${missingItem}: ${localStatus}, the client does not have it, and ${peers}; ${remedy}`;
 }

@@ -1,9 +1,9 @@
 /** State of a server's downloads, including block subscriptions, retry backoffs and the bandwidth limiter. */
-import { giveWay } from "../fetch/giving-way.ts";
-import type { Recent } from "../fetch/recent.ts";
-import type { AskPurpose, DiskPurpose, Download } from "../fetch/state.ts";
+import { throttleLargeDownloads } from "../fetch/giving-way.ts";
+import type { RecentBlockCache } from "../fetch/recent.ts";
+import type { DownloadRequestPurpose, DownloadDiskPurpose, Download } from "../fetch/state.ts";
 import type { Address, ConnId, ImageId, MonoMs, Now, VPath } from "../ids.ts";
-import { createPace, type Pace } from "../rpc/pace.ts";
+import { createRateLimiter, type RateLimiter } from "../rpc/pace.ts";
 
 export type DownloadsState = {
   readonly running: Map<VPath, Download>;
@@ -11,18 +11,18 @@ export type DownloadsState = {
   readonly early: Map<VPath, Download>;
   /** Indexes pushed by clients, buffered while the signatures of their uploads are verified. */
   readonly pushedIndexes: Map<ConnId, { readonly image: ImageId; readonly text: Uint8Array }>;
-  readonly subscriptions: Following;
-  readonly recent: Recent;
+  readonly subscriptions: BlockSubscriptions;
+  readonly recent: RecentBlockCache;
   /** Recently aborted images, which are not downloaded again until their backoff expires. */
-  readonly backoffs: Map<string, Avoided>;
-  readonly pacing: Pacing;
+  readonly backoffs: Map<string, RetryBackoff>;
+  readonly pacing: DownloadPacing;
 };
 
-type Avoided = { readonly path: VPath; readonly timestamp: number; readonly until: MonoMs };
+type RetryBackoff = { readonly path: VPath; readonly timestamp: number; readonly until: MonoMs };
 
 /** State of the download bandwidth limiter. */
-type Pacing = {
-  readonly pace: Pace;
+type DownloadPacing = {
+  readonly pace: RateLimiter;
   /** True if a download may be waiting to request blocks. */
   isDue: boolean;
   /** When the bandwidth limit started to throttle downloads. Null while they are not throttled. */
@@ -32,8 +32,8 @@ type Pacing = {
 };
 
 /** Block subscriptions between this server and peers that download the same images. */
-export type Following = {
-  /** Our subscriptions to peers, keyed by the subscription number in the `Follow` message. */
+export type BlockSubscriptions = {
+  /** Our subscriptions to peers, keyed by the subscription number in the `FollowSubscription` message. */
   readonly outgoing: Map<
     number,
     {
@@ -56,16 +56,16 @@ export type DownloadTag = {
   readonly kind: "fetch";
   readonly path: VPath;
   readonly stage: string;
-  readonly purpose: AskPurpose;
+  readonly purpose: DownloadRequestPurpose;
 };
-export type DownloadWaiting = {
+export type DownloadOperation = {
   readonly kind: "fetch";
   readonly path: VPath;
   readonly stage: string;
-  readonly purpose: DiskPurpose;
+  readonly purpose: DownloadDiskPurpose;
 };
 
-export function createDownloads(): DownloadsState {
+export function createDownloadsState(): DownloadsState {
   return {
     running: new Map(),
     early: new Map(),
@@ -73,12 +73,12 @@ export function createDownloads(): DownloadsState {
     subscriptions: { outgoing: new Map(), nextNumber: 1, incoming: new Map(), announceAt: null },
     recent: new Map(),
     backoffs: new Map(),
-    pacing: { pace: createPace(), isDue: false, throttledSince: null, passes: 0 },
+    pacing: { pace: createRateLimiter(), isDue: false, throttledSince: null, passes: 0 },
   };
 }
 
 /** Returns the download that writes to `stage`, or undefined if it has ended and the caller's response is stale. */
-export function downloadInto(
+export function findDownloadByStage(
   { running, early }: DownloadsState,
   path: VPath,
   stage: string | undefined,
@@ -91,11 +91,12 @@ export function endDownload({ running }: DownloadsState, { path }: Download): vo
 }
 
 /** Discards a client's buffered index once its upload is accepted or rejected, or its connection closes. */
-export function forgetSentIndex({ pushedIndexes: sentIndexes }: DownloadsState, conn: ConnId): void {
-  sentIndexes.delete(conn);
+export function discardPushedIndex({ pushedIndexes }: DownloadsState, conn: ConnId): void {
+  pushedIndexes.delete(conn);
 }
 
 /** Prioritises bandwidth among the downloads: large images are throttled in favour of small ones. */
-export function shareLines({ running, early }: DownloadsState, now: Now): void {
-  if (running.size + early.size > 0) giveWay([...running.values(), ...early.values()], now.mono);
+export function prioritiseDownloads({ running, early }: DownloadsState, now: Now): void {
+  if (running.size + early.size > 0)
+    throttleLargeDownloads([...running.values(), ...early.values()], now.mono);
 }

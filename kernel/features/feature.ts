@@ -34,13 +34,13 @@ export function featuresWithout(disabled: Features): Features {
  * Connections advertise features in their handshake, and peers in their gossip packets. A side that has advertised
  * nothing yet is treated as ciruela 0.6.12.
  */
-export function speaksFeature(
-  side: { readonly features: Features | null } | undefined,
+export function supportsFeature(
+  remote: { readonly features: Features | null } | undefined,
   feature: Feature,
 ): boolean {
-  return side?.features?.includes(feature) === true;
+  return remote?.features?.includes(feature) === true;
 }
 
-export function inCommon(ours: Features, theirs: Features): Features {
+export function commonFeatures(ours: Features, theirs: Features): Features {
   return ours.filter((feature) => theirs.includes(feature));
 }

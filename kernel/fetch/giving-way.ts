@@ -7,15 +7,15 @@
  */
 import type { MonoMs } from "../ids.ts";
 import { CREDIT_UNIT_BYTES } from "../wire/limits.ts";
-import { countOf, ON_WAY_BYTES_MAX } from "./slots.ts";
+import { countSlots, UNLIMITED_IN_FLIGHT_BYTES } from "./slots.ts";
 import type { Download } from "./state.ts";
 
 /** Throttle a download that has this many times more bytes left than the smallest active one. */
-const LARGER = 8;
+const THROTTLE_SIZE_RATIO = 8;
 /**
  * Bytes in flight allowed for a throttled download. It therefore never stalls, and loses little time on a fast link.
  */
-const LITTLE_BYTES = 4 * CREDIT_UNIT_BYTES;
+const THROTTLED_BYTES_MAX = 4 * CREDIT_UNIT_BYTES;
 /** A download that has received nothing for this long no longer throttles other downloads. */
 const IDLE_MS = 2_000;
 
@@ -23,20 +23,21 @@ const IDLE_MS = 2_000;
  * Sets each download's limit of bytes in flight, throttling downloads that are much larger than the smallest active
  * one.
  */
-export function giveWay(downloads: readonly Download[], now: MonoMs): void {
-  let fewest = Infinity;
+export function throttleLargeDownloads(downloads: readonly Download[], now: MonoMs): void {
+  let smallestBytes = Infinity;
   if (downloads.length > 1)
     for (const download of downloads)
-      if (isArriving(download, now)) fewest = Math.min(fewest, lackingIn(download));
+      if (isReceiving(download, now)) smallestBytes = Math.min(smallestBytes, estimateMissingBytes(download));
   for (const download of downloads) {
     const { slots } = download;
     if (slots === null) continue;
-    const isLarger = lackingIn(download) > LARGER * Math.max(CREDIT_UNIT_BYTES, fewest);
-    slots.inFlightBytesMax = isLarger ? LITTLE_BYTES : ON_WAY_BYTES_MAX;
+    const isLarger =
+      estimateMissingBytes(download) > THROTTLE_SIZE_RATIO * Math.max(CREDIT_UNIT_BYTES, smallestBytes);
+    slots.inFlightBytesMax = isLarger ? THROTTLED_BYTES_MAX : UNLIMITED_IN_FLIGHT_BYTES;
   }
 }
 
-const WAITING: readonly Download["phase"]["kind"][] = [
+const INACTIVE_PHASES: readonly Download["phase"]["kind"][] = [
   "waiting",
   "resting",
   "readying",
@@ -44,15 +45,15 @@ const WAITING: readonly Download["phase"]["kind"][] = [
   "committing",
 ];
 
-function isArriving({ phase, lastProgressAt: lastGoodAt }: Download, now: MonoMs): boolean {
-  return !WAITING.includes(phase.kind) && now - lastGoodAt < IDLE_MS;
+function isReceiving({ phase, lastProgressAt }: Download, now: MonoMs): boolean {
+  return !INACTIVE_PHASES.includes(phase.kind) && now - lastProgressAt < IDLE_MS;
 }
 
 /**
  * Estimates how many bytes a download is still missing. A download without an index counts as 0, because most images
  * are small.
  */
-export function lackingIn({ slots, index }: Download): number {
+export function estimateMissingBytes({ slots, index }: Download): number {
   if (slots === null || index === null) return 0;
-  return ((slots.count - countOf(slots, "stored")) * index.totalBytes) / Math.max(1, index.blockCount);
+  return ((slots.count - countSlots(slots, "stored")) * index.totalBytes) / Math.max(1, index.blockCount);
 }

@@ -7,15 +7,15 @@
  */
 import { assert } from "../assert.ts";
 import type { Limits } from "../config.ts";
-import { load, releaseIndex } from "./download.ts";
-import { type Download, type FetchOut, type FetchView, isIdle } from "./state.ts";
+import { startLoadingIndex, releaseIndex } from "./download.ts";
+import { type Download, type DownloadOutput, type DownloadContext, isDownloadIdle } from "./state.ts";
 
 /**
  * Returns true if the indexes in memory fit the budget. The largest index is not counted, or a large image would have
  * to wait for all small ones.
  */
-export function hasRoom(downloads: Iterable<Download>, limits: Limits): boolean {
-  const { sum, largest } = roomOf(downloads);
+export function fitsIndexBudget(downloads: Iterable<Download>, limits: Limits): boolean {
+  const { sum, largest } = indexMemoryOf(downloads);
   return sum - largest <= limits.downloadIndexBytesMax;
 }
 
@@ -23,22 +23,26 @@ export function hasRoom(downloads: Iterable<Download>, limits: Limits): boolean 
  * Grants index memory to waiting downloads. Downloads that have spent the least time idle go first, and ties go to the
  * newest.
  */
-export function shareBudget(downloads: Iterable<Download>, view: FetchView): readonly FetchOut[] {
-  const out: FetchOut[] = [];
+export function grantIndexMemory(
+  downloads: Iterable<Download>,
+  view: DownloadContext,
+): readonly DownloadOutput[] {
+  const out: DownloadOutput[] = [];
   const all = [...downloads];
   const waiting = all.filter(({ phase }) => phase.kind === "waiting");
   if (waiting.length === 0) return out;
   const { limits, now } = view;
-  const isGiving = (each: Download) => each.phase.kind === "blocks" && isIdle(each, now - limits.requestMs);
-  const idle = all.filter(isGiving).toSorted((a, b) => b.lastProgressAt - a.lastProgressAt);
-  let { sum, largest } = roomOf(all.filter((each) => !isGiving(each)));
+  const isEvictable = (each: Download) =>
+    each.phase.kind === "blocks" && isDownloadIdle(each, now - limits.requestMs);
+  const idle = all.filter(isEvictable).toSorted((a, b) => b.lastProgressAt - a.lastProgressAt);
+  let { sum, largest } = indexMemoryOf(all.filter((each) => !isEvictable(each)));
   for (const next of waiting.toReversed().toSorted((a, b) => a.idleMs - b.idleMs)) {
     const { indexBytes } = next;
     if (sum + indexBytes - Math.max(largest, indexBytes) > limits.downloadIndexBytesMax) continue;
     sum += indexBytes;
     largest = Math.max(largest, indexBytes);
-    load(next, view, out);
-    while (!hasRoom(all, limits)) {
+    startLoadingIndex(next, view, out);
+    while (!fitsIndexBudget(all, limits)) {
       const longest = idle.pop();
       assert(longest !== undefined, "evicting idle downloads frees enough index memory");
       releaseIndex(longest, view);
@@ -48,7 +52,7 @@ export function shareBudget(downloads: Iterable<Download>, view: FetchView): rea
 }
 
 /** Returns the total and the largest memory size of the indexes that are in memory or being loaded. */
-function roomOf(downloads: Iterable<Download>): { readonly sum: number; readonly largest: number } {
+function indexMemoryOf(downloads: Iterable<Download>): { readonly sum: number; readonly largest: number } {
   let sum = 0;
   let largest = 0;
   for (const { phase, index, indexBytes } of downloads) {

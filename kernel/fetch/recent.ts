@@ -10,18 +10,18 @@ import { hashOfBlock } from "../index/view.ts";
 import type { DiskRequest } from "../storage/request.ts";
 import { toHex } from "../text.ts";
 import { CREDIT_UNIT_BYTES } from "../wire/limits.ts";
-import { lackingIn } from "./giving-way.ts";
+import { estimateMissingBytes } from "./giving-way.ts";
 import type { Download } from "./state.ts";
 
 /**
  * Block contents by hash, oldest first. An entry may be served only after storage has verified the block against its
  * hash.
  */
-export type Recent = Map<string, Uint8Array>;
+export type RecentBlockCache = Map<string, Uint8Array>;
 
 /** Size limit of the block cache, shared by all downloads. */
-const RECENT_BYTES_MAX = 8 * 1024 * 1024;
-const RECENT_MAX = RECENT_BYTES_MAX / CREDIT_UNIT_BYTES;
+const CACHE_BYTES_MAX = 8 * 1024 * 1024;
+const CACHE_ENTRIES_MAX = CACHE_BYTES_MAX / CREDIT_UNIT_BYTES;
 
 const HASH_BYTES = 32;
 
@@ -29,33 +29,33 @@ const HASH_BYTES = 32;
  * Caches the blocks of a write request. They are copied, because the request's buffer is transferred to a storage
  * thread.
  */
-export function keepWritten(recent: Recent, download: Download, request: DiskRequest): void {
-  if (download.neighbours.all.size === 0 || lackingIn(download) > RECENT_BYTES_MAX) return;
-  if (request.kind === "write_block") keep(recent, request.hash, request.bytes.slice());
+export function cacheWrittenBlocks(cache: RecentBlockCache, download: Download, request: DiskRequest): void {
+  if (download.neighbours.all.size === 0 || estimateMissingBytes(download) > CACHE_BYTES_MAX) return;
+  if (request.kind === "write_block") cacheBlock(cache, request.hash, request.bytes.slice());
   if (request.kind !== "write_blocks") return;
   const { hashes, bytes, lengths } = request;
   let end = 0;
   for (const [at, length] of lengths.entries()) {
     const hash = hashes.subarray(at * HASH_BYTES, (at + 1) * HASH_BYTES);
     // Skip small blocks, because the cache has a fixed number of entries and they would evict large blocks.
-    if (length >= CREDIT_UNIT_BYTES / 2) keep(recent, toHex(hash), bytes.slice(end, end + length));
+    if (length >= CREDIT_UNIT_BYTES / 2) cacheBlock(cache, toHex(hash), bytes.slice(end, end + length));
     end += length;
   }
 }
 
-function keep(recent: Recent, hash: string, bytes: Uint8Array): void {
-  setNewest(recent, hash, bytes, RECENT_MAX);
+function cacheBlock(cache: RecentBlockCache, hash: string, bytes: Uint8Array): void {
+  setNewest(cache, hash, bytes, CACHE_ENTRIES_MAX);
 }
 
 /** Returns the concatenated contents of the given blocks, or null if any of them is not cached. */
-export function recentBytes(
-  recent: Recent,
+export function readCachedBlocks(
+  cache: RecentBlockCache,
   index: PackedIndex,
   blocks: readonly number[],
 ): Uint8Array | null {
   const found: Uint8Array[] = [];
   for (const block of blocks) {
-    const bytes = recent.get(hashOfBlock(index, block));
+    const bytes = cache.get(hashOfBlock(index, block));
     if (bytes === undefined) return null;
     found.push(bytes);
   }

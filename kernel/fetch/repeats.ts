@@ -9,37 +9,37 @@
 import type { DiskResult } from "../storage/request.ts";
 import type { OpId } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
-import { hashesOfBlocks, placesOf } from "../index/some-blocks.ts";
-import { type BlockPlace, placeOfBlock } from "../index/view.ts";
-import { BLOCKS_ASKED_MAX } from "../wire/limits.ts";
-import { countStored, wantAgain } from "./blocks.ts";
-import { type Slots, arrived, defer, kindOf, writeFailed } from "./slots.ts";
+import { hashesOfBlocks, blockLocationArrays } from "../index/some-blocks.ts";
+import { type BlockLocation, locateBlock } from "../index/view.ts";
+import { BLOCKS_PER_REQUEST_MAX } from "../wire/limits.ts";
+import { recordStoredBlocks, rewindScheduler } from "./blocks.ts";
+import { type BlockSlots, markWriting, deferSlot, slotStateOf, markWriteFailed } from "./slots.ts";
 import {
-  type DiskPurpose,
+  type DownloadDiskPurpose,
   type Download,
-  type FetchOut,
-  type FetchView,
+  type DownloadOutput,
+  type DownloadContext,
   hasStored,
   slotOf,
-  type Repeats,
+  type DeduplicationState,
 } from "./state.ts";
 
 /**
- * Maximum number of concurrent disk requests that copy duplicate blocks. Each has up to `BLOCKS_ASKED_MAX`
+ * Maximum number of concurrent disk requests that copy duplicate blocks. Each has up to `BLOCKS_PER_REQUEST_MAX`
  * destinations.
  */
-const REPEATS_AT_ONCE = 4;
+const CONCURRENT_COPIES_MAX = 4;
 
-export function createRepeats(): Repeats {
+export function createDeduplication(): DeduplicationState {
   return { rings: new Uint32Array(0), due: [], at: 0, next: null, running: new Set() };
 }
 
 /** Defers every block that can be copied from an identical block. Must be called whenever the slots are recreated. */
-export function openRepeats(download: Download, slots: Slots): void {
-  const { duplicates: repeats, blocks } = download;
-  const { rings } = repeats;
-  Object.assign(repeats, { due: [], at: 0, next: null });
-  repeats.running.clear();
+export function deferDuplicateBlocks(download: Download, slots: BlockSlots): void {
+  const { duplicates, blocks } = download;
+  const { rings } = duplicates;
+  Object.assign(duplicates, { due: [], at: 0, next: null });
+  duplicates.running.clear();
   if (rings.length === 0) return;
   const seen = new Uint8Array(Math.ceil(rings.length / 8));
   for (const first of blocks) {
@@ -49,31 +49,36 @@ export function openRepeats(download: Download, slots: Slots): void {
     for (let block = rings[first] ?? first; block !== first; block = rings[block] ?? first) {
       seen[block >> 3] = (seen[block >> 3] ?? 0) | (1 << (block & 7));
       if (hasStored(download, block)) from = block;
-      else defer(slots, slotOf(download, block) ?? -1);
+      else deferSlot(slots, slotOf(download, block) ?? -1);
     }
     if (from === null) continue;
-    defer(slots, slotOf(download, first) ?? -1);
-    repeats.due.push(from);
+    deferSlot(slots, slotOf(download, first) ?? -1);
+    duplicates.due.push(from);
   }
 }
 
-type Copy = { readonly from: number; readonly to: number[] };
+type DuplicateCopy = { readonly from: number; readonly to: number[] };
 
 /** Issues disk requests that copy stored blocks to the positions of their duplicates. */
-export function planRepeats(download: Download, slots: Slots, index: PackedIndex, out: FetchOut[]): void {
+export function planDuplicateCopies(
+  download: Download,
+  slots: BlockSlots,
+  index: PackedIndex,
+  out: DownloadOutput[],
+): void {
   const { running } = download.duplicates;
-  while (running.size < REPEATS_AT_ONCE) {
+  while (running.size < CONCURRENT_COPIES_MAX) {
     const op = (download.writes + 1) as OpId;
     const copies = nextCopies(download, slots, op);
     if (copies.length === 0) return;
     download.writes += 1;
     running.add(op);
-    const own = copies.flatMap(({ to }) => to.map((block) => slotOf(download, block) ?? -1));
-    const purpose: DiskPurpose = { kind: "repeat", slots: own, op };
+    const ownSlots = copies.flatMap(({ to }) => to.map((block) => slotOf(download, block) ?? -1));
+    const purpose: DownloadDiskPurpose = { kind: "repeat", slots: ownSlots, op };
     const from = copies.map((copy) => copy.from);
-    const { files, offsets } = placesOf(
+    const { files, offsets } = blockLocationArrays(
       index,
-      partsOf(
+      locateBlocks(
         index,
         copies.flatMap(({ to }) => to),
       ),
@@ -85,63 +90,67 @@ export function planRepeats(download: Download, slots: Slots, index: PackedIndex
       hashes: hashesOfBlocks(index, from),
       counts: copies.map(({ to }) => to.length),
       to: { files, offsets },
-      ...placesOf(index, partsOf(index, from)),
+      ...blockLocationArrays(index, locateBlocks(index, from)),
     } as const;
     out.push({ kind: "disk", download, purpose, request });
   }
 }
 
-function partsOf(index: PackedIndex, blocks: readonly number[]): readonly { readonly location: BlockPlace }[] {
-  return blocks.map((block) => ({ location: placeOfBlock(index, block) }));
+function locateBlocks(
+  index: PackedIndex,
+  blocks: readonly number[],
+): readonly { readonly location: BlockLocation }[] {
+  return blocks.map((block) => ({ location: locateBlock(index, block) }));
 }
 
 /**
  * Returns the next batch of duplicate blocks to copy within the stage, and marks their slots as being written by `op`.
  */
-function nextCopies(download: Download, slots: Slots, op: OpId): readonly Copy[] {
-  const { duplicates: repeats } = download;
-  const { rings, due } = repeats;
-  const copies: Copy[] = [];
+function nextCopies(download: Download, slots: BlockSlots, op: OpId): readonly DuplicateCopy[] {
+  const { duplicates } = download;
+  const { rings, due } = duplicates;
+  const copies: DuplicateCopy[] = [];
   let count = 0;
-  while (repeats.at < due.length && count < BLOCKS_ASKED_MAX) {
-    const from = due[repeats.at] ?? 0;
+  while (duplicates.at < due.length && count < BLOCKS_PER_REQUEST_MAX) {
+    const from = due[duplicates.at] ?? 0;
     const to: number[] = [];
-    let block = repeats.next ?? rings[from] ?? from;
-    for (; block !== from && count < BLOCKS_ASKED_MAX; block = rings[block] ?? from) {
+    let block = duplicates.next ?? rings[from] ?? from;
+    for (; block !== from && count < BLOCKS_PER_REQUEST_MAX; block = rings[block] ?? from) {
       const slot = slotOf(download, block);
-      if (slot === null || kindOf(slots, slot) === "requested" || !arrived(slots, slot, op)) continue;
+      if (slot === null || slotStateOf(slots, slot) === "requested" || !markWriting(slots, slot, op))
+        continue;
       to.push(block);
       count += 1;
     }
     if (to.length > 0) copies.push({ from, to });
-    repeats.next = block === from ? null : block;
-    if (block === from) repeats.at += 1;
+    duplicates.next = block === from ? null : block;
+    if (block === from) duplicates.at += 1;
   }
-  if (repeats.at === due.length) Object.assign(repeats, { due: [], at: 0 });
+  if (duplicates.at === due.length) Object.assign(duplicates, { due: [], at: 0 });
   return copies;
 }
 
 /** Handles the result of copying duplicate blocks. Returns false if the disk failed. */
-export function blocksRepeated(
+export function handleDuplicateCopyResult(
   download: Download,
-  { slots: own, op }: Extract<DiskPurpose, { kind: "repeat" }>,
+  { slots: ownSlots, op }: Extract<DownloadDiskPurpose, { kind: "repeat" }>,
   result: DiskResult,
-  view: FetchView,
-  out: FetchOut[],
+  view: DownloadContext,
+  out: DownloadOutput[],
 ): boolean {
   const { slots, index, phase } = download;
   download.duplicates.running.delete(op);
   if (slots === null || index === null || phase.kind !== "blocks") return true;
   if (result.ok) {
-    const blocks = countStored(download, slots, own, op, view, out);
+    const blocks = recordStoredBlocks(download, slots, ownSlots, op, view, out);
     let bytes = 0;
-    for (const block of blocks) bytes += placeOfBlock(index, block).length;
+    for (const block of blocks) bytes += locateBlock(index, block).length;
     if (blocks.length > 0) out.push({ kind: "moved", amount: { reused: { bytes, blocks: blocks.length } } });
     return true;
   }
-  const again = own.filter((slot) => writeFailed(slots, slot, op));
-  if (again.length === 0) return true;
-  for (const slot of again) wantAgain(download, download.blocks[slot] ?? 0);
+  const requeued = ownSlots.filter((slot) => markWriteFailed(slots, slot, op));
+  if (requeued.length === 0) return true;
+  for (const slot of requeued) rewindScheduler(download, download.blocks[slot] ?? 0);
   // A hash mismatch means that the original block is corrupt. Its duplicates are downloaded instead, and the commit
   // detects the corrupt block.
   return result.code === "block_hash_mismatch";

@@ -11,50 +11,56 @@
  * and then a shorter response would not have helped a small image.
  */
 import type { MonoMs } from "../ids.ts";
-import { CREDIT_UNIT_BYTES, LONG_ANSWER_BYTES_MAX } from "../wire/limits.ts";
-import type { Slots } from "./slots.ts";
-import type { Source } from "./sources.ts";
-import type { Download, FetchView, Speed } from "./state.ts";
+import { CREDIT_UNIT_BYTES, LONG_RESPONSE_BYTES_MAX } from "../wire/limits.ts";
+import type { BlockSlots } from "./slots.ts";
+import type { DownloadSource } from "./sources.ts";
+import type { Download, DownloadContext, ThroughputEstimate } from "./state.ts";
 
-const BLOCKS_MAX = LONG_ANSWER_BYTES_MAX / CREDIT_UNIT_BYTES;
+const BLOCKS_MAX = LONG_RESPONSE_BYTES_MAX / CREDIT_UNIT_BYTES;
 /** Maximum factor by which one response can increase the request size. */
-const GROWTH = 2;
+const GROWTH_FACTOR_MAX = 2;
 /** Decay time of the request size. Unless a fast response confirms the size, it shrinks by 5 % per second. */
-const SHRINKING_MS = 20_000;
+const DECAY_MS = 20_000;
 /** Interval over which the responses of all sources are summed for one throughput sample. */
-const TOGETHER_MS = 32;
+const SAMPLE_INTERVAL_MS = 32;
 /**
  * Number of long requests that a download keeps in flight. With fewer, our link is idle while the sources serve other
  * servers.
  */
-const ON_WAY_REQUESTS = 10;
+const IN_FLIGHT_REQUESTS = 10;
 /**
  * Upper limit for the number of servers in the forwarding delay estimate. In a larger swarm, a block reaches the
  * additional servers in parallel.
  */
 const SERVERS_COUNTED_MAX = 8;
 /** A source that takes longer than this to respond gets no long requests, because its own link is slow. */
-const SLOW_HOLDER_MS = 500;
+const SLOW_SOURCE_MS = 500;
 
-export function createSpeed(now: MonoMs): Speed {
+export function createThroughputEstimate(now: MonoMs): ThroughputEstimate {
   return { blocks: 1, bytes: 0, since: now };
 }
 
 /** Updates the throughput estimate with a response of `bytes` bytes that has just arrived. */
-export function answerTimed(speed: Speed, source: Source, bytes: number, { now, limits }: FetchView): void {
+export function recordThroughputSample(
+  speed: ThroughputEstimate,
+  source: DownloadSource,
+  bytes: number,
+  { now, limits }: DownloadContext,
+): void {
   // Add 1 ms, because the clock rounds down to whole milliseconds.
   let bytesPerMs = bytes / (now - source.busySince + 1);
   source.busySince = now;
   speed.bytes += bytes;
   const ms = now - speed.since;
-  if (ms >= TOGETHER_MS) {
+  if (ms >= SAMPLE_INTERVAL_MS) {
     bytesPerMs = Math.max(bytesPerMs, speed.bytes / ms);
-    speed.blocks = Math.max(1, speed.blocks * (1 - ms / SHRINKING_MS));
+    speed.blocks = Math.max(1, speed.blocks * (1 - ms / DECAY_MS));
     speed.bytes = 0;
     speed.since = now;
   }
-  const shown = (bytesPerMs * limits.longRequestMs) / CREDIT_UNIT_BYTES;
-  if (shown > speed.blocks) speed.blocks = Math.min(BLOCKS_MAX, speed.blocks * GROWTH, shown);
+  const sampledBlocks = (bytesPerMs * limits.longRequestMs) / CREDIT_UNIT_BYTES;
+  if (sampledBlocks > speed.blocks)
+    speed.blocks = Math.min(BLOCKS_MAX, speed.blocks * GROWTH_FACTOR_MAX, sampledBlocks);
 }
 
 /**
@@ -63,26 +69,29 @@ export function answerTimed(speed: Speed, source: Source, bytes: number, { now, 
  * A server forwards only complete responses, so each server in the swarm delays the last one by a few requests, and
  * that delay is never recovered. A download is therefore split into at least `longRequestsMin` requests per server.
  */
-export function longBlocks(
-  { speed, scheduler: asked, neighbours }: Download,
-  slots: Slots,
-  { limits }: FetchView,
+export function longRequestBlocks(
+  { speed, scheduler, neighbours }: Download,
+  slots: BlockSlots,
+  { limits }: DownloadContext,
 ): number {
-  const room = Math.min(limits.longInflightMax, slots.inFlightBytesMax / CREDIT_UNIT_BYTES);
-  const ofRoom = room / ON_WAY_REQUESTS / Math.max(1, asked.clients.length);
+  const capacity = Math.min(limits.longInflightMax, slots.inFlightBytesMax / CREDIT_UNIT_BYTES);
+  const capacityPerRequest = capacity / IN_FLIGHT_REQUESTS / Math.max(1, scheduler.clients.length);
   const servers = Math.min(SERVERS_COUNTED_MAX, neighbours.all.size + 1);
   return Math.floor(
-    Math.min(Math.round(speed.blocks), ofRoom, slots.count / (limits.longRequestsMin * servers)),
+    Math.min(Math.round(speed.blocks), capacityPerRequest, slots.count / (limits.longRequestsMin * servers)),
   );
 }
 
-/** Returns true if the source may receive long requests (see `longBlocks`). */
-export function takesLong({ holder, responseMs: answerMs }: Source, view: FetchView): boolean {
-  return answerMs < SLOW_HOLDER_MS && view.supportsLongResponses(holder);
+/** Returns true if the source may receive long requests (see `longRequestBlocks`). */
+export function acceptsLongRequests({ holder, responseMs }: DownloadSource, view: DownloadContext): boolean {
+  return responseMs < SLOW_SOURCE_MS && view.supportsLongResponses(holder);
 }
 
 /** Returns the maximum number of bytes that a download may have requested but not yet written. */
-export function onWayBytesMax(download: Download, slots: Slots, view: FetchView): number {
-  const blocks = Math.max(view.limits.blocksInflightMax, ON_WAY_REQUESTS * longBlocks(download, slots, view));
+export function inFlightLimitOf(download: Download, slots: BlockSlots, view: DownloadContext): number {
+  const blocks = Math.max(
+    view.limits.blocksInflightMax,
+    IN_FLIGHT_REQUESTS * longRequestBlocks(download, slots, view),
+  );
   return Math.min(slots.inFlightBytesMax, blocks * CREDIT_UNIT_BYTES);
 }

@@ -14,114 +14,129 @@
 import { setNewest } from "../bounded.ts";
 import type { Effect } from "../effect.ts";
 import type { Address, Digest, MonoMs, VPath } from "../ids.ts";
-import { type Prng, next } from "../prng.ts";
+import { type Prng, nextUint32 } from "../prng.ts";
 import { compareText } from "../text.ts";
 import { type Packet, encodePacket } from "../wire/packet.ts";
-import type { ListedAddress, View } from "./view.ts";
+import type { PeerListEntry, PeerTable } from "./view.ts";
 
-const ASK_MS = 1_500; // minimum interval between challenges to one address
-const TOLD_MS = 15_000; // how long we keep echoing a nonce that we received
-const TOLD_MAX = 64; // maximum nonces to echo; they must all fit into one packet
-const ADDRESSES_MAX = 4; // maximum address aliases per server
-const NEWCOMERS_MAX = 8; // maximum unlisted senders to report to the operator
-const NEWCOMER_MS = 60_000;
+const CHALLENGE_INTERVAL_MS = 1_500; // minimum interval between challenges to one address
+const NONCE_ECHO_MS = 15_000; // how long we keep echoing a nonce that we received
+const ECHOED_NONCES_MAX = 64; // maximum nonces to echo; they must all fit into one packet
+const ALIASES_MAX = 4; // maximum address aliases per server
+const UNLISTED_SENDERS_MAX = 8; // maximum unlisted senders to report to the operator
+const UNLISTED_SENDER_TTL_MS = 60_000;
 /**
  * A no-op message that carries challenges. Ciruela 0.6.12 reads it as an acknowledgement for a path that never exists.
  */
-const NOTHING = { type: "CompleteAck", path: "/-/-" as VPath } as const;
+const NOOP_MESSAGE = { type: "CompleteAck", path: "/-/-" as VPath } as const;
 
 /** Returns the peer list entry for a packet's source address, which may be the listed address or an alias. */
-export function placeAt({ listed, aliases: others }: View, from: Address): ListedAddress | null {
-  return listed.get(from) ?? others.get(from) ?? null;
+export function peerEntryAt({ listed, aliases }: PeerTable, from: Address): PeerListEntry | null {
+  return listed.get(from) ?? aliases.get(from) ?? null;
 }
 
 /**
  * Sends a challenge to a listed address. The packet claims no knowledge of the peer's config list, so the peer also
  * sends that.
  */
-export function askPlace(view: View, place: ListedAddress, now: MonoMs, prng: Prng, out: Effect[]): void {
-  if (place.nonceSentAt !== null && now - place.nonceSentAt < ASK_MS) return;
-  const ask = newNumber(place, now, prng);
-  for (const [token, at] of view.unlistedNonces) if (now - at >= TOLD_MS) view.unlistedNonces.delete(token);
+export function sendChallenge(
+  view: PeerTable,
+  entry: PeerListEntry,
+  now: MonoMs,
+  prng: Prng,
+  out: Effect[],
+): void {
+  if (entry.nonceSentAt !== null && now - entry.nonceSentAt < CHALLENGE_INTERVAL_MS) return;
+  const ask = newNonce(entry, now, prng);
+  for (const [nonce, at] of view.unlistedNonces)
+    if (now - at >= NONCE_ECHO_MS) view.unlistedNonces.delete(nonce);
   const answers = [...view.unlistedNonces.keys()];
-  send(view, place, { yourConfig: null, ask, ...(answers.length === 0 ? {} : { answers }) }, out);
+  send(view, entry, { yourConfig: null, ask, ...(answers.length === 0 ? {} : { answers }) }, out);
 }
 
-function newNumber(place: ListedAddress, now: MonoMs, prng: Prng): string {
-  place.nonceSentAt = now;
-  place.nonce = [next(prng), next(prng)].map((word) => word.toString(16).padStart(8, "0")).join("");
-  return place.nonce;
+function newNonce(entry: PeerListEntry, now: MonoMs, prng: Prng): string {
+  entry.nonceSentAt = now;
+  entry.nonce = [nextUint32(prng), nextUint32(prng)]
+    .map((word) => word.toString(16).padStart(8, "0"))
+    .join("");
+  return entry.nonce;
 }
 
 /** Sends the digest of our config list with a nonce. A peer that echoes the nonce has understood the digest. */
-export function tellDigest(
-  view: View,
-  place: ListedAddress,
+export function sendConfigDigest(
+  view: PeerTable,
+  entry: PeerListEntry,
   config: Digest,
   now: MonoMs,
   prng: Prng,
   out: Effect[],
 ): void {
-  send(view, place, { ask: place.nonce ?? newNumber(place, now, prng), config }, out);
+  send(view, entry, { ask: entry.nonce ?? newNonce(entry, now, prng), config }, out);
 }
 
 /** Handles nonces echoed by a known peer. A match acknowledges the config digest that we sent. */
-export function answersHeard(place: ListedAddress, answers: readonly string[]): void {
-  if (place.nonce !== null && answers.includes(place.nonce)) place.awaitsNonceEcho = false;
+export function handleEchoedNonces(entry: PeerListEntry, answers: readonly string[]): void {
+  if (entry.nonce !== null && answers.includes(entry.nonce)) entry.awaitsNonceEcho = false;
 }
 
 /** Echoes a nonce that came from a listed address or its alias, unless this round's budget is used up. */
-export function answerPlace(view: View, place: ListedAddress, token: string, out: Effect[]): void {
+export function echoNonce(view: PeerTable, entry: PeerListEntry, nonce: string, out: Effect[]): void {
   if (view.unlistedBudget === 0) return;
   view.unlistedBudget -= 1;
-  send(view, place, { answers: [token] }, out);
+  send(view, entry, { answers: [nonce] }, out);
 }
 
 function send(
-  view: View,
-  { address: to, currentPeer: occupant }: ListedAddress,
-  more: Partial<Pick<Packet, "yourConfig" | "ask" | "answers" | "config">>,
+  view: PeerTable,
+  { address: to, currentPeer }: PeerListEntry,
+  extraFields: Partial<Pick<Packet, "yourConfig" | "ask" | "answers" | "config">>,
   out: Effect[],
 ): void {
-  const yourConfig = occupant?.configDigest ?? null;
-  const bytes = encodePacket({ machine: view.self, yourConfig, message: NOTHING, ...more });
+  const yourConfig = currentPeer?.configDigest ?? null;
+  const bytes = encodePacket({ machine: view.self, yourConfig, message: NOOP_MESSAGE, ...extraFields });
   out.push({ kind: "send_datagram", to, bytes });
 }
 
 /** Records a nonce from an unlisted address, so that we echo it to the listed addresses that have not responded. */
-export function numberHeard({ unlistedNonces: numbers }: View, token: string, now: MonoMs): void {
-  setNewest(numbers, token, now, TOLD_MAX);
+export function recordUnlistedNonce({ unlistedNonces }: PeerTable, nonce: string, now: MonoMs): void {
+  setNewest(unlistedNonces, nonce, now, ECHOED_NONCES_MAX);
 }
 
 /**
  * Registers `from` as an alias of the listed address whose nonce it echoed. Returns that entry, or null if no nonce
  * matches.
  */
-export function confirmOther(view: View, answers: readonly string[], from: Address): ListedAddress | null {
-  for (const place of view.listed.values()) {
-    if (place.nonce === null || !answers.includes(place.nonce)) continue;
-    place.nonce = null;
-    place.awaitsNonceEcho = false;
-    const own = [...view.aliases].filter(([, each]) => each === place).map(([address]) => address);
-    for (const address of own.slice(0, Math.max(0, own.length + 1 - ADDRESSES_MAX)))
+export function confirmAlias(
+  view: PeerTable,
+  answers: readonly string[],
+  from: Address,
+): PeerListEntry | null {
+  for (const entry of view.listed.values()) {
+    if (entry.nonce === null || !answers.includes(entry.nonce)) continue;
+    entry.nonce = null;
+    entry.awaitsNonceEcho = false;
+    const existingAliases = [...view.aliases]
+      .filter(([, each]) => each === entry)
+      .map(([address]) => address);
+    for (const address of existingAliases.slice(0, Math.max(0, existingAliases.length + 1 - ALIASES_MAX)))
       view.aliases.delete(address);
-    view.aliases.set(from, place);
+    view.aliases.set(from, entry);
     view.unlistedSenders.delete(from);
     view.hosts = null;
-    return place;
+    return entry;
   }
   return null;
 }
 
 /** Records a server that sends from an unlisted address, so that it can be reported to the operator. */
-export function newcomerHeard({ unlistedSenders: newcomers }: View, from: Address, now: MonoMs): void {
-  setNewest(newcomers, from, now, NEWCOMERS_MAX);
+export function recordUnlistedSender({ unlistedSenders }: PeerTable, from: Address, now: MonoMs): void {
+  setNewest(unlistedSenders, from, now, UNLISTED_SENDERS_MAX);
 }
 
 /** Returns the unlisted addresses from which servers have sent packets in the last minute. */
-export function newcomersOf({ unlistedSenders: newcomers }: View, now: MonoMs): readonly Address[] {
-  return [...newcomers]
-    .filter(([, at]) => now - at < NEWCOMER_MS)
+export function recentUnlistedSenders({ unlistedSenders }: PeerTable, now: MonoMs): readonly Address[] {
+  return [...unlistedSenders]
+    .filter(([, at]) => now - at < UNLISTED_SENDER_TTL_MS)
     .map(([address]) => address)
     .toSorted(compareText);
 }

@@ -3,10 +3,10 @@ import type { Config, Limits } from "../config.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../ids.ts";
 import type { GossipMessage } from "../wire/packet.ts";
 import { createRounds, type RoundState } from "./rounds.ts";
-import { createView, SPARE, type View } from "./view.ts";
+import { createPeerTable, UNLISTED_BUDGET_PER_ROUND, type PeerTable } from "./view.ts";
 
 export type GossipState = {
-  readonly view: View;
+  readonly view: PeerTable;
   readonly rounds: RoundState;
   /** The last message from an idle peer whose digests all matched ours, cached so that repeats can be skipped. */
   lastMatchingMessage: GossipMessage | null;
@@ -15,34 +15,39 @@ export type GossipState = {
 };
 
 /** How long an abandoned or removed image is advertised as deleted. */
-const DELETED_MS = 300_000;
+const DELETION_ADVERTISED_MS = 300_000;
 
 export function createGossip({ machine, limits }: Config, now: Now): GossipState {
-  return { view: createView(machine, limits), rounds: createRounds(now.mono), lastMatchingMessage: null, deleted: [] };
+  return {
+    view: createPeerTable(machine, limits),
+    rounds: createRounds(now.mono),
+    lastMatchingMessage: null,
+    deleted: [],
+  };
 }
 
-export function tellDeleted({ deleted }: GossipState, path: VPath, image: ImageId, now: Now): void {
-  deleted.push({ path, image, until: (now.mono + DELETED_MS) as MonoMs });
+export function advertiseDeletion({ deleted }: GossipState, path: VPath, image: ImageId, now: Now): void {
+  deleted.push({ path, image, until: (now.mono + DELETION_ADVERTISED_MS) as MonoMs });
 }
 
 /** Drops deletions that have been advertised for long enough. Called once per round. */
 export function expireDeleted({ deleted }: GossipState, now: Now): void {
-  const past = deleted.findIndex(({ until }) => until > now.mono);
-  deleted.splice(0, past < 0 ? deleted.length : past);
+  const firstUnexpired = deleted.findIndex(({ until }) => until > now.mono);
+  deleted.splice(0, firstUnexpired < 0 ? deleted.length : firstUnexpired);
 }
 
 /** Stops advertising the deletions whose paths match. Used when a directory is no longer served. */
-export function forgetDeleted({ deleted }: GossipState, isMeant: (path: VPath) => boolean): void {
-  deleted.splice(0, deleted.length, ...deleted.filter(({ path }) => !isMeant(path)));
+export function forgetDeleted({ deleted }: GossipState, matches: (path: VPath) => boolean): void {
+  deleted.splice(0, deleted.length, ...deleted.filter(({ path }) => !matches(path)));
 }
 
 /** Schedules the next gossip round immediately, because there is an update to spread. */
-export function roundSoon({ rounds }: GossipState, now: Now): void {
+export function scheduleRoundNow({ rounds }: GossipState, now: Now): void {
   rounds.nextAt = now.mono;
 }
 
 /** Reserves `sealBytes` per packet for encryption overhead, and discards packets cached for the old size. */
-export function leaveRoom({ view, rounds }: GossipState, sealBytes: number): void {
+export function setSealOverhead({ view, rounds }: GossipState, sealBytes: number): void {
   if (view.sealBytes === sealBytes) return;
   view.sealBytes = sealBytes;
   rounds.lastRound = { messages: [], zone: null, packets: new Map() };
@@ -53,11 +58,11 @@ export function leaveRoom({ view, rounds }: GossipState, sealBytes: number): voi
  * Caches a peer's message whose digests all match ours. Pass null to invalidate the cache when a base directory
  * changes.
  */
-export function agree(gossip: GossipState, message: GossipMessage | null): void {
+export function setInSyncMessage(gossip: GossipState, message: GossipMessage | null): void {
   gossip.lastMatchingMessage = message;
 }
 
 export function beginRound({ view, rounds }: GossipState, now: Now, { gossipIntervalMs }: Limits): void {
-  view.unlistedBudget = SPARE;
+  view.unlistedBudget = UNLISTED_BUDGET_PER_ROUND;
   rounds.nextAt = (now.mono + gossipIntervalMs) as MonoMs;
 }

@@ -1,43 +1,48 @@
 /**
  * Restores a previous image of a path from its retained tree, so that a rollback downloads nothing from other servers.
  */
-import { keptAt } from "./state.ts";
+import { retainedAt } from "./state.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import type { Version } from "../catalog/version.ts";
-import { sparesAt } from "../chores/spares.ts";
-import { hooksAt } from "../hooks/owed.ts";
+import { spareStagesAt } from "../chores/spares.ts";
+import { hookSettingsAt } from "../hooks/owed.ts";
 import type { ImageId, VPath } from "../ids.ts";
 import { BLOCK_BYTES } from "../index/packed.ts";
 import type { NodeState } from "../node/state.ts";
 import type { DiskRequest } from "../storage/request.ts";
 
 /** Returns the live or retained version of `image` at a path, or null if there is none. */
-export function ownVersion(node: NodeState, path: VPath, image: ImageId): Version | null {
+export function localVersionOf(node: NodeState, path: VPath, image: ImageId): Version | null {
   const { committed } = getEntry(node.catalog, path);
-  const kept = keptAt(node.history, path).find(({ version }) => version.image === image);
-  return committed?.image === image ? committed : (kept?.version ?? null);
+  const retained = retainedAt(node.history, path).find(({ version }) => version.image === image);
+  return committed?.image === image ? committed : (retained?.version ?? null);
 }
 
 /** Adds the image's retained tree, if there is one, to a download's disk request. */
-export function withKept(node: NodeState, path: VPath, request: DiskRequest): DiskRequest {
+export function withRetainedTree(node: NodeState, path: VPath, request: DiskRequest): DiskRequest {
   if (request.kind !== "prepare_stage" && request.kind !== "ready_stage" && request.kind !== "commit")
     return request;
-  const all = keptAt(node.history, path);
-  const kept = all.find(({ version }) => version.image === request.image)?.stage;
-  if (kept === undefined) return request;
+  const all = retainedAt(node.history, path);
+  const retained = all.find(({ version }) => version.image === request.image)?.stage;
+  if (retained === undefined) return request;
   const old = node.gc.oldTrees.filter((each) => each.path === path);
-  const hidden = [...[...all, ...old].map(({ stage }) => stage), ...sparesAt(node, path)];
+  const hidden = [...[...all, ...old].map(({ stage }) => stage), ...spareStagesAt(node, path)];
   if (request.kind === "prepare_stage")
-    return { ...request, kept, hidden, ...(mayLinkUnread(node, path) ? { isKeptTrusted: true } : {}) };
-  return { ...request, comeback: { kept, hidden } };
+    return {
+      ...request,
+      kept: retained,
+      hidden,
+      ...(mayLinkUnverified(node, path) ? { isKeptTrusted: true } : {}),
+    };
+  return { ...request, comeback: { kept: retained, hidden } };
 }
 
 /**
  * Returns true if a retained tree may be linked without verification. Never with a `check` hook, since a damaged file
  * would fail a valid version.
  */
-function mayLinkUnread(node: NodeState, path: VPath): boolean {
-  return isLarge(node, path) && hooksAt(node, path).check === null;
+function mayLinkUnverified(node: NodeState, path: VPath): boolean {
+  return isLarge(node, path) && hookSettingsAt(node, path).check === null;
 }
 
 /** Returns true if the incoming image is too large to verify while the uploader waits. */

@@ -7,11 +7,11 @@
  * Retained versions share most files with the live version, so their size does not indicate how much space deleting
  * them would free. If the estimate fails, they are evicted anyway.
  */
-import { disk, type NodeState, trace } from "../node/state.ts";
+import { requestDisk, type NodeState, logEvent } from "../node/state.ts";
 import type { RootName } from "../storage/call.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { evictableVersions, evictOlderHalf, freeUnretained } from "./history.ts";
-import type { HistoryWaiting } from "./state.ts";
+import type { HistoryOperation } from "./state.ts";
 
 /**
  * Takes the next step towards freeing `shortfallBytes` for a stage. Returns false if nothing more can be freed.
@@ -38,29 +38,33 @@ export function freeSpaceFor(
     const trees = versions.map((each) => ({ path: each.path, stage: each.stage }));
     const pending = { stages: new Set(trees.map((each) => each.stage)), bytes: null };
     estimates.set(stage, pending);
-    disk(node, { kind: "count_reclaimable", estimate: pending }, { kind: "count_reclaimable", root, trees });
+    requestDisk(
+      node,
+      { kind: "count_reclaimable", estimate: pending },
+      { kind: "count_reclaimable", root, trees },
+    );
     return true;
   }
   return estimate.bytes >= shortfallBytes && evictOlderHalf(node, root);
 }
 
-export function reclaimableCounted(
+export function handleReclaimEstimate(
   node: NodeState,
-  { kind, estimate }: Extract<HistoryWaiting, { kind: "count_reclaimable" }>,
+  { kind, estimate }: Extract<HistoryOperation, { kind: "count_reclaimable" }>,
   result: DiskResult,
 ): void {
-  if (!result.ok) trace(node, "disk_failed", { what: kind, code: result.code, detail: result.detail });
+  if (!result.ok) logEvent(node, "disk_failed", { what: kind, code: result.code, detail: result.detail });
   estimate.bytes = result.ok && result.value.kind === "reclaimable" ? result.value.bytes : Infinity;
 }
 
 /** Discards the reclaimable-space estimates of stages that are no longer waiting for space. */
-export function pruneEstimates({ history, gc: chores }: NodeState): void {
+export function pruneEstimates({ history, gc }: NodeState): void {
   for (const stage of history.estimates.keys())
-    if (!chores.space.awaitingMeasurement.has(stage)) history.estimates.delete(stage);
+    if (!gc.space.awaitingMeasurement.has(stage)) history.estimates.delete(stage);
 }
 
-function isDeletingIn({ runtime: life }: NodeState, root: RootName): boolean {
-  return [...life.operations.waiting.values()].some(
+function isDeletingIn({ runtime }: NodeState, root: RootName): boolean {
+  return [...runtime.operations.waiting.values()].some(
     (each) => each.kind === "cleanup" && each.request.place.root === root,
   );
 }

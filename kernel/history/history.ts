@@ -10,64 +10,64 @@
  * They are also evicted when disk space runs low.
  */
 import { getEntry } from "../catalog/catalog.ts";
-import { rareAt } from "../catalog/rare.ts";
-import { hasFailed } from "../hooks/owed.ts";
+import { sparseMetadataAt } from "../catalog/rare.ts";
+import { hasAfterHookFailed } from "../hooks/owed.ts";
 import { canaryOf } from "../canary/plans.ts";
 import {
   compareVersions,
-  type Rank,
+  type VersionRank,
   stateOf,
-  takesBack,
+  isRollbackOf,
   type Version,
   versionOf,
 } from "../catalog/version.ts";
-import { endGrace, keepOldTree } from "../chores/old-trees.ts";
-import { forgetLineages } from "../chores/spares.ts";
+import { endGracePeriod, deferTreeDeletion } from "../chores/old-trees.ts";
+import { discardLineages } from "../chores/spares.ts";
 import { directoryAt, type DirectoryConfig, settingsOf } from "../config.ts";
 import type { Download } from "../fetch/state.ts";
 import { compareVPath, keyOf, levelOf, parentOf, type VPath } from "../ids.ts";
-import { type NodeState, disk, trace } from "../node/state.ts";
+import { type NodeState, requestDisk, logEvent } from "../node/state.ts";
 import { scrubFirst } from "../scrub/state.ts";
 import type { RootName } from "../storage/call.ts";
-import type { DiskResult, KeptTree } from "../storage/request.ts";
-import { type HistoryWaiting, type KeptVersion, keptAt, putKept } from "./state.ts";
+import type { DiskResult, RetainedTree } from "../storage/request.ts";
+import { type HistoryOperation, type RetainedVersion, retainedAt, setRetainedVersions } from "./state.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
-export function keepReplaced(node: NodeState, { path, directory, pending: promised }: Download): void {
-  const isBack = ({ version }: KeptVersion): boolean => version.image === promised.image;
-  const comesBack = keptAt(node.history, path).some(isBack);
-  if (comesBack) {
+export function retainReplaced(node: NodeState, { path, directory, pending }: Download): void {
+  const isSameImage = ({ version }: RetainedVersion): boolean => version.image === pending.image;
+  const isRestore = retainedAt(node.history, path).some(isSameImage);
+  if (isRestore) {
     scrubFirst(node.scrub, [path]); // it was linked without verification
-    dropVersions(node, path, isBack);
+    dropRetainedVersions(node, path, isSameImage);
   }
   const { committed } = getEntry(node.catalog, path);
   // The replaced tree may hold a different image: one whose commit failed after the switch, or one restored from a
   // backup.
-  const isSure = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
-  const isThere = committed !== null && !rareAt(node.catalog.sparse, path).isMissing;
-  if (isThere && isSure && committed.image !== promised.image) {
+  const isTreeKnown = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
+  const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
+  if (isOnDisk && isTreeKnown && committed.image !== pending.image) {
     // A failed canary version counts as rolled back even if a newer upload, and not the pre-signed rollback, replaces
     // it.
-    const isGivenUp = (canaryOf(node, path, committed)?.failed ?? null) !== null;
-    const isTakenBack = isGivenUp || (comesBack && takesBack(promised, committed));
-    const trouble = hasFailed(node, path, committed) ? ({ hasFailed: true } as const) : {};
-    const { stage } = promised;
-    keep(node, path, { version: committed, directory, stage, isTakenBack, ...trouble });
+    const hasCanaryFailed = (canaryOf(node, path, committed)?.failed ?? null) !== null;
+    const isTakenBack = hasCanaryFailed || (isRestore && isRollbackOf(pending, committed));
+    const failure = hasAfterHookFailed(node, path, committed) ? ({ hasFailed: true } as const) : {};
+    const { stage } = pending;
+    retain(node, path, { version: committed, directory, stage, isTakenBack, ...failure });
   }
-  limit(node, path, promised);
+  enforcePathLimit(node, path, pending);
 }
 
 /**
  * Retains a version that was rolled back while held for a canary release, or rejected by the `check` hook. Its tree is
  * complete and unmodified, so it can be released again without its uploader.
  */
-export function keepUnreleased(node: NodeState, { path, directory, pending: promised, phase }: Download): void {
+export function retainUnreleased(node: NodeState, { path, directory, pending, phase }: Download): void {
   const { committed } = getEntry(node.catalog, path);
-  if (phase.kind !== "held" || phase.isTouched || committed?.image === promised.image) return;
-  const { stage, mode: _, ...version } = promised;
-  dropVersions(node, path, (each) => each.version.image === version.image);
-  keep(node, path, { version, directory, stage, isTakenBack: true });
-  limit(node, path, committed);
+  if (phase.kind !== "held" || phase.isTouched || committed?.image === pending.image) return;
+  const { stage, mode: _, ...version } = pending;
+  dropRetainedVersions(node, path, (each) => each.version.image === version.image);
+  retain(node, path, { version, directory, stage, isTakenBack: true });
+  enforcePathLimit(node, path, committed);
 }
 
 /**
@@ -75,55 +75,57 @@ export function keepUnreleased(node: NodeState, { path, directory, pending: prom
  * version is left unchanged. Flagging it as rolled back would make it the first to be deleted, and hide it from the
  * next rollback.
  */
-export function keepAfterCheck(node: NodeState, download: Download): void {
-  const isRollback = keptAt(node.history, download.path).some(
+export function retainAfterFailedCheck(node: NodeState, download: Download): void {
+  const isRollback = retainedAt(node.history, download.path).some(
     ({ version, isTakenBack }) => version.image === download.pending.image && !isTakenBack,
   );
-  if (!isRollback) keepUnreleased(node, download);
+  if (!isRollback) retainUnreleased(node, download);
 }
 
-function keep(node: NodeState, path: VPath, kept: KeptVersion): void {
-  const isKnown = keptAt(node.history, path).some(({ version }) => version.image === kept.version.image);
+function retain(node: NodeState, path: VPath, retained: RetainedVersion): void {
+  const isKnown = retainedAt(node.history, path).some(
+    ({ version }) => version.image === retained.version.image,
+  );
   if (isKnown || versionsMax(node, path, null) === 0) return;
-  const { version, directory, ...record } = kept;
-  put(node, path, [...keptAt(node.history, path), kept]);
-  const place = { path, root: directory.root };
-  const request = { kind: "keep_version", place, state: stateOf(version), ...record } as const;
-  disk(node, { kind: "keep_version", path, stage: record.stage }, request);
+  const { version, directory, ...record } = retained;
+  setSorted(node, path, [...retainedAt(node.history, path), retained]);
+  const location = { path, root: directory.root };
+  const request = { kind: "keep_version", place: location, state: stateOf(version), ...record } as const;
+  requestDisk(node, { kind: "keep_version", path, stage: record.stage }, request);
 }
 
 /**
  * Drops a retained version if its record could not be written, because the next startup would not recognise its tree.
  */
-export function versionKept(
+export function handleRetainResult(
   node: NodeState,
-  { path, stage }: Extract<HistoryWaiting, { kind: "keep_version" }>,
+  { path, stage }: Extract<HistoryOperation, { kind: "keep_version" }>,
   result: DiskResult,
 ): void {
   if (result.ok) return;
-  trace(node, "disk_failed", { what: "keep_version", path, code: result.code, detail: result.detail });
-  dropVersions(node, path, (each) => each.stage === stage);
+  logEvent(node, "disk_failed", { what: "keep_version", path, code: result.code, detail: result.detail });
+  dropRetainedVersions(node, path, (each) => each.stage === stage);
 }
 
 /**
  * Loads the retained versions found at startup. Trees from a configuration with a different depth are left untouched,
  * like its images.
  */
-export function takeKept(node: NodeState, trees: readonly KeptTree[]): void {
+export function loadRetainedVersions(node: NodeState, trees: readonly RetainedTree[]): void {
   for (const { path, state, ...record } of trees) {
     const directory = directoryAt(node.config, path);
     const version = versionOf(state);
     if (directory === undefined || directory.numLevels !== levelOf(path) || version === null) continue;
-    put(node, path, [...keptAt(node.history, path), { version, directory, ...record }]);
+    setSorted(node, path, [...retainedAt(node.history, path), { version, directory, ...record }]);
   }
   for (const path of new Set(trees.map((each) => each.path))) {
     const { committed } = getEntry(node.catalog, path);
-    const images = keptAt(node.history, path).map(({ version }) => version.image);
+    const images = retainedAt(node.history, path).map(({ version }) => version.image);
     // A power failure can resurrect a deleted record, which then duplicates the live version or another retained
     // version.
-    const isAgain = (each: KeptVersion, at: number): boolean =>
+    const isDuplicate = (each: RetainedVersion, at: number): boolean =>
       each.version.image === committed?.image || images.indexOf(each.version.image) < at;
-    dropVersions(node, path, isAgain);
+    dropRetainedVersions(node, path, isDuplicate);
   }
 }
 
@@ -131,52 +133,55 @@ export function takeKept(node: NodeState, trees: readonly KeptTree[]): void {
  * Enforces the limits on retained versions once per gossip round, since the settings or the number of images may have
  * changed.
  */
-export function limitVersions(node: NodeState): void {
+export function enforceVersionLimits(node: NodeState): void {
   const paths = [...node.history.retained.keys()].toSorted(compareVPath);
   const mayLower = node.now.mono >= node.history.enforceLimitsFrom;
-  for (const path of mayLower ? paths : []) limit(node, path, getEntry(node.catalog, path).committed);
-  for (const directory of node.config.directories) if (directory.autoClean) limitBases(node, directory);
+  for (const path of mayLower ? paths : [])
+    enforcePathLimit(node, path, getEntry(node.catalog, path).committed);
+  for (const directory of node.config.directories)
+    if (directory.autoClean) enforceBaseLimits(node, directory);
 }
 
 /**
  * With `auto-clean`, drops retained versions until they and the live images of each base directory fit within
  * `keepMax`.
  */
-function limitBases(node: NodeState, { key, keepMax }: DirectoryConfig): void {
-  const bases = new Map<VPath, Placed[]>();
-  for (const each of placedIn(node, ({ path }) => keyOf(path) === key)) {
+function enforceBaseLimits(node: NodeState, { key, keepMax }: DirectoryConfig): void {
+  const bases = new Map<VPath, RetainedVersionAtPath[]>();
+  for (const each of listRetained(node, ({ path }) => keyOf(path) === key)) {
     const base = parentOf(each.path) ?? each.path;
     bases.set(base, [...(bases.get(base) ?? []), each]);
   }
-  for (const [base, kept] of bases) {
+  for (const [base, retained] of bases) {
     const images = node.catalog.bases.get(base)?.entries.size ?? 0;
-    dropFirst(node, kept, images + kept.length - keepMax);
+    dropFirst(node, retained, images + retained.length - keepMax);
   }
 }
 
-export function dropVersions(
+export function dropRetainedVersions(
   node: NodeState,
   path: VPath,
-  isMeant: (kept: KeptVersion, at: number) => boolean,
+  matches: (retained: RetainedVersion, at: number) => boolean,
 ): void {
-  const before = keptAt(node.history, path);
-  const dropped = before.filter(isMeant);
+  const before = retainedAt(node.history, path);
+  const dropped = before.filter(matches);
   if (dropped.length === 0) return;
-  putKept(
+  setRetainedVersions(
     node.history,
     path,
     before.filter((each) => !dropped.includes(each)),
   );
   for (const { directory, stage } of dropped) {
-    const place = { path, root: directory.root };
-    disk(node, { kind: "forget_version" }, { kind: "forget_version", place, stage });
-    keepOldTree(node, { path, directory, stage });
+    const location = { path, root: directory.root };
+    requestDisk(node, { kind: "forget_version" }, { kind: "forget_version", place: location, stage });
+    deferTreeDeletion(node, { path, directory, stage });
   }
 }
 
 /** Forgets the retained versions of a directory that is no longer served. They stay on the disk, like its images. */
-export function forgetVersions(node: NodeState, key: string): void {
-  for (const path of node.history.retained.keys()) if (keyOf(path) === key) putKept(node.history, path, []);
+export function forgetRetainedVersions(node: NodeState, key: string): void {
+  for (const path of node.history.retained.keys())
+    if (keyOf(path) === key) setRetainedVersions(node.history, path, []);
 }
 
 /**
@@ -185,92 +190,95 @@ export function forgetVersions(node: NodeState, key: string): void {
  *
  * @param root Null for the database, which may share a disk with any directory.
  */
-export function makeRoom(node: NodeState, root: RootName | null): boolean {
+export function freeDiskSpace(node: NodeState, root: RootName | null): boolean {
   return freeUnretained(node, root) || evictOlderHalf(node, root);
 }
 
 /** Deletes the spare trees, or else the old trees in their grace period. Returns false if there are none. */
 export function freeUnretained(node: NodeState, root: RootName | null): boolean {
   return (
-    forgetLineages(node, (directory) => isInRoot(directory, root)) ||
-    endGrace(node, ({ directory }) => isInRoot(directory, root))
+    discardLineages(node, (directory) => isInRoot(directory, root)) ||
+    endGracePeriod(node, ({ directory }) => isInRoot(directory, root))
   );
 }
 
 /** Returns the retained versions under `root` that may be evicted, in eviction order. */
-export function evictableVersions(node: NodeState, root: RootName | null): readonly Placed[] {
+export function evictableVersions(node: NodeState, root: RootName | null): readonly RetainedVersionAtPath[] {
   // A rollback that needs space for copies must not evict the version that it is restoring.
-  const isRestored = ({ path, version }: Placed): boolean =>
+  const isRestored = ({ path, version }: RetainedVersionAtPath): boolean =>
     node.downloads.running.get(path)?.pending.image === version.image;
-  return placedIn(node, (each) => isInRoot(each.directory, root) && !isRestored(each));
+  return listRetained(node, (each) => isInRoot(each.directory, root) && !isRestored(each));
 }
 
 /** Evicts the older half of the retained versions under `root`. Returns false if there is nothing to delete. */
 export function evictOlderHalf(node: NodeState, root: RootName | null): boolean {
-  const kept = evictableVersions(node, root);
-  const count = Math.ceil(kept.length / 2);
-  for (const { path, version } of kept.slice(0, count))
-    trace(node, "version_evicted", { path, image: version.image, timestamp: version.timestamp });
-  dropFirst(node, kept, count);
-  return endGrace(node, ({ directory }) => isInRoot(directory, root));
+  const retained = evictableVersions(node, root);
+  const count = Math.ceil(retained.length / 2);
+  for (const { path, version } of retained.slice(0, count))
+    logEvent(node, "version_evicted", { path, image: version.image, timestamp: version.timestamp });
+  dropFirst(node, retained, count);
+  return endGracePeriod(node, ({ directory }) => isInRoot(directory, root));
 }
 
 function isInRoot(directory: DirectoryConfig, root: RootName | null): boolean {
   return root === null || directory.root === root;
 }
 
-type Placed = KeptVersion & { readonly path: VPath };
+type RetainedVersionAtPath = RetainedVersion & { readonly path: VPath };
 
 /** Returns the matching retained versions in eviction order: rolled-back versions first, then the oldest. */
-function placedIn({ history }: NodeState, isMeant: (kept: Placed) => boolean): readonly Placed[] {
+function listRetained(
+  { history }: NodeState,
+  matches: (retained: RetainedVersionAtPath) => boolean,
+): readonly RetainedVersionAtPath[] {
   return [...history.retained]
-    .flatMap(([path, versions]) => versions.map((each): Placed => ({ path, ...each })))
-    .filter(isMeant)
-    .toSorted((a, b) => compareKept(b, a) || compareVPath(a.path, b.path));
+    .flatMap(([path, versions]) => versions.map((each): RetainedVersionAtPath => ({ path, ...each })))
+    .filter(matches)
+    .toSorted((a, b) => compareRetained(b, a) || compareVPath(a.path, b.path));
 }
 
 /** Orders retained versions by priority. The result is negative if `a` should be retained longer than `b`. */
-function compareKept(a: KeptVersion, b: KeptVersion): number {
+function compareRetained(a: RetainedVersion, b: RetainedVersion): number {
   return Number(a.isTakenBack) - Number(b.isTakenBack) || compareVersions(b.version, a.version);
 }
 
-function dropFirst(node: NodeState, kept: readonly Placed[], count: number): void {
-  for (const { path, stage } of kept.slice(0, Math.max(0, count)))
-    dropVersions(node, path, (each) => each.stage === stage);
+function dropFirst(node: NodeState, retained: readonly RetainedVersionAtPath[], count: number): void {
+  for (const { path, stage } of retained.slice(0, Math.max(0, count)))
+    dropRetainedVersions(node, path, (each) => each.stage === stage);
 }
 
-function put(node: NodeState, path: VPath, versions: readonly KeptVersion[]): void {
-  putKept(
+function setSorted(node: NodeState, path: VPath, versions: readonly RetainedVersion[]): void {
+  setRetainedVersions(
     node.history,
     path,
     versions.toSorted((a, b) => compareVersions(b.version, a.version)),
   );
 }
 
-/** Drops a path's retained versions beyond its limit. `present` is the version that is live or about to become live. */
-function limit(
+/** Drops a path's retained versions beyond its limit. `live` is the version that is live or about to become live. */
+function enforcePathLimit(
   node: NodeState,
   path: VPath,
-  present: Pick<Version, "timestamp" | "image" | "first"> | null,
+  live: Pick<Version, "timestamp" | "image" | "first"> | null,
 ): void {
-  const max = versionsMax(node, path, present);
+  const max = versionsMax(node, path, live);
   if (max === 0 && node.now.mono < node.history.enforceLimitsFrom) return;
-  const all = keptAt(node.history, path).toSorted(compareKept);
-  const staying = all.slice(0, max);
-  const lastBack = all.find(({ isTakenBack }) => isTakenBack);
-  const cameAt = (present?.first ?? present)?.timestamp ?? 0;
+  const all = retainedAt(node.history, path).toSorted(compareRetained);
+  const withinLimit = all.slice(0, max);
+  const lastRolledBack = all.find(({ isTakenBack }) => isTakenBack);
+  const deployedAt = (live?.first ?? live)?.timestamp ?? 0;
   // Keep the latest rolled-back version until a newer upload arrives, so that it can be released again.
-  const stays = (each: KeptVersion): boolean =>
-    staying.includes(each) || (each === lastBack && each.version.timestamp > cameAt);
-  dropVersions(node, path, (each) => !stays(each));
+  const shouldRetain = (each: RetainedVersion): boolean =>
+    withinLimit.includes(each) || (each === lastRolledBack && each.version.timestamp > deployedAt);
+  dropRetainedVersions(node, path, (each) => !shouldRetain(each));
 }
 
 /**
  * Returns how many versions to retain. A canary release allows one extra, so that rolling it back loses no older
  * version.
  */
-function versionsMax(node: NodeState, path: VPath, present: Rank | null): number {
+function versionsMax(node: NodeState, path: VPath, live: VersionRank | null): number {
   const { keepVersions } = settingsOf(node.config.settings, keyOf(path));
-  if (keepVersions === 0 || present === null) return keepVersions;
-  return canaryOf(node, path, present) === null ? keepVersions : keepVersions + 1;
+  if (keepVersions === 0 || live === null) return keepVersions;
+  return canaryOf(node, path, live) === null ? keepVersions : keepVersions + 1;
 }

@@ -2,20 +2,20 @@
  * The `/history/PATH/` endpoint: the live and retained versions of a path, newest first. In its JSON, "present" means
  * live, "kept" means retained, and `taken_back` means rolled back.
  */
-import { refusedAt } from "../behind.ts";
+import { newerRejectedVersionAt } from "../behind.ts";
 import { getEntry } from "../catalog/catalog.ts";
-import { rareAt } from "../catalog/rare.ts";
+import { sparseMetadataAt } from "../catalog/rare.ts";
 import type { Version } from "../catalog/version.ts";
 import { settingsOf } from "../config.ts";
 import { keyOf, levelOf, parseImageId, parseVPath, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
-import { hasFailed } from "../hooks/owed.ts";
+import { hasAfterHookFailed } from "../hooks/owed.ts";
 import { percentDecode } from "../page.ts";
 import { parseRfc3339, rfc3339 } from "../rfc3339.ts";
 import { uploadPayload } from "../signature/payload.ts";
 import { toBase64 } from "../text.ts";
 import type { Signing } from "../wire/signed-state.ts";
-import { keptAt } from "./state.ts";
+import { retainedAt } from "./state.ts";
 
 export type HistoryPage = {
   readonly path: VPath;
@@ -40,22 +40,22 @@ type SignatureRow = { readonly timestamp: string; readonly signature: string };
 
 /** Returns the version history of a path, or null if the path is not in a served directory. */
 export function historyPage(node: NodeState, text: string): HistoryPage | null {
-  const named = text.replace(/\/$/, "");
+  const trimmed = text.replace(/\/$/, "");
   // Try the path both as given and decoded: clients percent-encode special characters, but a name may also contain a
   // literal `%`.
-  const paths = [named, percentDecode(named)].flatMap((each) => parseVPath(each) ?? []);
+  const paths = [trimmed, percentDecode(trimmed)].flatMap((each) => parseVPath(each) ?? []);
   const path = paths.find((each) => isKnown(node, each)) ?? paths.at(-1);
   const directory = node.config.directories.find(({ key }) => path !== undefined && key === keyOf(path));
   if (path === undefined || directory?.numLevels !== levelOf(path)) return null;
   const { committed } = getEntry(node.catalog, path);
-  const refused = refusedAt(node, path);
-  const isHere = committed !== null && !rareAt(node.catalog.sparse, path).isMissing;
+  const refused = newerRejectedVersionAt(node, path);
+  const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
   return {
     path,
     keep_versions: settingsOf(node.config.settings, directory.key).keepVersions,
     versions: [
-      ...(isHere ? [rowOf(committed, "present", false, hasFailed(node, path, committed))] : []),
-      ...keptAt(node.history, path).map((each) =>
+      ...(isOnDisk ? [rowOf(committed, "present", false, hasAfterHookFailed(node, path, committed))] : []),
+      ...retainedAt(node.history, path).map((each) =>
         rowOf(each.version, "kept", each.isTakenBack, each.hasFailed === true),
       ),
     ],
@@ -65,7 +65,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
 
 function isKnown(node: NodeState, path: VPath): boolean {
   const hasImage = getEntry(node.catalog, path).committed !== null;
-  return hasImage || keptAt(node.history, path).length > 0 || refusedAt(node, path) !== null;
+  return hasImage || retainedAt(node.history, path).length > 0 || newerRejectedVersionAt(node, path) !== null;
 }
 
 /** Reconstructs the payload that a version's signatures cover, from its row in the history. */

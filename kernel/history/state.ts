@@ -5,7 +5,7 @@ import type { ImageId, MonoMs, Now, VPath } from "../ids.ts";
 
 export type HistoryState = {
   /** Retained versions of each path, newest first. Paths without retained versions have no entry. */
-  readonly retained: Map<VPath, readonly KeptVersion[]>;
+  readonly retained: Map<VPath, readonly RetainedVersion[]>;
   /** Number of paths that retain each image. Index garbage collection must keep these images' indexes. */
   readonly uses: Map<ImageId, number>;
   /** A lowered `keep-versions` takes effect only after this time, since the settings file may be missing briefly. */
@@ -21,13 +21,13 @@ type ReclaimEstimate = {
   bytes: number | null;
 };
 
-const LOWER_MS = 60_000;
+const LIMIT_DECREASE_DELAY_MS = 60_000;
 
-export function versionsWait({ history }: { readonly history: HistoryState }, now: Now): void {
-  history.enforceLimitsFrom = (now.mono + LOWER_MS) as MonoMs;
+export function delayVersionLimits({ history }: { readonly history: HistoryState }, now: Now): void {
+  history.enforceLimitsFrom = (now.mono + LIMIT_DECREASE_DELAY_MS) as MonoMs;
 }
 
-export type KeptVersion = {
+export type RetainedVersion = {
   readonly version: Version;
   readonly directory: DirectoryConfig;
   /** The stage name under which the retained tree is stored. */
@@ -41,32 +41,36 @@ export type KeptVersion = {
   readonly hasFailed?: true;
 };
 
-export type HistoryWaiting =
+export type HistoryOperation =
   | { readonly kind: "keep_version"; readonly path: VPath; readonly stage: string }
   | { readonly kind: "count_reclaimable"; readonly estimate: ReclaimEstimate }
   | { readonly kind: "forget_version" };
 
-export function createHistory(): HistoryState {
+export function createHistoryState(): HistoryState {
   return { retained: new Map(), uses: new Map(), enforceLimitsFrom: 0 as MonoMs, estimates: new Map() };
 }
 
-export function keptAt({ retained: kept }: HistoryState, path: VPath): readonly KeptVersion[] {
-  return kept.get(path) ?? [];
+export function retainedAt({ retained }: HistoryState, path: VPath): readonly RetainedVersion[] {
+  return retained.get(path) ?? [];
 }
 
-export function isKept(state: HistoryState, path: VPath, stage: string): boolean {
-  return keptAt(state, path).some((each) => each.stage === stage);
+export function isRetainedStage(state: HistoryState, path: VPath, stage: string): boolean {
+  return retainedAt(state, path).some((each) => each.stage === stage);
 }
 
-export function putKept(state: HistoryState, path: VPath, versions: readonly KeptVersion[]): void {
-  for (const { version } of keptAt(state, path)) count(state, version.image, -1);
-  for (const { version } of versions) count(state, version.image, 1);
+export function setRetainedVersions(
+  state: HistoryState,
+  path: VPath,
+  versions: readonly RetainedVersion[],
+): void {
+  for (const { version } of retainedAt(state, path)) adjustUseCount(state, version.image, -1);
+  for (const { version } of versions) adjustUseCount(state, version.image, 1);
   if (versions.length === 0) state.retained.delete(path);
   else state.retained.set(path, versions);
 }
 
-function count({ uses }: HistoryState, image: ImageId, by: number): void {
-  const left = (uses.get(image) ?? 0) + by;
-  if (left === 0) uses.delete(image);
-  else uses.set(image, left);
+function adjustUseCount({ uses }: HistoryState, image: ImageId, delta: number): void {
+  const remaining = (uses.get(image) ?? 0) + delta;
+  if (remaining === 0) uses.delete(image);
+  else uses.set(image, remaining);
 }

@@ -4,85 +4,92 @@
  *   download complete -> hook runs -> commit
  *                                 \-> rejection persisted -> download aborted
  */
-import { mayTake } from "../canary/plans.ts";
+import { canaryAllowsCommit } from "../canary/plans.ts";
 import { getEntry } from "../catalog/catalog.ts";
-import { fetchOuts, fetchView } from "../downloads/downloads.ts";
-import { letGo } from "../fetch/download.ts";
+import { applyDownloadActions, schedulerView } from "../downloads/downloads.ts";
+import { commitHeldDownload } from "../fetch/download.ts";
 import type { Download } from "../fetch/state.ts";
-import { CHECK_FAILED, CHECK_REFUSED, type HookEnd, NO_REPORT } from "../hook-report.ts";
-import { happened } from "../node/facts.ts";
-import { type NodeState, trace } from "../node/state.ts";
-import { problem } from "../problems/state.ts";
-import { NO_MARK } from "../wire/hook-file.ts";
-import type { Handler } from "./handler.ts";
-import { findWritten, isRefused, keepReport, putMark, refusalOf, remember } from "./owed.ts";
-import type { Due } from "./state.ts";
-import { tellRefusals } from "./telling.ts";
-import { refusedSentence, wordsOf } from "./trouble.ts";
+import { CHECK_FAILED, CHECK_REFUSED, type HookOutcome, EMPTY_HOOK_REPORT } from "../hook-report.ts";
+import { emitDomainEvent } from "../node/facts.ts";
+import { type NodeState, logEvent } from "../node/state.ts";
+import { setProblem } from "../problems/state.ts";
+import { EMPTY_HOOK_STATE } from "../wire/hook-file.ts";
+import type { HookHandler } from "./handler.ts";
+import {
+  scanForModifications,
+  isRejectedByCheck,
+  storeHookReport,
+  persistHookState,
+  checkRejectionReason,
+  cacheHookState,
+} from "./owed.ts";
+import type { HookJob } from "./state.ts";
+import { gossipRejections } from "./telling.ts";
+import { checkRejectedMessage, describeHookOutcome } from "./trouble.ts";
 
-export const CHECK: Handler<"check"> = {
-  targetOf(node, due) {
-    const image = downloadOf(node, due)?.pending.image;
-    const old = getEntry(node.catalog, due.path).committed?.image ?? null;
-    return image === undefined ? null : { image, old, stage: due.stage };
+export const CHECK_HOOK_HANDLER: HookHandler<"check"> = {
+  targetOf(node, job) {
+    const image = downloadAwaitingCheck(node, job)?.pending.image;
+    const old = getEntry(node.catalog, job.path).committed?.image ?? null;
+    return image === undefined ? null : { image, old, stage: job.stage };
   },
   /** In a canary release, the `check` hook waits until the servers in earlier steps have succeeded. */
-  mustWait(node, due) {
-    const download = downloadOf(node, due);
-    return download !== null && !mayTake(node, due.path, download.pending);
+  mustWait(node, job) {
+    const download = downloadAwaitingCheck(node, job);
+    return download !== null && !canaryAllowsCommit(node, job.path, download.pending);
   },
-  tryResolve(node, due) {
-    const download = downloadOf(node, due);
-    if (download === null || !isRefused(node, due.path, download.pending)) return false;
-    giveUp(node, download, CHECK_REFUSED);
+  tryResolve(node, job) {
+    const download = downloadAwaitingCheck(node, job);
+    if (download === null || !isRejectedByCheck(node, job.path, download.pending)) return false;
+    abortCheckedDownload(node, download, CHECK_REFUSED);
     return true;
   },
-  onStart(node, due) {
-    const download = downloadOf(node, due);
+  onStart(node, job) {
+    const download = downloadAwaitingCheck(node, job);
     if (download?.phase.kind === "held") download.phase = { ...download.phase, isTouched: true };
   },
-  onFinish(node, due, end) {
-    const download = downloadOf(node, due);
+  onFinish(node, job, outcome) {
+    const download = downloadAwaitingCheck(node, job);
     if (download === null) return;
-    if (end === null) goOn(node, download);
-    else findWritten(node, download, end); // `written.ts` then calls `checkEnded`
+    if (outcome === null) proceedToCommit(node, download);
+    else scanForModifications(node, download, outcome); // `written.ts` then calls `finishCheckHook`
   },
 };
 
 /** Returns the download that is waiting for this `check` hook, or null if it has ended. */
-export function downloadOf(
+export function downloadAwaitingCheck(
   { downloads }: NodeState,
-  { path, stage }: Omit<Due<"check">, "kind">,
+  { path, stage }: Omit<HookJob<"check">, "kind">,
 ): Download | null {
   const download = downloads.running.get(path);
   return download?.phase.kind === "held" && download.pending.stage === stage ? download : null;
 }
 
-export function checkEnded(node: NodeState, download: Download, end: HookEnd): void {
-  const { path, pending: promised, directory } = download;
-  const { timestamp, image, stage } = promised;
-  const { kind, how, output } = end;
+export function finishCheckHook(node: NodeState, download: Download, outcome: HookOutcome): void {
+  const { path, pending, directory } = download;
+  const { timestamp, image, stage } = pending;
+  const { kind, how, output } = outcome;
   if (kind === "ok") {
-    keepReport(node, path, promised, { ...NO_REPORT, check: "passed" });
-    return goOn(node, download);
+    storeHookReport(node, path, pending, { ...EMPTY_HOOK_REPORT, check: "passed" });
+    return proceedToCommit(node, download);
   }
-  const reason = kind === "failed" ? CHECK_FAILED : refusalOf(download);
-  keepReport(node, path, promised, { ...NO_REPORT, check: "refused", how, output }, reason);
-  trace(node, "hook_failed", { hook: "check", path, image, how, output });
-  const refused = { timestamp, image, why: wordsOf(end) };
-  problem(node, `hooks of ${path}`, refusedSentence(refused));
+  const reason = kind === "failed" ? CHECK_FAILED : checkRejectionReason(download);
+  storeHookReport(node, path, pending, { ...EMPTY_HOOK_REPORT, check: "refused", how, output }, reason);
+  logEvent(node, "hook_failed", { hook: "check", path, image, how, output });
+  const refused = { timestamp, image, why: describeHookOutcome(outcome) };
+  setProblem(node, `hooks of ${path}`, checkRejectedMessage(refused));
   // The hook did not run to completion. That may be transient, so the version is retried when a peer offers it again.
-  if (kind === "failed") return giveUp(node, download, reason);
-  const mark = { ...(node.hooks.persisted.get(path) ?? NO_MARK), refused };
-  remember(node, path, mark);
-  putMark(node, { path, image, stage }, mark, directory);
+  if (kind === "failed") return abortCheckedDownload(node, download, reason);
+  const hookState = { ...(node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE), refused };
+  cacheHookState(node, path, hookState);
+  persistHookState(node, { path, image, stage }, hookState, directory);
 }
 
-function goOn(node: NodeState, download: Download): void {
-  fetchOuts(node, letGo(download, fetchView(node)));
+function proceedToCommit(node: NodeState, download: Download): void {
+  applyDownloadActions(node, commitHeldDownload(download, schedulerView(node)));
 }
 
-export function giveUp(node: NodeState, download: Download, reason: string): void {
-  happened<"given_up">(node, { kind: "given_up", download, reason });
-  tellRefusals(node, download.path);
+export function abortCheckedDownload(node: NodeState, download: Download, reason: string): void {
+  emitDomainEvent<"given_up">(node, { kind: "given_up", download, reason });
+  gossipRejections(node, download.path);
 }

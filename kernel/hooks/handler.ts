@@ -1,22 +1,22 @@
 /** The interface between the hook queue (`running.ts`) and each kind of hook, which implements it in its own file. */
 import type { HookRun } from "../effect.ts";
 import type { HookEvent } from "../hook-events.ts";
-import type { HookEnd } from "../hook-report.ts";
+import type { HookOutcome } from "../hook-report.ts";
 import type { NodeState } from "../node/state.ts";
-import type { Due } from "./state.ts";
+import type { HookJob } from "./state.ts";
 
-export type Handler<Event extends HookEvent> = {
+export type HookHandler<Event extends HookEvent> = {
   /** Returns the tree to run the hook on, or null if the hook is no longer needed. */
-  targetOf(node: NodeState, due: Due<Event>): Pick<HookRun, "image" | "old" | "stage"> | null;
+  targetOf(node: NodeState, job: HookJob<Event>): Pick<HookRun, "image" | "old" | "stage"> | null;
   /** Returns true if the hook must stay in the queue for now. */
-  mustWait?(node: NodeState, due: Due<Event>): boolean;
+  mustWait?(node: NodeState, job: HookJob<Event>): boolean;
   /**
    * Called before the hook runs. Returns true if the result was already known and has been applied, so the hook is
    * skipped.
    */
-  tryResolve?(node: NodeState, due: Due<Event>): boolean;
+  tryResolve?(node: NodeState, job: HookJob<Event>): boolean;
   /** Called just before the hook's process starts. */
-  onStart?(node: NodeState, due: Due<Event>): void;
-  /** Called when the hook has finished. `end` is null if the directory has no such hook configured. */
-  onFinish(node: NodeState, due: Due<Event>, end: HookEnd | null): void;
+  onStart?(node: NodeState, job: HookJob<Event>): void;
+  /** Called when the hook has finished. `outcome` is null if the directory has no such hook configured. */
+  onFinish(node: NodeState, job: HookJob<Event>, outcome: HookOutcome | null): void;
 };

@@ -7,16 +7,16 @@
  */
 import { canaryOf } from "../canary/plans.ts";
 import { getEntry } from "../catalog/catalog.ts";
-import { compareVersions, type Rank } from "../catalog/version.ts";
+import { compareVersions, type VersionRank } from "../catalog/version.ts";
 import { type DirectoryConfig, type DirectorySettings, directoryAt, settingsOf } from "../config.ts";
-import { commitOf, type Download, placeOf } from "../fetch/state.ts";
+import { commitStatusOf, type Download, downloadLocationOf } from "../fetch/state.ts";
 import { HOOK_EVENTS } from "../hook-events.ts";
 import { type ImageId, keyOf, type VPath } from "../ids.ts";
-import { type NodeState, type Waiting, disk } from "../node/state.ts";
-import { type HookMark, NO_MARK, saysNothing } from "../wire/hook-file.ts";
-import { CHECK_CHANGED, CHECK_REFUSED, type HookEnd, type HookReport } from "../hook-report.ts";
+import { type NodeState, type PendingOperation, requestDisk } from "../node/state.ts";
+import { type PersistedHookState, EMPTY_HOOK_STATE, isEmptyHookState } from "../wire/hook-file.ts";
+import { CHECK_CHANGED, CHECK_REFUSED, type HookOutcome, type HookReport } from "../hook-report.ts";
 
-export function hooksAt({ config }: Pick<NodeState, "config">, path: VPath): DirectorySettings {
+export function hookSettingsAt({ config }: Pick<NodeState, "config">, path: VPath): DirectorySettings {
   return settingsOf(config.settings, keyOf(path));
 }
 
@@ -24,30 +24,30 @@ export function hooksAt({ config }: Pick<NodeState, "config">, path: VPath): Dir
  * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook, in case
  * the commit fails.
  */
-export function markFor(node: NodeState, { path, pending: promised }: Download): HookMark | null {
-  const before = node.hooks.persisted.get(path) ?? NO_MARK;
+export function hookStateForCommit(node: NodeState, { path, pending }: Download): PersistedHookState | null {
+  const before = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
   const { committed } = getEntry(node.catalog, path);
-  const { timestamp, image } = promised;
-  const stays = before.owed.filter((each) => isSame(committed, each));
+  const { timestamp, image } = pending;
+  const stillPending = before.owed.filter((each) => isSameOrResigned(committed, each));
   const isNew = committed?.image !== image; // a repair of the same image does not rerun the hook
-  const isOwing = isNew && hooksAt(node, path).after !== null;
+  const needsHook = isNew && hookSettingsAt(node, path).after !== null;
   // A version whose hook has not started is skipped, so the next hook's list of changed files must include its changes
   // too.
-  const skipped = stays.find((each) => !hasBegun(node, path, each));
+  const skipped = stillPending.find((each) => !hasStarted(node, path, each));
   // On a rollback, diff against the skipped version, which applications have seen. Otherwise the list of changes would
   // be empty.
   const old = skipped === undefined || skipped.old === image ? (committed?.image ?? null) : skipped.old;
-  const owed = isOwing ? [...stays, { timestamp, image, old }] : stays;
+  const pendingHooks = needsHook ? [...stillPending, { timestamp, image, old }] : stillPending;
   // Keep the rejection on record if the incoming version is older than the rejected one.
-  const isOlder = before.refused !== null && compareVersions(promised, before.refused) < 0;
+  const isOlder = before.refused !== null && compareVersions(pending, before.refused) < 0;
   const refused = isOlder ? before.refused : null;
-  const mark = { owed, refused, failed: isNew ? null : before.failed };
-  return saysNothing(mark) && saysNothing(before) ? null : mark;
+  const hookState = { owed: pendingHooks, refused, failed: isNew ? null : before.failed };
+  return isEmptyHookState(hookState) && isEmptyHookState(before) ? null : hookState;
 }
 
-function hasBegun({ hooks }: NodeState, path: VPath, owed: Rank): boolean {
+function hasStarted({ hooks }: NodeState, path: VPath, pendingHook: VersionRank): boolean {
   const running = hooks.running.get(path);
-  return running?.job.kind === "after" && running.op !== null && isSame(running.job, owed);
+  return running?.job.kind === "after" && running.op !== null && isSameOrResigned(running.job, pendingHook);
 }
 
 export function hasHooks(node: NodeState, key: string): boolean {
@@ -59,7 +59,7 @@ export function hasHooks(node: NodeState, key: string): boolean {
  * Returns true if the path's hook state has been read from the disk, or is not needed because the directory has no
  * hooks.
  */
-export function areMarksKnown(node: NodeState, path: VPath): boolean {
+export function isHookStateLoaded(node: NodeState, path: VPath): boolean {
   return !hasHooks(node, keyOf(path)) || node.hooks.loadStatus.get(keyOf(path)) === "known";
 }
 
@@ -67,86 +67,91 @@ export function areMarksKnown(node: NodeState, path: VPath): boolean {
  * Returns true if a complete tree must wait for a `check` hook or a canary step. An image that is already live is
  * exempt.
  */
-export function isChecked(node: NodeState, { path, pending: promised }: Download): boolean {
+export function mustHoldBeforeCommit(node: NodeState, { path, pending }: Download): boolean {
   const { committed } = getEntry(node.catalog, path);
-  if (committed?.image === promised.image) return false;
+  if (committed?.image === pending.image) return false;
   // Wait until the stored hook state has been read, because this version's commit would overwrite it.
-  if (!areMarksKnown(node, path)) return true;
-  return hooksAt(node, path).check !== null || canaryOf(node, path, promised) !== null;
+  if (!isHookStateLoaded(node, path)) return true;
+  return hookSettingsAt(node, path).check !== null || canaryOf(node, path, pending) !== null;
 }
 
 /** Queues the `check` hook for a download whose tree is complete. */
-export function checkDue({ hooks }: NodeState, { path, pending: promised }: Download): void {
-  hooks.queue.push({ kind: "check", path, stage: promised.stage });
+export function queueCheckHook({ hooks }: NodeState, { path, pending }: Download): void {
+  hooks.queue.push({ kind: "check", path, stage: pending.stage });
 }
 
 /** Queues the `after` hook for a newly committed version. Must be called before the catalog is updated. */
-export function afterDue(node: NodeState, download: Download): void {
+export function queueAfterHook(node: NodeState, download: Download): void {
   const { hooks } = node;
-  const { path, pending: promised } = download;
-  const mark = markFor(node, download);
-  if (mark === null) return;
-  remember(node, path, mark);
+  const { path, pending } = download;
+  const hookState = hookStateForCommit(node, download);
+  if (hookState === null) return;
+  cacheHookState(node, path, hookState);
   // Drop the queued hooks of replaced versions. If one is restored later, its hook needs a different previous version.
   for (const each of hooks.queue.splice(0))
-    if (each.kind !== "after" || each.path !== path || each.image === promised.image) hooks.queue.push(each);
-  const owed = mark.owed.find((each) => isSame(promised, each));
-  if (owed !== undefined) hooks.queue.push({ kind: "after", path, ...owed });
+    if (each.kind !== "after" || each.path !== path || each.image === pending.image) hooks.queue.push(each);
+  const pendingHook = hookState.owed.find((each) => isSameOrResigned(pending, each));
+  if (pendingHook !== undefined) hooks.queue.push({ kind: "after", path, ...pendingHook });
 }
 
-/** Persists a path's hook state. `about.stage` names the download that `check` rejected, and is null for `after`. */
-export function putMark(
+/** Persists a path's hook state. `target.stage` names the download that `check` rejected, and is null for `after`. */
+export function persistHookState(
   node: NodeState,
-  about: Omit<Extract<Waiting, { kind: "hook_marked" }>, "kind">,
-  mark: HookMark,
+  target: Omit<Extract<PendingOperation, { kind: "hook_marked" }>, "kind">,
+  hookState: PersistedHookState,
   { root }: DirectoryConfig,
 ): void {
-  const place = { path: about.path, root };
+  const location = { path: target.path, root };
   // A running commit has already issued its own hook state. This write replaces it, so it must keep the new version's
   // pending hook.
-  const download = node.downloads.running.get(about.path);
-  const next = download === undefined || commitOf(download) === null ? null : markFor(node, download);
-  const written = { ...mark, owed: next?.owed ?? mark.owed };
-  disk(node, { kind: "hook_marked", ...about }, { kind: "put_mark", place, mark: written });
+  const download = node.downloads.running.get(target.path);
+  const next =
+    download === undefined || commitStatusOf(download) === null ? null : hookStateForCommit(node, download);
+  const written = { ...hookState, owed: next?.owed ?? hookState.owed };
+  requestDisk(node, { kind: "hook_marked", ...target }, { kind: "put_mark", place: location, mark: written });
 }
 
 /** Reruns a failed `after` hook when its version is re-signed, since the cause may have been fixed. */
-export function afterAgain(node: NodeState, path: VPath, { timestamp, image }: Rank): void {
-  const mark = node.hooks.persisted.get(path) ?? NO_MARK;
-  const { failed } = mark;
+export function retryAfterHook(node: NodeState, path: VPath, { timestamp, image }: VersionRank): void {
+  const hookState = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
+  const { failed } = hookState;
   const directory = directoryAt(node.config, path);
   if (failed?.image !== image || failed.timestamp >= timestamp || directory === undefined) return;
-  if (hooksAt(node, path).after === null) return;
-  const owed = { timestamp, image, old: null };
-  const next = { ...mark, owed: [...mark.owed, owed], failed: null };
-  remember(node, path, next);
-  putMark(node, { path, image, stage: null }, next, directory);
-  node.hooks.queue.push({ kind: "after", path, ...owed });
+  if (hookSettingsAt(node, path).after === null) return;
+  const pendingHook = { timestamp, image, old: null };
+  const next = { ...hookState, owed: [...hookState.owed, pendingHook], failed: null };
+  cacheHookState(node, path, next);
+  persistHookState(node, { path, image, stage: null }, next, directory);
+  node.hooks.queue.push({ kind: "after", path, ...pendingHook });
 }
 
-export function remember({ hooks }: NodeState, path: VPath, mark: HookMark): void {
-  if (saysNothing(mark)) hooks.persisted.delete(path);
-  else hooks.persisted.set(path, mark);
+export function cacheHookState({ hooks }: NodeState, path: VPath, hookState: PersistedHookState): void {
+  if (isEmptyHookState(hookState)) hooks.persisted.delete(path);
+  else hooks.persisted.set(path, hookState);
 }
 
 /**
  * Returns true if the image's `after` hook is, or may be, still pending. Until it finishes, the image is not reported
  * as complete.
  */
-export function isOwing(node: NodeState, path: VPath, image: ImageId): boolean {
+export function hasPendingHook(node: NodeState, path: VPath, image: ImageId): boolean {
   const { hooks } = node;
-  if (hooksAt(node, path).after !== null && !areMarksKnown(node, path)) return true;
+  if (hookSettingsAt(node, path).after !== null && !isHookStateLoaded(node, path)) return true;
   return hooks.persisted.get(path)?.owed.some((each) => each.image === image) === true;
 }
 
 /** Returns true if this server's `check` hook rejected the version. A newer signature makes it a different version. */
-export function isRefused({ hooks }: NodeState, path: VPath, { image, timestamp }: Rank): boolean {
+export function isRejectedByCheck(
+  { hooks }: NodeState,
+  path: VPath,
+  { image, timestamp }: VersionRank,
+): boolean {
   const refused = hooks.persisted.get(path)?.refused ?? null;
   return refused !== null && refused.image === image && timestamp <= refused.timestamp;
 }
 
 /** Returns true if the `after` hook failed for this version, including before a restart. */
-export function hasFailed({ hooks }: NodeState, path: VPath, { image }: Rank): boolean {
+export function hasAfterHookFailed({ hooks }: NodeState, path: VPath, { image }: VersionRank): boolean {
   return hooks.persisted.get(path)?.failed?.image === image;
 }
 
@@ -156,26 +161,26 @@ export function hasFailed({ hooks }: NodeState, path: VPath, { image }: Rank): b
  */
 const REPORTS_MAX = 3;
 
-export function keepReport(
+export function storeHookReport(
   { hooks }: NodeState,
   path: VPath,
-  { timestamp, image }: Rank,
+  { timestamp, image }: VersionRank,
   report: HookReport,
-  trouble: string | null = null,
+  rejectionReason: string | null = null,
 ): void {
   const others = (hooks.reports.get(path) ?? []).filter((each) => each.image !== image);
-  hooks.reports.set(path, [{ timestamp, image, report, rejectionReason: trouble }, ...others].slice(0, REPORTS_MAX));
+  hooks.reports.set(path, [{ timestamp, image, report, rejectionReason }, ...others].slice(0, REPORTS_MAX));
 }
 
 /** Returns the hook results for an image, or null if no hook on this server has run for it. */
-export function reportOf({ hooks }: NodeState, path: VPath, image: ImageId): HookReport | null {
+export function hookReportOf({ hooks }: NodeState, path: VPath, image: ImageId): HookReport | null {
   return hooks.reports.get(path)?.find((each) => each.image === image)?.report ?? null;
 }
 
 /** Discards the hook report of a removed image, since no client waits for it. Reports of rejected versions are kept. */
-export function forgetReport(
+export function discardHookReport(
   { hooks }: NodeState,
-  { path, version }: { readonly path: VPath; readonly version: Rank },
+  { path, version }: { readonly path: VPath; readonly version: VersionRank },
 ): void {
   const others = (hooks.reports.get(path) ?? []).filter(({ image }) => image !== version.image);
   if (others.length === 0) hooks.reports.delete(path);
@@ -185,24 +190,24 @@ export function forgetReport(
 /**
  * Kills the running `check` hook of a download that ended without a commit. Must be called before its tree is deleted.
  */
-export function endCheck(node: NodeState, download: Download): void {
+export function cancelCheckHook(node: NodeState, download: Download): void {
   const running = node.hooks.running.get(download.path);
   if (running?.job.kind !== "check" || running.op === null) return;
   node.effects.push({ kind: "end_hook", op: running.op });
-  findWritten(node, download, null);
+  scanForModifications(node, download, null);
 }
 
 /** Starts a scan for files that the `check` hook modified. Called however the hook ended. */
-export function findWritten(node: NodeState, download: Download, end: HookEnd | null): void {
+export function scanForModifications(node: NodeState, download: Download, outcome: HookOutcome | null): void {
   if (download.phase.kind !== "held") return;
   const { since } = download.phase;
   const { image, stage } = download.pending;
-  const request = { kind: "find_written", place: placeOf(download), image, stage, since } as const;
-  disk(node, { kind: "hook_written", download, since, end }, request);
+  const request = { kind: "find_written", place: downloadLocationOf(download), image, stage, since } as const;
+  requestDisk(node, { kind: "hook_written", download, since, end: outcome }, request);
 }
 
 /** Returns the reason code for aborting a download that the `check` hook rejected or modified. */
-export function refusalOf({ phase }: Download): string {
+export function checkRejectionReason({ phase }: Download): string {
   return phase.kind === "held" && phase.isTouched ? CHECK_CHANGED : CHECK_REFUSED;
 }
 
@@ -210,20 +215,22 @@ export function refusalOf({ phase }: Download): string {
  * Cancels the hooks of a directory that is no longer served. Pending hooks stay on the disk, and run when it is served
  * again.
  */
-export function forgetHooks({ hooks, effects: out }: NodeState, key: string): void {
-  const isOfKey = (path: VPath): boolean => keyOf(path) === key;
+export function cancelDirectoryHooks({ hooks, effects }: NodeState, key: string): void {
+  const isInDirectory = (path: VPath): boolean => keyOf(path) === key;
   for (const running of hooks.running.values()) {
-    if (!isOfKey(running.job.path)) continue;
+    if (!isInDirectory(running.job.path)) continue;
     running.isCancelled = true;
-    if (running.op !== null) out.push({ kind: "end_hook", op: running.op });
+    if (running.op !== null) effects.push({ kind: "end_hook", op: running.op });
   }
-  for (const each of hooks.queue.splice(0)) if (!isOfKey(each.path)) hooks.queue.push(each);
+  for (const each of hooks.queue.splice(0)) if (!isInDirectory(each.path)) hooks.queue.push(each);
   for (const paths of [hooks.persisted, hooks.reports])
-    for (const path of paths.keys()) if (isOfKey(path)) paths.delete(path);
+    for (const path of paths.keys()) if (isInDirectory(path)) paths.delete(path);
   hooks.loadStatus.delete(key);
 }
 
 /** Returns true if `version` is the given version, or the same image re-signed with a later timestamp. */
-export function isSame(version: Rank | null, owed: Rank): boolean {
-  return version !== null && version.image === owed.image && compareVersions(version, owed) >= 0;
+export function isSameOrResigned(version: VersionRank | null, pendingHook: VersionRank): boolean {
+  return (
+    version !== null && version.image === pendingHook.image && compareVersions(version, pendingHook) >= 0
+  );
 }

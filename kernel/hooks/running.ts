@@ -10,80 +10,85 @@ import { getEntry } from "../catalog/catalog.ts";
 import { directoryAt } from "../config.ts";
 import type { HookRun } from "../effect.ts";
 import type { HookEvent } from "../hook-events.ts";
-import { type HookEnd, NO_REPORT } from "../hook-report.ts";
+import { type HookOutcome, EMPTY_HOOK_REPORT } from "../hook-report.ts";
 import { compareVPath, keyOf, type OpId } from "../ids.ts";
-import { type NodeState, type Waiting, disk, trace } from "../node/state.ts";
-import { operation } from "../operations.ts";
-import { problem } from "../problems/state.ts";
+import { type NodeState, type PendingOperation, requestDisk, logEvent } from "../node/state.ts";
+import { registerOperation } from "../operations.ts";
+import { setProblem } from "../problems/state.ts";
 import type { DiskResult } from "../storage/request.ts";
-import { AFTER, tellEnd } from "./after.ts";
-import { CHECK, downloadOf, giveUp } from "./check.ts";
-import type { Handler } from "./handler.ts";
+import { AFTER_HOOK_HANDLER, reportHooksIfLive } from "./after.ts";
+import { CHECK_HOOK_HANDLER, downloadAwaitingCheck, abortCheckedDownload } from "./check.ts";
+import type { HookHandler } from "./handler.ts";
 import {
-  areMarksKnown,
+  isHookStateLoaded,
   hasHooks,
-  hooksAt,
-  isOwing,
-  isSame,
-  keepReport,
-  refusalOf,
-  remember,
+  hookSettingsAt,
+  hasPendingHook,
+  isSameOrResigned,
+  storeHookReport,
+  checkRejectionReason,
+  cacheHookState,
 } from "./owed.ts";
-import type { Due } from "./state.ts";
-import { tellHooks } from "./telling.ts";
-import { tellTrouble } from "./trouble.ts";
+import type { HookJob } from "./state.ts";
+import { announceHookResults } from "./telling.ts";
+import { updateHookProblem } from "./trouble.ts";
 
-const HANDLERS: { readonly [Event in HookEvent]: Handler<Event> } = { check: CHECK, after: AFTER };
+const HANDLERS: { readonly [Event in HookEvent]: HookHandler<Event> } = {
+  check: CHECK_HOOK_HANDLER,
+  after: AFTER_HOOK_HANDLER,
+};
 
 /** Maximum number of concurrent hooks. Each may occupy a CPU core, and some servers have few. */
-const AT_ONCE_MAX = 4;
+const CONCURRENT_HOOKS_MAX = 4;
 
 /** Loads the persisted hook state of directories for which it is not yet known. Called once per gossip round. */
-export function readMarks(node: NodeState): void {
+export function loadHookStates(node: NodeState): void {
   for (const { key } of node.config.directories) {
     if (!hasHooks(node, key) || node.hooks.loadStatus.has(key)) continue;
     node.hooks.loadStatus.set(key, "asked");
-    disk(node, { kind: "hook_marks", key }, { kind: "read_marks", key });
+    requestDisk(node, { kind: "hook_marks", key }, { kind: "read_marks", key });
   }
 }
 
-export function marksRead(
+export function handleHookStatesLoaded(
   node: NodeState,
-  { key }: Extract<Waiting, { kind: "hook_marks" }>,
+  { key }: Extract<PendingOperation, { kind: "hook_marks" }>,
   result: DiskResult,
 ): void {
   if (!node.hooks.loadStatus.has(key)) return; // the directory is no longer served
-  const about = `hooks of /${key}` as const;
+  const subject = `hooks of /${key}` as const;
   if (!result.ok || result.value.kind !== "marks") {
     node.hooks.loadStatus.delete(key); // retry in the next gossip round
-    const why = result.ok ? "" : `: ${result.detail}`;
-    return problem(
+    const detail = result.ok ? "" : `: ${result.detail}`;
+    return setProblem(
       node,
-      about,
-      `cannot read the hook results from the database, so new versions are on hold${why}`,
+      subject,
+      `cannot read the hook results from the database, so new versions are on hold${detail}`,
     );
   }
-  problem(node, about, null);
+  setProblem(node, subject, null);
   node.hooks.loadStatus.set(key, "known");
-  for (const { path, mark } of result.value.marks) {
+  for (const { path, mark: hookState } of result.value.marks) {
     if (node.hooks.persisted.has(path)) continue; // newer state was written since the read
-    remember(node, path, mark);
-    tellTrouble(node, path);
-    const { failed } = mark;
-    const report = { ...NO_REPORT, after: "failed", how: failed?.why ?? "" } as const;
-    if (failed !== null) keepReport(node, path, failed, report); // for clients that upload the version again
-    const owed = mark.owed.find((each) => isSame(getEntry(node.catalog, path).committed, each));
-    if (owed !== undefined) node.hooks.queue.push({ kind: "after", path, ...owed });
+    cacheHookState(node, path, hookState);
+    updateHookProblem(node, path);
+    const { failed } = hookState;
+    const report = { ...EMPTY_HOOK_REPORT, after: "failed", how: failed?.why ?? "" } as const;
+    if (failed !== null) storeHookReport(node, path, failed, report); // for clients that upload the version again
+    const pendingHook = hookState.owed.find((each) =>
+      isSameOrResigned(getEntry(node.catalog, path).committed, each),
+    );
+    if (pendingHook !== undefined) node.hooks.queue.push({ kind: "after", path, ...pendingHook });
   }
-  tellWaiting(node, key);
+  sendWithheldReceipts(node, key);
 }
 
 /** Sends the receipts that were withheld from clients while the directory's hook state was loading. */
-function tellWaiting(node: NodeState, key: string): void {
+function sendWithheldReceipts(node: NodeState, key: string): void {
   for (const path of [...node.receipts.paths.keys()].toSorted(compareVPath)) {
     const { committed } = getEntry(node.catalog, path);
-    if (keyOf(path) === key && committed !== null && !isOwing(node, path, committed.image))
-      tellHooks(node, path, committed.image);
+    if (keyOf(path) === key && committed !== null && !hasPendingHook(node, path, committed.image))
+      announceHookResults(node, path, committed.image);
   }
 }
 
@@ -91,82 +96,82 @@ function tellWaiting(node: NodeState, key: string): void {
 export function runHooks(node: NodeState): void {
   const { hooks } = node;
   if (hooks.queue.length === 0) return;
-  for (const due of hooks.queue.splice(0)) {
-    const isFree = hooks.running.size < AT_ONCE_MAX && !hooks.running.has(due.path);
-    if (isFree && areMarksKnown(node, due.path) && handlerOf(due).mustWait?.(node, due) !== true)
-      begin(node, due);
-    else hooks.queue.push(due);
+  for (const job of hooks.queue.splice(0)) {
+    const isFree = hooks.running.size < CONCURRENT_HOOKS_MAX && !hooks.running.has(job.path);
+    if (isFree && isHookStateLoaded(node, job.path) && handlerOf(job).mustWait?.(node, job) !== true)
+      startHook(node, job);
+    else hooks.queue.push(job);
   }
 }
 
-function handlerOf({ kind: event }: Due): Handler<HookEvent> {
+function handlerOf({ kind: event }: HookJob): HookHandler<HookEvent> {
   return HANDLERS[event];
 }
 
-function begin(node: NodeState, due: Due): void {
-  const subject = subjectOf(node, due);
-  if (subject === null) return; // the version was replaced while the hook was queued
-  if (handlerOf(due).tryResolve?.(node, due) === true) return;
-  if (hooksAt(node, due.path)[due.kind] === null) return handlerOf(due).onFinish(node, due, null);
-  node.hooks.running.set(due.path, { job: due, op: null, isCancelled: false });
-  const { image, old: before } = subject;
-  disk(node, { kind: "hook_changes", job: due }, { kind: "list_changes", image, before });
+function startHook(node: NodeState, job: HookJob): void {
+  const target = hookTargetOf(node, job);
+  if (target === null) return; // the version was replaced while the hook was queued
+  if (handlerOf(job).tryResolve?.(node, job) === true) return;
+  if (hookSettingsAt(node, job.path)[job.kind] === null) return handlerOf(job).onFinish(node, job, null);
+  node.hooks.running.set(job.path, { job, op: null, isCancelled: false });
+  const { image, old: before } = target;
+  requestDisk(node, { kind: "hook_changes", job }, { kind: "list_changes", image, before });
 }
 
 /** Returns the location and versions to run the hook on, or null if the hook is no longer needed. */
-function subjectOf(node: NodeState, due: Due): Omit<HookRun, "event" | "hook" | "changes"> | null {
-  const root = directoryAt(node.config, due.path)?.root;
-  const subject = handlerOf(due).targetOf(node, due);
-  return root === undefined || subject === null ? null : { place: { path: due.path, root }, ...subject };
+function hookTargetOf(node: NodeState, job: HookJob): Omit<HookRun, "event" | "hook" | "changes"> | null {
+  const root = directoryAt(node.config, job.path)?.root;
+  const target = handlerOf(job).targetOf(node, job);
+  return root === undefined || target === null ? null : { place: { path: job.path, root }, ...target };
 }
 
-export function changesListed(
+export function handleChangesListed(
   node: NodeState,
-  { job: due }: Extract<Waiting, { kind: "hook_changes" }>,
+  { job }: Extract<PendingOperation, { kind: "hook_changes" }>,
   result: DiskResult,
 ): void {
-  const { path, kind: event } = due;
+  const { path, kind: event } = job;
   const running = node.hooks.running.get(path);
-  if (running?.job !== due) return;
+  if (running?.job !== job) return;
   if (running.isCancelled) return void node.hooks.running.delete(path);
-  const subject = subjectOf(node, due);
-  const hook = hooksAt(node, path)[event];
-  if (subject === null || hook === null) {
+  const target = hookTargetOf(node, job);
+  const hook = hookSettingsAt(node, path)[event];
+  if (target === null || hook === null) {
     node.hooks.running.delete(path);
-    node.hooks.queue.push(due); // requeue it, since the hook may no longer be configured
+    node.hooks.queue.push(job); // requeue it, since the hook may no longer be configured
     return;
   }
-  handlerOf(due).onStart?.(node, due);
-  const op = operation(node.runtime.operations, { kind: "hook", job: due });
+  handlerOf(job).onStart?.(node, job);
+  const op = registerOperation(node.runtime.operations, { kind: "hook", job });
   running.op = op;
   const changes = result.ok && result.value.kind === "bytes" ? result.value.bytes : new Uint8Array();
-  const { place, stage, image, old } = subject;
+  const { place, stage, image, old } = target;
   node.effects.push({ kind: "run_hook", op, event, hook, place, stage, image, old, changes });
 }
 
-export function hookEnded(
+export function handleHookExit(
   node: NodeState,
   op: OpId,
-  { job: due }: Extract<Waiting, { kind: "hook" }>,
-  end: HookEnd,
+  { job }: Extract<PendingOperation, { kind: "hook" }>,
+  outcome: HookOutcome,
 ): void {
-  const { path } = due;
+  const { path } = job;
   const running = node.hooks.running.get(path);
   if (running?.op !== op) return;
   node.hooks.running.delete(path);
   if (running.isCancelled) return;
-  handlerOf(due).onFinish(node, due, end);
+  handlerOf(job).onFinish(node, job, outcome);
 }
 
 /** Reports a hook's result once it is persisted, so that a restart will not run the hook again. */
-export function marked(
+export function handleHookStatePersisted(
   node: NodeState,
-  { path, image, stage }: Extract<Waiting, { kind: "hook_marked" }>,
+  { path, image, stage }: Extract<PendingOperation, { kind: "hook_marked" }>,
   result: DiskResult,
 ): void {
   if (!result.ok)
-    trace(node, "disk_failed", { what: "put_mark", path, code: result.code, detail: result.detail });
-  if (stage === null) return tellEnd(node, path, image);
-  const download = downloadOf(node, { path, stage });
-  if (download !== null) giveUp(node, download, refusalOf(download));
+    logEvent(node, "disk_failed", { what: "put_mark", path, code: result.code, detail: result.detail });
+  if (stage === null) return reportHooksIfLive(node, path, image);
+  const download = downloadAwaitingCheck(node, { path, stage });
+  if (download !== null) abortCheckedDownload(node, download, checkRejectionReason(download));
 }

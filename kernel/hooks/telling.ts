@@ -1,36 +1,42 @@
 /** Sends hook results to clients that wait for an image on this server, and to peers on which clients are waiting. */
 import { getEntry } from "../catalog/catalog.ts";
-import { rareAt } from "../catalog/rare.ts";
-import { speaksFeature } from "../features/feature.ts";
-import { sendTo, sendWave } from "../gossip/rounds.ts";
+import { sparseMetadataAt } from "../catalog/rare.ts";
+import { supportsFeature } from "../features/feature.ts";
+import { sendTo, broadcastChange } from "../gossip/rounds.ts";
 import { watchersOf } from "../gossip/view.ts";
 import type { ImageId, VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { sendReceipts } from "../receipts/receipts.ts";
 import type { GossipMessage } from "../wire/packet.ts";
-import { isOwing, reportOf } from "./owed.ts";
-import type { Reported } from "./state.ts";
+import { hasPendingHook, hookReportOf } from "./owed.ts";
+import type { VersionHookReport } from "./state.ts";
 import { AFTER_FAILED, type HookReport } from "../hook-report.ts";
 
 /** Maximum length of hook output in a gossip packet, which must also fit a possibly long path. */
 const OUTPUT_LENGTH_MAX = 300;
 /** Maximum number of `Refused` messages sent per gossip round. */
-const REPEATED_MAX = 8;
+const REJECTIONS_PER_ROUND_MAX = 8;
 
 /** Sends receipts and gossips completion once the live image's hooks have finished. */
-export function tellHooks(node: NodeState, path: VPath, image: ImageId): void {
-  if (isOwing(node, path, image)) return; // the version was re-signed, so its hook runs again
-  if (rareAt(node.catalog.sparse, path).isMissing) return; // reported when the tree is restored
+export function announceHookResults(node: NodeState, path: VPath, image: ImageId): void {
+  if (hasPendingHook(node, path, image)) return; // the version was re-signed, so its hook runs again
+  if (sparseMetadataAt(node.catalog.sparse, path).isMissing) return; // reported when the tree is restored
   sendReceipts(node, path, image);
-  sendWave(node.gossip.view, path, completeOf(node, path, image), node.runtime.prng, node.effects);
+  broadcastChange(
+    node.gossip.view,
+    path,
+    completeMessageOf(node, path, image),
+    node.runtime.prng,
+    node.effects,
+  );
 }
 
-export function completeOf(node: NodeState, path: VPath, image: ImageId): GossipMessage {
-  const report = reportOf(node, path, image);
+export function completeMessageOf(node: NodeState, path: VPath, image: ImageId): GossipMessage {
+  const report = hookReportOf(node, path, image);
   if (report === null) return { type: "Complete", path, image };
   const { committed } = getEntry(node.catalog, path);
   const failed = report.after === "failed" && committed !== null ? { timestamp: committed.timestamp } : {};
-  return { type: "Complete", path, image, hooks: shortened(report), ...failed };
+  return { type: "Complete", path, image, hooks: truncateReport(report), ...failed };
 }
 
 /**
@@ -39,20 +45,25 @@ export function completeOf(node: NodeState, path: VPath, image: ImageId): Gossip
  *
  * @param only The path to report, or null for all paths.
  */
-export function tellRefusals(node: NodeState, only: VPath | null): void {
-  let told = 0;
+export function gossipRejections(node: NodeState, only: VPath | null): void {
+  let sent = 0;
   for (const [path, reports] of node.hooks.reports) {
     if (only !== null && path !== only) continue;
     for (const each of reports) {
-      const reason = troubleOf(node, path, each);
+      const reason = failureReasonOf(node, path, each);
       if (reason === null) continue;
       const { image, timestamp, report } = each;
-      const hooks = shortened(report);
+      const hooks = truncateReport(report);
       for (const peer of watchersOf(node.gossip.view, path)) {
-        if (told === REPEATED_MAX) return;
-        if (!speaksFeature(peer, "hooks")) continue;
-        told += 1;
-        sendTo(node.gossip.view, peer, { type: "Refused", path, image, timestamp, reason, hooks }, node.effects);
+        if (sent === REJECTIONS_PER_ROUND_MAX) return;
+        if (!supportsFeature(peer, "hooks")) continue;
+        sent += 1;
+        sendTo(
+          node.gossip.view,
+          peer,
+          { type: "Refused", path, image, timestamp, reason, hooks },
+          node.effects,
+        );
       }
     }
   }
@@ -62,13 +73,17 @@ export function tellRefusals(node: NodeState, only: VPath | null): void {
  * Returns the reason code for a version that a hook rejected or failed, or null if its image is live or being
  * downloaded again.
  */
-function troubleOf(node: NodeState, path: VPath, { image, report, rejectionReason: trouble }: Reported): string | null {
-  const { committed, pending: promised } = getEntry(node.catalog, path);
-  if (committed?.image === image || promised?.image === image) return null;
-  return report.after === "failed" ? AFTER_FAILED : trouble;
+function failureReasonOf(
+  node: NodeState,
+  path: VPath,
+  { image, report, rejectionReason }: VersionHookReport,
+): string | null {
+  const { committed, pending } = getEntry(node.catalog, path);
+  if (committed?.image === image || pending?.image === image) return null;
+  return report.after === "failed" ? AFTER_FAILED : rejectionReason;
 }
 
-function shortened(report: HookReport): HookReport {
+function truncateReport(report: HookReport): HookReport {
   return {
     ...report,
     how: report.how.slice(0, OUTPUT_LENGTH_MAX),

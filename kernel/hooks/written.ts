@@ -5,36 +5,36 @@
  */
 import { getEntry } from "../catalog/catalog.ts";
 import type { Download } from "../fetch/state.ts";
-import type { HookEnd } from "../hook-report.ts";
-import { type NodeState, type Waiting, disk, trace } from "../node/state.ts";
-import { writtenByCheck } from "../scrub/repairs.ts";
+import type { HookOutcome } from "../hook-report.ts";
+import { type NodeState, type PendingOperation, requestDisk, logEvent } from "../node/state.ts";
+import { reportHookDamage } from "../scrub/repairs.ts";
 import { scrubFirst } from "../scrub/state.ts";
 import type { DiskResult } from "../storage/request.ts";
-import { namesOf } from "../storage/words.ts";
+import { formatFileList } from "../storage/words.ts";
 import type { ByteString } from "../text.ts";
-import { checkEnded, downloadOf } from "./check.ts";
+import { finishCheckHook, downloadAwaitingCheck } from "./check.ts";
 
-export function treeLookedAt(
+export function handleStageScan(
   node: NodeState,
-  { download, since, end }: Extract<Waiting, { kind: "hook_written" }>,
+  { download, since, end: outcome }: Extract<PendingOperation, { kind: "hook_written" }>,
   result: DiskResult,
 ): void {
-  const { path, pending: promised } = download;
+  const { path, pending } = download;
   const { files, others } =
     result.ok && result.value.kind === "written" ? result.value : { files: [], others: [] };
   const names = [...files, ...others];
-  if (end !== null && downloadOf(node, { path, stage: promised.stage }) === download) {
+  if (outcome !== null && downloadAwaitingCheck(node, { path, stage: pending.stage }) === download) {
     // If the scan failed, treat the tree as modified, so that the commit verifies it again.
-    const isTouched = names.length > 0 || (!result.ok && end.kind === "ok");
+    const isTouched = names.length > 0 || (!result.ok && outcome.kind === "ok");
     download.phase = { kind: "held", since, isTouched };
-    checkEnded(node, download, names.length > 0 ? refusedFor(names, end) : end);
+    finishCheckHook(node, download, names.length > 0 ? rejectionForChanges(names, outcome) : outcome);
   }
-  if (files.length > 0) lookBeside(node, download, since);
+  if (files.length > 0) scanLinkedImages(node, download, since);
 }
 
-function refusedFor(names: readonly ByteString[], { how, output }: HookEnd): HookEnd {
-  const what = `the hook modified the version's files (${namesOf(names)})`;
-  return { kind: "refused", how: how === "" ? what : `${how}, and ${what}`, output };
+function rejectionForChanges(names: readonly ByteString[], { how, output }: HookOutcome): HookOutcome {
+  const message = `the hook modified the version's files (${formatFileList(names)})`;
+  return { kind: "refused", how: how === "" ? message : `${how}, and ${message}`, output };
 }
 
 /**
@@ -42,28 +42,28 @@ function refusedFor(names: readonly ByteString[], { how, output }: HookEnd): Hoo
  * that a repair can start when the result arrives. The scan reaches back to the version's timestamp, because a hook
  * interrupted by a restart may have written earlier.
  */
-function lookBeside(node: NodeState, download: Download, since: number): void {
-  const { path, pending: promised, reuse, directory } = download;
-  const first = Math.min(since, promised.timestamp);
+function scanLinkedImages(node: NodeState, download: Download, since: number): void {
+  const { path, pending, reuse, directory } = download;
+  const first = Math.min(since, pending.timestamp);
   for (const each of new Set([path, ...reuse.map((source) => source.path)])) {
     const image = getEntry(node.catalog, each).committed?.image;
     if (image === undefined) continue;
-    const place = { path: each, root: directory.root };
-    const request = { kind: "find_written", place, image, stage: null, since: first } as const;
-    disk(node, { kind: "written_beside", path: each, image }, request);
+    const location = { path: each, root: directory.root };
+    const request = { kind: "find_written", place: location, image, stage: null, since: first } as const;
+    requestDisk(node, { kind: "written_beside", path: each, image }, request);
   }
 }
 
-export function besideLookedAt(
+export function handleLinkedImageScan(
   node: NodeState,
-  waiting: Extract<Waiting, { kind: "written_beside" }>,
+  waiting: Extract<PendingOperation, { kind: "written_beside" }>,
   result: DiskResult,
 ): void {
   const { path, image } = waiting;
   if (!result.ok) {
-    trace(node, "disk_failed", { what: "find_written", path, code: result.code, detail: result.detail });
+    logEvent(node, "disk_failed", { what: "find_written", path, code: result.code, detail: result.detail });
     return scrubFirst(node.scrub, [path]);
   }
   const files = result.value.kind === "written" ? result.value.files : [];
-  if (files.length > 0) writtenByCheck(node, { path, image }, files);
+  if (files.length > 0) reportHookDamage(node, { path, image }, files);
 }

@@ -17,7 +17,7 @@ import {
 /** An index without its image ID, which is only known once the body has been serialised and hashed. */
 export type IndexBody = Omit<PackedIndex, "image" | "textBytes">;
 
-const NOTHING = "" as ByteString;
+const EMPTY_NAME = "" as ByteString;
 
 export type IndexBuilder = {
   /** If true, the hash array is only allocated by `build`, which avoids copying it as it grows. */
@@ -42,15 +42,19 @@ export type IndexBuilder = {
 };
 
 /** Expected sizes for preallocation. Growing an array briefly needs memory for both the old and the new copy. */
-export type Expected = { readonly entries: number; readonly directories: number; readonly blocks: number };
+export type CapacityHint = {
+  readonly entries: number;
+  readonly directories: number;
+  readonly blocks: number;
+};
 
-const LITTLE: Expected = { entries: 64, directories: 64, blocks: 32 };
+const DEFAULT_CAPACITY: CapacityHint = { entries: 64, directories: 64, blocks: 32 };
 
 export function createBuilder(
   hashName: HashName,
   blockBytes: number,
   hashesLater = false,
-  { entries, directories, blocks }: Expected = LITTLE,
+  { entries, directories, blocks }: CapacityHint = DEFAULT_CAPACITY,
 ): IndexBuilder {
   return {
     hashesLater,
@@ -83,12 +87,12 @@ export function addDirectory(builder: IndexBuilder, path: ByteString): void {
   const at = builder.directoryCount;
   const start = builder.directoryStarts[at] ?? 0;
   const end = start + (path === "/" ? 0 : path.length);
-  builder.directories = grown(builder.directories, end);
-  builder.directoryStarts = grown(builder.directoryStarts, at + 2);
+  builder.directories = ensureCapacity(builder.directories, end);
+  builder.directoryStarts = ensureCapacity(builder.directoryStarts, at + 2);
   if (end > start) put(builder.directories, start, path);
   builder.directoryStarts[at + 1] = end;
   builder.directoryCount = at + 1;
-  setName(builder, NOTHING);
+  setName(builder, EMPTY_NAME);
   addNamed(builder, KIND_DIRECTORY, 0, 0);
 }
 
@@ -105,13 +109,13 @@ export function addLink(builder: IndexBuilder, name: ByteString, target: ByteStr
 
 /** Sets the base name of the next entry to be added. */
 export function setName(builder: IndexBuilder, name: ByteString): void {
-  const start = roomForName(builder, name.length);
+  const start = reserveName(builder, name.length);
   put(builder.names, start, name);
 }
 
 /** Sets the base name of the next entry from a range of bytes. */
 export function setNameBytes(builder: IndexBuilder, bytes: Uint8Array, from: number, end: number): void {
-  const start = roomForName(builder, end - from);
+  const start = reserveName(builder, end - from);
   for (let at = from; at < end; at++) builder.names[start + at - from] = bytes[at] ?? 0;
 }
 
@@ -120,14 +124,14 @@ export function addNamedFile(builder: IndexBuilder, executable: boolean, size: n
   const first = builder.blockCount;
   builder.blockCount += blocksOf(size, builder.blockBytes);
   builder.totalBytes += size;
-  if (!builder.hashesLater) builder.hashes = grown(builder.hashes, builder.blockCount * 32);
+  if (!builder.hashesLater) builder.hashes = ensureCapacity(builder.hashes, builder.blockCount * 32);
   addNamed(builder, executable ? KIND_EXECUTABLE : KIND_FILE, 0, size);
   return first;
 }
 
 export function addNamedLink(builder: IndexBuilder, target: ByteString): void {
   const start = builder.targetStarts[builder.entryCount] ?? 0;
-  builder.targets = grown(builder.targets, start + target.length);
+  builder.targets = ensureCapacity(builder.targets, start + target.length);
   put(builder.targets, start, target);
   addNamed(builder, KIND_LINK, target.length, 0);
 }
@@ -139,36 +143,36 @@ export function addNamedLink(builder: IndexBuilder, target: ByteString): void {
 export function copyEntries(to: IndexBuilder, from: IndexBody, first: number, end: number): void {
   if (end <= first) return;
   const [at, count] = [to.entryCount, end - first];
-  roomForEntries(to, at + count);
+  reserveEntries(to, at + count);
   to.kinds.set(from.kinds.subarray(first, end), at);
   to.sizes.set(from.sizes.subarray(first, end), at);
   to.names = copyRanges(to.names, to.nameStarts, at, from.names, from.nameStarts, first, end);
   to.targets = copyRanges(to.targets, to.targetStarts, at, from.targets, from.targetStarts, first, end);
 
-  const firstFolder = (from.directoryOf[first] ?? 0) + (from.kinds[first] === KIND_DIRECTORY ? 0 : 1);
-  const endFolder = (from.directoryOf[end - 1] ?? 0) + 1;
-  const folders = to.directoryCount;
-  to.directoryCount += endFolder - firstFolder;
-  to.directoryStarts = grown(to.directoryStarts, to.directoryCount + 1);
+  const firstDirectory = (from.directoryOf[first] ?? 0) + (from.kinds[first] === KIND_DIRECTORY ? 0 : 1);
+  const endDirectory = (from.directoryOf[end - 1] ?? 0) + 1;
+  const directoryOffset = to.directoryCount;
+  to.directoryCount += endDirectory - firstDirectory;
+  to.directoryStarts = ensureCapacity(to.directoryStarts, to.directoryCount + 1);
   const { directories, directoryStarts } = from;
   to.directories = copyRanges(
     to.directories,
     to.directoryStarts,
-    folders,
+    directoryOffset,
     directories,
     directoryStarts,
-    firstFolder,
-    endFolder,
+    firstDirectory,
+    endDirectory,
   );
 
   const [firstBlock, endBlock] = [from.firstBlocks[first] ?? 0, from.firstBlocks[end] ?? 0];
   const blocks = to.blockCount;
   to.blockCount += endBlock - firstBlock;
   if (!to.hashesLater) {
-    to.hashes = grown(to.hashes, to.blockCount * 32);
+    to.hashes = ensureCapacity(to.hashes, to.blockCount * 32);
     to.hashes.set(from.hashes.subarray(firstBlock * 32, endBlock * 32), blocks * 32);
   }
-  putShifted(to.directoryOf, at, from.directoryOf.subarray(first, end), folders - firstFolder);
+  putShifted(to.directoryOf, at, from.directoryOf.subarray(first, end), directoryOffset - firstDirectory);
   putShifted(to.firstBlocks, at + 1, from.firstBlocks.subarray(first + 1, end + 1), blocks - firstBlock);
   to.totalBytes += sumOf(from.sizes, first, end);
   to.entryCount += count;
@@ -190,7 +194,7 @@ function copyRanges(
   const shift = start - (from[first] ?? 0);
   putShifted(starts, at + 1, from.subarray(first + 1, end + 1), shift);
   if (from[first] === from[end]) return into;
-  const all = grown(into, (from[end] ?? 0) + shift);
+  const all = ensureCapacity(into, (from[end] ?? 0) + shift);
   all.set(bytes.subarray(from[first], from[end]), start);
   return all;
 }
@@ -215,21 +219,21 @@ export function build(builder: IndexBuilder): IndexBody {
     entryCount,
     blockCount,
     totalBytes: builder.totalBytes,
-    kinds: cut(builder.kinds, entryCount),
-    directories: cut(builder.directories, builder.directoryStarts[directoryCount] ?? 0),
-    directoryStarts: cut(builder.directoryStarts, directoryCount + 1),
-    directoryOf: cut(builder.directoryOf, entryCount),
-    names: cut(builder.names, builder.nameStarts[entryCount] ?? 0),
-    nameStarts: cut(builder.nameStarts, entryCount + 1),
-    targets: cut(builder.targets, builder.targetStarts[entryCount] ?? 0),
-    targetStarts: cut(builder.targetStarts, entryCount + 1),
-    sizes: cut(builder.sizes, entryCount),
-    firstBlocks: cut(builder.firstBlocks, entryCount + 1),
-    hashes: builder.hashesLater ? new Uint8Array(blockCount * 32) : cut(builder.hashes, blockCount * 32),
+    kinds: trim(builder.kinds, entryCount),
+    directories: trim(builder.directories, builder.directoryStarts[directoryCount] ?? 0),
+    directoryStarts: trim(builder.directoryStarts, directoryCount + 1),
+    directoryOf: trim(builder.directoryOf, entryCount),
+    names: trim(builder.names, builder.nameStarts[entryCount] ?? 0),
+    nameStarts: trim(builder.nameStarts, entryCount + 1),
+    targets: trim(builder.targets, builder.targetStarts[entryCount] ?? 0),
+    targetStarts: trim(builder.targetStarts, entryCount + 1),
+    sizes: trim(builder.sizes, entryCount),
+    firstBlocks: trim(builder.firstBlocks, entryCount + 1),
+    hashes: builder.hashesLater ? new Uint8Array(blockCount * 32) : trim(builder.hashes, blockCount * 32),
   };
 }
 
-function cut<A extends { readonly length: number; slice(start: number, end: number): A }>(
+function trim<A extends { readonly length: number; slice(start: number, end: number): A }>(
   array: A,
   length: number,
 ): A {
@@ -237,24 +241,24 @@ function cut<A extends { readonly length: number; slice(start: number, end: numb
 }
 
 /** Reserves space for the next entry's name and returns its offset. */
-function roomForName(builder: IndexBuilder, bytes: number): number {
+function reserveName(builder: IndexBuilder, bytes: number): number {
   const at = builder.entryCount;
-  roomForEntries(builder, at + 1);
+  reserveEntries(builder, at + 1);
   const start = builder.nameStarts[at] ?? 0;
-  builder.names = grown(builder.names, start + bytes);
+  builder.names = ensureCapacity(builder.names, start + bytes);
   builder.nameStarts[at + 1] = start + bytes;
   return start;
 }
 
-function roomForEntries(builder: IndexBuilder, count: number): void {
+function reserveEntries(builder: IndexBuilder, count: number): void {
   if (count <= builder.kinds.length) return;
   const entries = Math.max(count, builder.kinds.length * 2);
-  builder.kinds = longer(builder.kinds, entries);
-  builder.sizes = longer(builder.sizes, entries);
-  builder.directoryOf = longer(builder.directoryOf, entries);
-  builder.nameStarts = longer(builder.nameStarts, entries + 1);
-  builder.targetStarts = longer(builder.targetStarts, entries + 1);
-  builder.firstBlocks = longer(builder.firstBlocks, entries + 1);
+  builder.kinds = resizeArray(builder.kinds, entries);
+  builder.sizes = resizeArray(builder.sizes, entries);
+  builder.directoryOf = resizeArray(builder.directoryOf, entries);
+  builder.nameStarts = resizeArray(builder.nameStarts, entries + 1);
+  builder.targetStarts = resizeArray(builder.targetStarts, entries + 1);
+  builder.firstBlocks = resizeArray(builder.firstBlocks, entries + 1);
 }
 
 function addNamed(builder: IndexBuilder, kind: EntryKind, targetBytes: number, size: number): void {
@@ -272,15 +276,15 @@ function put(into: Uint8Array, start: number, text: ByteString): void {
   for (let at = 0; at < text.length; at++) into[start + at] = text.charCodeAt(at);
 }
 
-type Numbers = Uint8Array<ArrayBuffer> | Uint32Array<ArrayBuffer> | Float64Array<ArrayBuffer>;
+type NumericArray = Uint8Array<ArrayBuffer> | Uint32Array<ArrayBuffer> | Float64Array<ArrayBuffer>;
 
 /** Returns `array` if it holds `length` elements, and otherwise a copy that is at least twice as long. */
-export function grown<A extends Numbers>(array: A, length: number): A {
-  return length <= array.length ? array : longer(array, Math.max(length, array.length * 2));
+export function ensureCapacity<A extends NumericArray>(array: A, length: number): A {
+  return length <= array.length ? array : resizeArray(array, Math.max(length, array.length * 2));
 }
 
-function longer<A extends Numbers>(array: A, length: number): A {
-  const made = new (array.constructor as new (length: number) => A)(length);
-  made.set(array);
-  return made;
+function resizeArray<A extends NumericArray>(array: A, length: number): A {
+  const resized = new (array.constructor as new (length: number) => A)(length);
+  resized.set(array);
+  return resized;
 }

@@ -31,7 +31,7 @@ export function cacheIndex(cache: IndexCache, index: PackedIndex): void {
   }
 }
 
-export function dropCached(cache: IndexCache, image: ImageId): void {
+export function evictIndex(cache: IndexCache, image: ImageId): void {
   const index = cache.indexes.get(image);
   if (index === undefined) return;
   cache.indexes.delete(image);

@@ -4,7 +4,7 @@ import type { IndexBody } from "./builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "./packed.ts";
 import { entryOf, kindOf, pathOf, sameContent } from "./view.ts";
 
-export type Difference = {
+export type TreeDifference = {
   readonly kind:
     | "missing" // the entry exists only in the expected tree
     | "extra" // the entry exists only in the actual tree
@@ -18,31 +18,38 @@ export type Difference = {
 /**
  * Lists the differences between two trees, in the order of `expected`, followed by the entries that only `found` has.
  */
-export function differencesBetween(expected: IndexBody, found: IndexBody): readonly Difference[] {
+export function differencesBetween(expected: IndexBody, found: IndexBody): readonly TreeDifference[] {
   const entries = new Map<ByteString, number>();
   for (let at = 0; at < found.entryCount; at++) entries.set(pathOf(found, at), at);
-  const out: Difference[] = [];
+  const out: TreeDifference[] = [];
   for (let at = 0; at < expected.entryCount; at++) {
     const path = pathOf(expected, at);
     const other = entries.get(path);
     entries.delete(path);
     if (other === undefined) out.push({ kind: "missing", path });
-    else for (const kind of between(expected, at, found, other)) out.push({ kind, path });
+    else for (const kind of compareEntryPair(expected, at, found, other)) out.push({ kind, path });
   }
   for (const path of entries.keys()) out.push({ kind: "extra", path });
   return out;
 }
 
-function between(a: IndexBody, at: number, b: IndexBody, other: number): readonly Difference["kind"][] {
-  const [one, two] = [kindOf(a, at), kindOf(b, other)];
-  const leaf = [KIND_DIRECTORY, KIND_LINK] as readonly number[];
-  if (leaf.includes(one) || leaf.includes(two)) {
-    if (one !== two) return ["type"];
-    const [own, its] = [entryOf(a, at), entryOf(b, other)];
-    return own.kind === "link" && its.kind === "link" && own.target !== its.target ? ["target"] : [];
+function compareEntryPair(
+  a: IndexBody,
+  at: number,
+  b: IndexBody,
+  other: number,
+): readonly TreeDifference["kind"][] {
+  const [kindA, kindB] = [kindOf(a, at), kindOf(b, other)];
+  const nonFileKinds = [KIND_DIRECTORY, KIND_LINK] as readonly number[];
+  if (nonFileKinds.includes(kindA) || nonFileKinds.includes(kindB)) {
+    if (kindA !== kindB) return ["type"];
+    const [entryA, entryB] = [entryOf(a, at), entryOf(b, other)];
+    return entryA.kind === "link" && entryB.kind === "link" && entryA.target !== entryB.target
+      ? ["target"]
+      : [];
   }
   return [
-    ...(one === two ? [] : (["mode"] as const)),
+    ...(kindA === kindB ? [] : (["mode"] as const)),
     ...(sameContent(a, at, b, other) ? [] : (["content"] as const)),
   ];
 }

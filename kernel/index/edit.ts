@@ -5,27 +5,27 @@
  * stored elsewhere, so the resulting index omits them and the caller overlays them afterwards.
  */
 import { unreachable } from "../assert.ts";
-import { type Result, accepted, refused } from "../result.ts";
+import { type Result, okResult, errorResult } from "../result.ts";
 import type { ByteString } from "../text.ts";
 import type { IndexBody } from "./builder.ts";
 import { DEPTH_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX } from "./limits.ts";
-import { overlaid } from "./overlay.ts";
+import { overlayWithRanges } from "./overlay.ts";
 import { KIND_EXECUTABLE, KIND_LINK } from "./packed.ts";
-import { type Named, splitTree } from "./part.ts";
-import { chainedRuns, type Run } from "./runs.ts";
+import { type TouchedPath, splitTree } from "./part.ts";
+import { composeRanges, type CommonRange } from "./runs.ts";
 import {
-  type Folder,
+  type DirectoryNode,
   indexOfTree,
-  type Leaf,
-  makeFolder,
-  newFolder,
-  partsOf,
-  putIndex,
-  sorted,
+  type LeafNode,
+  ensureDirectoryNode,
+  createDirectoryNode,
+  splitPath,
+  insertIndex,
+  sortedEntries,
 } from "./tree.ts";
 import { kindOf } from "./view.ts";
 
-export type Edit =
+export type TreeEdit =
   /** Adds a local file or link. Overwriting a file preserves its executable bit, as `put-file` does. */
   | { readonly kind: "put"; readonly path: ByteString; readonly executable: boolean }
   | { readonly kind: "make_directory"; readonly path: ByteString }
@@ -34,7 +34,7 @@ export type Edit =
   | { readonly kind: "rename" | "copy"; readonly from: ByteString; readonly to: ByteString }
   | { readonly kind: "set_exec"; readonly path: ByteString; readonly executable: boolean };
 
-export type EditRefusal =
+export type EditError =
   | "no_such_entry"
   | "already_there" // the destination of a rename or copy already exists
   | "is_a_directory"
@@ -44,10 +44,10 @@ export type EditRefusal =
   | "is_the_root"
   | "path_too_long";
 
-export type Edited = {
+export type EditResult = {
   readonly base: IndexBody;
   /** Ranges of entries that were copied unchanged from the original index. */
-  readonly runs: readonly Run[];
+  readonly runs: readonly CommonRange[];
   /** The final path of each file that was put, with the position of its edit in the input list. */
   readonly puts: readonly {
     readonly edit: number;
@@ -57,22 +57,22 @@ export type Edited = {
 };
 
 /** Applies `edits` in order. On failure, the error's detail is the position of the offending edit. */
-export function applyEdits(index: IndexBody, edits: readonly Edit[]): Result<Edited, EditRefusal> {
-  const top = newFolder();
-  const { part, rest } = splitTree(index, edits.flatMap(namedBy));
-  putIndex(top, part);
+export function applyEdits(index: IndexBody, edits: readonly TreeEdit[]): Result<EditResult, EditError> {
+  const root = createDirectoryNode();
+  const { part, rest } = splitTree(index, edits.flatMap(pathsTouchedBy));
+  insertIndex(root, part);
   for (const [number, edit] of edits.entries()) {
-    const wrong = apply(top, edit, number);
-    if (wrong !== null) return refused(wrong, String(number));
+    const error = apply(root, edit, number);
+    if (error !== null) return errorResult(error, String(number));
   }
-  const puts: Edited["puts"][number][] = [];
-  collect(top, "", puts);
-  if (isTooLong(top, "")) return refused("path_too_long", String(edits.length - 1));
-  const { tree, runs } = overlaid(rest.tree, indexOfTree(top, index));
-  return accepted({ base: tree, runs: chainedRuns(rest.runs, runs), puts });
+  const puts: EditResult["puts"][number][] = [];
+  collectPuts(root, "", puts);
+  if (isTooLong(root, "")) return errorResult("path_too_long", String(edits.length - 1));
+  const { tree, runs } = overlayWithRanges(rest.tree, indexOfTree(root, index));
+  return okResult({ base: tree, runs: composeRanges(rest.runs, runs), puts });
 }
 
-function namedBy(edit: Edit): readonly Named[] {
+function pathsTouchedBy(edit: TreeEdit): readonly TouchedPath[] {
   if ("path" in edit) return [{ path: edit.path, isRecursive: edit.kind === "remove" }];
   return [
     { path: edit.from, isRecursive: true },
@@ -80,14 +80,14 @@ function namedBy(edit: Edit): readonly Named[] {
   ];
 }
 
-function apply(top: Folder, edit: Edit, number: number): EditRefusal | null {
+function apply(root: DirectoryNode, edit: TreeEdit, number: number): EditError | null {
   switch (edit.kind) {
     case "put":
-      return put(top, partsOf(edit.path), { kind: "local", number, executable: edit.executable });
+      return put(root, splitPath(edit.path), { kind: "local", number, executable: edit.executable });
     case "make_directory":
-      return makeDirectory(top, partsOf(edit.path));
+      return makeDirectory(root, splitPath(edit.path));
     case "remove": {
-      const found = find(top, partsOf(edit.path));
+      const found = find(root, splitPath(edit.path));
       if (typeof found === "string") return found;
       found.parent.leaves.delete(found.name);
       found.parent.subdirectories.delete(found.name);
@@ -95,9 +95,9 @@ function apply(top: Folder, edit: Edit, number: number): EditRefusal | null {
     }
     case "rename":
     case "copy":
-      return move(top, partsOf(edit.from), partsOf(edit.to), edit.kind === "copy");
+      return move(root, splitPath(edit.from), splitPath(edit.to), edit.kind === "copy");
     case "set_exec": {
-      const found = find(top, partsOf(edit.path));
+      const found = find(root, splitPath(edit.path));
       if (typeof found === "string") return found;
       if (found.leaf === null) return "is_a_directory";
       if (found.leaf.kind === "indexed" && kindOf(found.leaf.index, found.leaf.entry) === KIND_LINK)
@@ -110,12 +110,12 @@ function apply(top: Folder, edit: Edit, number: number): EditRefusal | null {
   }
 }
 
-type Found = { readonly parent: Folder; readonly name: string; readonly leaf: Leaf | null };
+type EntryLookup = { readonly parent: DirectoryNode; readonly name: string; readonly leaf: LeafNode | null };
 
-function find(top: Folder, parts: readonly string[]): Found | EditRefusal {
+function find(root: DirectoryNode, parts: readonly string[]): EntryLookup | EditError {
   const name = parts.at(-1);
   if (name === undefined) return "is_the_root";
-  let parent = top;
+  let parent = root;
   for (const part of parts.slice(0, -1)) {
     if (parent.leaves.has(part)) return "not_a_directory";
     const inner = parent.subdirectories.get(part);
@@ -127,97 +127,105 @@ function find(top: Folder, parts: readonly string[]): Found | EditRefusal {
 }
 
 /** Creates the parent directories of a path if necessary, and returns the parent and the last path component. */
-function place(top: Folder, parts: readonly string[]): { parent: Folder; name: string } | EditRefusal {
+function ensureParent(
+  root: DirectoryNode,
+  parts: readonly string[],
+): { parent: DirectoryNode; name: string } | EditError {
   const name = parts.at(-1);
   if (name === undefined) return "is_the_root";
-  return meetsLeaf(top, parts.slice(0, -1))
+  return crossesLeaf(root, parts.slice(0, -1))
     ? "not_a_directory"
-    : { parent: makeFolder(top, parts.slice(0, -1)), name };
+    : { parent: ensureDirectoryNode(root, parts.slice(0, -1)), name };
 }
 
-function meetsLeaf(top: Folder, parts: readonly string[]): boolean {
-  let folder: Folder | undefined = top;
+function crossesLeaf(root: DirectoryNode, parts: readonly string[]): boolean {
+  let directory: DirectoryNode | undefined = root;
   for (const part of parts) {
-    if (folder?.leaves.has(part) === true) return true;
-    folder = folder?.subdirectories.get(part);
+    if (directory?.leaves.has(part) === true) return true;
+    directory = directory?.subdirectories.get(part);
   }
   return false;
 }
 
 function put(
-  top: Folder,
+  root: DirectoryNode,
   parts: readonly string[],
-  leaf: Extract<Leaf, { kind: "local" }>,
-): EditRefusal | null {
-  const there = find(top, parts);
-  if (typeof there !== "string") {
-    const { leaf: before } = there;
+  leaf: Extract<LeafNode, { kind: "local" }>,
+): EditError | null {
+  const existing = find(root, parts);
+  if (typeof existing !== "string") {
+    const { leaf: before } = existing;
     if (before === null) return "is_a_directory";
     if (before.kind === "indexed" && kindOf(before.index, before.entry) === KIND_LINK) return "is_a_link";
-    there.parent.leaves.set(there.name, { ...leaf, executable: isExecutable(before) });
+    existing.parent.leaves.set(existing.name, { ...leaf, executable: isExecutable(before) });
     return null;
   }
-  if (there !== "no_such_entry") return there;
-  const where = place(top, parts);
-  if (typeof where === "string") return where;
-  where.parent.leaves.set(where.name, leaf);
+  if (existing !== "no_such_entry") return existing;
+  const destination = ensureParent(root, parts);
+  if (typeof destination === "string") return destination;
+  destination.parent.leaves.set(destination.name, leaf);
   return null;
 }
 
-function isExecutable(leaf: Leaf): boolean {
+function isExecutable(leaf: LeafNode): boolean {
   return leaf.executable ?? kindOf(leaf.index, leaf.entry) === KIND_EXECUTABLE;
 }
 
-function makeDirectory(top: Folder, parts: readonly string[]): EditRefusal | null {
-  if (meetsLeaf(top, parts)) return "not_a_directory";
-  makeFolder(top, parts);
+function makeDirectory(root: DirectoryNode, parts: readonly string[]): EditError | null {
+  if (crossesLeaf(root, parts)) return "not_a_directory";
+  ensureDirectoryNode(root, parts);
   return null;
 }
 
 function move(
-  top: Folder,
+  root: DirectoryNode,
   from: readonly string[],
   to: readonly string[],
   isCopy: boolean,
-): EditRefusal | null {
-  const found = find(top, from);
+): EditError | null {
+  const found = find(root, from);
   if (typeof found === "string") return found;
   if (from.every((part, at) => part === to[at]))
     return from.length === to.length ? "already_there" : "into_itself";
-  const there = find(top, to);
-  if (typeof there !== "string") return "already_there";
-  if (there !== "no_such_entry") return there;
-  const folder = found.parent.subdirectories.get(found.name);
+  const existing = find(root, to);
+  if (typeof existing !== "string") return "already_there";
+  if (existing !== "no_such_entry") return existing;
+  const directory = found.parent.subdirectories.get(found.name);
   if (!isCopy) {
     found.parent.leaves.delete(found.name);
     found.parent.subdirectories.delete(found.name);
   }
-  const where = place(top, to);
-  if (typeof where === "string") return where;
-  if (found.leaf !== null) where.parent.leaves.set(where.name, found.leaf);
-  else if (folder !== undefined) where.parent.subdirectories.set(where.name, isCopy ? copyOf(folder) : folder);
+  const destination = ensureParent(root, to);
+  if (typeof destination === "string") return destination;
+  if (found.leaf !== null) destination.parent.leaves.set(destination.name, found.leaf);
+  else if (directory !== undefined)
+    destination.parent.subdirectories.set(destination.name, isCopy ? copyDirectory(directory) : directory);
   return null;
 }
 
-function copyOf(folder: Folder): Folder {
-  const folders = new Map([...folder.subdirectories].map(([name, inner]) => [name, copyOf(inner)] as const));
-  return { leaves: new Map(folder.leaves), subdirectories: folders };
+function copyDirectory(directory: DirectoryNode): DirectoryNode {
+  const subdirectories = new Map(
+    [...directory.subdirectories].map(([name, inner]) => [name, copyDirectory(inner)] as const),
+  );
+  return { leaves: new Map(directory.leaves), subdirectories };
 }
 
-function collect(folder: Folder, path: string, puts: Edited["puts"][number][]): void {
-  for (const [name, leaf] of sorted(folder.leaves))
+function collectPuts(directory: DirectoryNode, path: string, puts: EditResult["puts"][number][]): void {
+  for (const [name, leaf] of sortedEntries(directory.leaves))
     if (leaf.kind === "local") {
       const { number: edit, executable } = leaf;
       puts.push({ edit, path: `${path}/${name}` as ByteString, executable });
     }
-  for (const [name, inner] of sorted(folder.subdirectories)) collect(inner, `${path}/${name}`, puts);
+  for (const [name, inner] of sortedEntries(directory.subdirectories))
+    collectPuts(inner, `${path}/${name}`, puts);
 }
 
 /** Returns true if a path exceeds the limits of an index, which can happen after a directory is renamed. */
-function isTooLong(folder: Folder, path: string, depth = 0): boolean {
+function isTooLong(directory: DirectoryNode, path: string, depth = 0): boolean {
   if (depth > DEPTH_MAX) return true;
-  for (const name of [...folder.leaves.keys(), ...folder.subdirectories.keys()])
+  for (const name of [...directory.leaves.keys(), ...directory.subdirectories.keys()])
     if (name.length > NAME_BYTES_MAX || path.length + 1 + name.length > PATH_BYTES_MAX) return true;
-  for (const [name, inner] of folder.subdirectories) if (isTooLong(inner, `${path}/${name}`, depth + 1)) return true;
+  for (const [name, inner] of directory.subdirectories)
+    if (isTooLong(inner, `${path}/${name}`, depth + 1)) return true;
   return false;
 }

@@ -16,11 +16,11 @@ const PROBES_MAX = 256;
  * Maps each block to its next duplicate, wrapping from the last to the first. Returns an empty array if all blocks are
  * unique.
  */
-export function ringsOf(index: PackedIndex): Uint32Array<ArrayBuffer> {
+export function duplicateBlockRings(index: PackedIndex): Uint32Array<ArrayBuffer> {
   const { blockCount, hashes, entryCount, blockBytes } = index;
   let next = new Uint32Array(0);
   const size = 2 ** Math.ceil(Math.log2(2 * blockCount + 1));
-  const lasts = new Uint32Array(size); // each slot holds a block number plus one, or 0 if empty
+  const ringTails = new Uint32Array(size); // each slot holds a block number plus one, or 0 if empty
   const lengths = new Uint32Array(blockCount);
   for (let entry = 0; entry < entryCount; entry++) {
     const [first, end] = [firstBlockOf(index, entry), firstBlockOf(index, entry + 1)];
@@ -37,15 +37,15 @@ export function ringsOf(index: PackedIndex): Uint32Array<ArrayBuffer> {
   for (let block = 0; block < blockCount; block++) {
     const from = block * HASH_BYTES;
     const word = (hashes[from] ?? 0) | ((hashes[from + 1] ?? 0) << 8) | ((hashes[from + 2] ?? 0) << 16);
-    let place = (word ^ ((hashes[from + 3] ?? 0) << 24)) & (size - 1);
+    let slot = (word ^ ((hashes[from + 3] ?? 0) << 24)) & (size - 1);
     let probes = 0;
-    while (lasts[place] !== 0 && !isEqual((lasts[place] ?? 0) - 1, block) && probes++ < PROBES_MAX)
-      place = (place + 1) & (size - 1);
+    while (ringTails[slot] !== 0 && !isEqual((ringTails[slot] ?? 0) - 1, block) && probes++ < PROBES_MAX)
+      slot = (slot + 1) & (size - 1);
     if (probes > PROBES_MAX) continue;
-    const last = (lasts[place] ?? 0) - 1;
-    lasts[place] = block + 1;
+    const last = (ringTails[slot] ?? 0) - 1;
+    ringTails[slot] = block + 1;
     if (last < 0) continue;
-    if (next.length === 0) next = Uint32Array.from(lengths, (_, own) => own);
+    if (next.length === 0) next = Uint32Array.from(lengths, (_, self) => self);
     next[block] = next[last] ?? 0;
     next[last] = block;
   }

@@ -32,7 +32,7 @@ export function escapedLength(bytes: Uint8Array, from: number, to: number): numb
 }
 
 /** Writes the escaped form of `bytes[from, to)` into `text` at `start`, and returns the end offset. */
-export function putEscaped(
+export function writeEscaped(
   bytes: Uint8Array,
   from: number,
   to: number,
@@ -48,14 +48,14 @@ export function putEscaped(
     }
     text[end++] = BACKSLASH;
     text[end++] = LOWER_X;
-    text[end++] = digitOf(byte >> 4);
-    text[end++] = digitOf(byte & 15);
+    text[end++] = hexDigitOf(byte >> 4);
+    text[end++] = hexDigitOf(byte & 15);
   }
   return end;
 }
 
 /** Returns the ASCII code of the lowercase hex digit for a value below 16. */
-export function digitOf(value: number): number {
+export function hexDigitOf(value: number): number {
   return value < 10 ? 0x30 + value : 0x57 + value;
 }
 

@@ -17,7 +17,12 @@ export function printHintPath(path: ByteString): string {
  * Returns the block at the hinted location if it has this hash. Tries `file` both literally and unescaped, as either
  * may exist.
  */
-export function findHinted(index: PackedIndex, file: string, offset: number, hash: string): number | null {
+export function findHintedBlock(
+  index: PackedIndex,
+  file: string,
+  offset: number,
+  hash: string,
+): number | null {
   if (offset % index.blockBytes !== 0) return null;
   for (const path of [byteStringOfText(file), unescapeBytes(utf8Encode(file))]) {
     const entry = path === null ? -1 : findFile(index, path);

@@ -6,7 +6,7 @@ import { assert } from "../assert.ts";
 import type { ByteString } from "../text.ts";
 import { build, copyEntries, createBuilder, type IndexBody } from "./builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "./packed.ts";
-import { compareEntries, type Copied, type Run } from "./runs.ts";
+import { compareEntries, type DerivedTree, type CommonRange } from "./runs.ts";
 import { findDirectory, findLeaf, kindOf, pathOf } from "./view.ts";
 
 /**
@@ -14,11 +14,11 @@ import { findDirectory, findLeaf, kindOf, pathOf } from "./view.ts";
  * not be a directory in only one of the trees; check that with `obstacleAt`. The lower tree is copied in bulk ranges.
  */
 export function overlay(lower: IndexBody, upper: IndexBody): IndexBody {
-  return overlaid(lower, upper).tree;
+  return overlayWithRanges(lower, upper).tree;
 }
 
 /** Like `overlay`, but also returns the ranges of entries that were copied from the lower tree. */
-export function overlaid(lower: IndexBody, upper: IndexBody): Copied {
+export function overlayWithRanges(lower: IndexBody, upper: IndexBody): DerivedTree {
   const { hashName, blockBytes } = lower;
   assert(
     upper.hashName === hashName && upper.blockBytes === blockBytes,
@@ -29,10 +29,10 @@ export function overlaid(lower: IndexBody, upper: IndexBody): Copied {
     directories: lower.directoryStarts.length + upper.directoryStarts.length,
     blocks: lower.blockCount + upper.blockCount,
   });
-  const runs: Run[] = [];
+  const ranges: CommonRange[] = [];
   let copied = 0;
   function copyUpTo(end: number): void {
-    if (end > copied) runs.push({ before: copied, after: builder.entryCount, count: end - copied });
+    if (end > copied) ranges.push({ before: copied, after: builder.entryCount, count: end - copied });
     copyEntries(builder, lower, copied, end);
   }
   for (let entry = 0; entry < upper.entryCount; entry++) {
@@ -40,18 +40,18 @@ export function overlaid(lower: IndexBody, upper: IndexBody): Copied {
     if (kindOf(upper, entry) === KIND_DIRECTORY)
       assert(findLeaf(lower, path) < 0, "a directory does not replace a file");
     else assert(findDirectory(lower, path) < 0, "a file does not replace a directory");
-    const place = placeOf(lower, copied, upper, entry);
-    copyUpTo(place);
+    const position = lowerBound(lower, copied, upper, entry);
+    copyUpTo(position);
     copyEntries(builder, upper, entry, entry + 1);
-    const isReplaced = place < lower.entryCount && compareEntries(lower, place, upper, entry) === 0;
-    copied = isReplaced ? place + 1 : place;
+    const isReplaced = position < lower.entryCount && compareEntries(lower, position, upper, entry) === 0;
+    copied = isReplaced ? position + 1 : position;
   }
   copyUpTo(lower.entryCount);
-  return { tree: build(builder), runs };
+  return { tree: build(builder), runs: ranges };
 }
 
 /** Binary search: returns the first entry at or after `from` that does not sort before `entry` of the `other` tree. */
-function placeOf(index: IndexBody, from: number, other: IndexBody, entry: number): number {
+function lowerBound(index: IndexBody, from: number, other: IndexBody, entry: number): number {
   let [low, high] = [from, index.entryCount];
   while (low < high) {
     const middle = (low + high) >> 1;

@@ -14,10 +14,10 @@ import type { ByteString } from "../text.ts";
 export const BLOCK_BYTES = 32_768;
 
 /** Size of a block's weak checksum (see `sum_blocks` in `storage/call.ts`). */
-export const SUM_BYTES = 8;
+export const WEAK_CHECKSUM_BYTES = 8;
 
 /** Size of an encoded modification time: milliseconds since the Unix epoch, little-endian. */
-export const TIME_BYTES = 8;
+export const MTIME_BYTES = 8;
 
 export const KIND_DIRECTORY = 0;
 export const KIND_FILE = 1;
@@ -67,7 +67,7 @@ export type PackedIndex = {
 };
 
 /** A single index entry, unpacked into an object. */
-export type Entry =
+export type IndexEntry =
   | { readonly kind: "directory"; readonly path: ByteString }
   | { readonly kind: "file"; readonly path: ByteString; readonly executable: boolean; readonly size: number }
   | { readonly kind: "link"; readonly path: ByteString; readonly target: ByteString };

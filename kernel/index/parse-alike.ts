@@ -14,30 +14,42 @@ import type { ByteString } from "../text.ts";
 import { build, copyEntries, type IndexBody, type IndexBuilder } from "./builder.ts";
 import { ENTRIES_MAX, FILE_BYTES_MAX } from "./limits.ts";
 import { KIND_DIRECTORY, type PackedIndex } from "./packed.ts";
-import { type Cursor, type DigestBytes, openIndex, parseLine, parseRoot, type Wanted } from "./parse.ts";
-import { compareEntries, type Run } from "./runs.ts";
+import {
+  type ParserCursor,
+  type HashFunction,
+  openIndex,
+  parseLine,
+  parseRoot,
+  type IndexParseOptions,
+} from "./parse.ts";
+import { compareEntries, type CommonRange } from "./runs.ts";
 import { directoryPathOf, findDirectory, findLeaf, pathOf } from "./view.ts";
 
 /** A previously parsed index, together with the exact text that it was parsed from. */
-export type Older = { readonly text: Uint8Array; readonly index: IndexBody };
-export type Verified = Older & { readonly index: PackedIndex };
+export type ParsedIndexText = { readonly text: Uint8Array; readonly index: IndexBody };
+export type VerifiedIndexText = ParsedIndexText & { readonly index: PackedIndex };
 
-/** The parsed index, and the ranges it shares with the older one (the same that `equalRuns` would return). */
-export type Alike = { readonly index: PackedIndex; readonly runs: readonly Run[] };
+/** The parsed index, and the ranges it shares with the older one (the same that `findCommonRanges` would return). */
+export type IncrementalParseResult = { readonly index: PackedIndex; readonly runs: readonly CommonRange[] };
 
 const LF = 0x0a;
 const FOOTER_BYTES = 65;
 /**
  * Give up when new paths exceed this number plus a quarter of the older index, because a full parse is then as fast.
  */
-const NEW_NAMES_FEW = 64;
+const NEW_PATHS_ALLOWANCE = 64;
 
 /**
  * Parses `text` by reusing `before`. Returns null if it is invalid or too different; the caller must then use the
  * strict parser.
  */
-export function parseAlike(text: Uint8Array, want: Wanted, digest: DigestBytes, before: Older): Alike | null {
-  const opened = openIndex(text, want, digest);
+export function parseIndexIncrementally(
+  text: Uint8Array,
+  options: IndexParseOptions,
+  digest: HashFunction,
+  before: ParsedIndexText,
+): IncrementalParseResult | null {
+  const opened = openIndex(text, options, digest);
   if (!opened.ok) return null;
   const { body, builder, image } = opened.value;
   if (builder.hashName !== before.index.hashName || builder.blockBytes !== before.index.blockBytes)
@@ -49,36 +61,40 @@ export function parseAlike(text: Uint8Array, want: Wanted, digest: DigestBytes, 
 }
 
 /** The ranges shared with the older index, and (in `added`) the entries whose paths are new. */
-type Lines = { readonly runs: readonly Run[]; readonly added: readonly number[] };
+type ParsedLines = { readonly runs: readonly CommonRange[]; readonly added: readonly number[] };
 
-function parseLines(body: Uint8Array, builder: IndexBuilder, { text, index: old }: Older): Lines | null {
+function parseLines(
+  body: Uint8Array,
+  builder: IndexBuilder,
+  { text, index: old }: ParsedIndexText,
+): ParsedLines | null {
   const root = parseRoot(body, builder);
   if (!root.ok) return null;
   const oldBody = text.subarray(text.indexOf(LF) + 1, -FOOTER_BYTES);
-  const [ownView, oldView] = [viewOf(body), viewOf(oldBody)];
-  const runs: Run[] = [];
+  const [newView, oldView] = [viewOf(body), viewOf(oldBody)];
+  const runs: CommonRange[] = [];
   const added: number[] = [];
   let cursor = root.value;
   let [other, entry] = [0, 0]; // offset of a line in the older text, and its entry number
   for (let at = 0; at < body.length; ) {
     const end = body.indexOf(LF, at);
     if (end < 0 || (at > 0 && parseLine(body, at, end, cursor, builder) !== null)) return null;
-    const own = builder.entryCount - 1;
+    const newEntry = builder.entryCount - 1;
     let order = 1;
-    for (; entry < old.entryCount && (order = compareEntries(old, entry, builder, own)) < 0; entry++)
+    for (; entry < old.entryCount && (order = compareEntries(old, entry, builder, newEntry)) < 0; entry++)
       other = oldBody.indexOf(LF, other) + 1;
-    if (order !== 0 && added.push(own) > NEW_NAMES_FEW + old.entryCount / 4) return null;
-    const equalEnd = order === 0 ? at + equalBytesAt(ownView, at, oldView, other) : at;
+    if (order !== 0 && added.push(newEntry) > NEW_PATHS_ALLOWANCE + old.entryCount / 4) return null;
+    const equalEnd = order === 0 ? at + equalBytesAt(newView, at, oldView, other) : at;
     let [count, next] = [0, at];
     for (let last = end; last >= 0 && last < equalEnd; last = body.indexOf(LF, next)) {
       count += 1;
       next = last + 1;
     }
     if (count > 0) {
-      runs.push({ before: entry, after: own, count });
-      const folders = builder.directoryCount;
+      runs.push({ before: entry, after: newEntry, count });
+      const directoryCountBefore = builder.directoryCount;
       copyEntries(builder, old, entry + 1, entry + count);
-      if (builder.directoryCount > folders) cursor = cursorAtEnd(builder);
+      if (builder.directoryCount > directoryCountBefore) cursor = cursorAtEnd(builder);
       entry += count;
       other += next - at;
     }
@@ -93,10 +109,11 @@ function viewOf({ buffer, byteOffset, length }: Uint8Array): DataView {
 
 /** Returns the length of the common prefix of `a` from offset `at` and `b` from offset `other`. */
 function equalBytesAt(a: DataView, at: number, b: DataView, other: number): number {
-  const most = Math.min(a.byteLength - at, b.byteLength - other);
+  const maxLength = Math.min(a.byteLength - at, b.byteLength - other);
   let count = 0;
-  while (count + 4 <= most && a.getInt32(at + count, true) === b.getInt32(other + count, true)) count += 4;
-  while (count < most && a.getUint8(at + count) === b.getUint8(other + count)) count += 1;
+  while (count + 4 <= maxLength && a.getInt32(at + count, true) === b.getInt32(other + count, true))
+    count += 4;
+  while (count < maxLength && a.getUint8(at + count) === b.getUint8(other + count)) count += 1;
   return count;
 }
 
@@ -104,7 +121,7 @@ function equalBytesAt(a: DataView, at: number, b: DataView, other: number): numb
  * Rebuilds the parser's cursor after directories were copied. The placeholder -1 defers name conflict checks to the
  * end.
  */
-function cursorAtEnd(builder: IndexBuilder): Cursor {
+function cursorAtEnd(builder: IndexBuilder): ParserCursor {
   const path = directoryPathOf(builder, builder.directoryCount - 1);
   const directory = path.split("/").slice(1) as ByteString[];
   return { directory, prefixBytes: path.length + 1, numbers: [0, ...directory.map(() => -1)] };

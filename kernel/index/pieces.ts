@@ -1,13 +1,13 @@
 /** Converts block numbers to byte ranges of files, so that a disk request does not need the index. */
 import type { ByteString } from "../text.ts";
 import type { HashName, PackedIndex } from "./packed.ts";
-import { firstBlockOf, pathOf, placeOfBlock, sizeOf } from "./view.ts";
+import { firstBlockOf, pathOf, locateBlock, sizeOf } from "./view.ts";
 
 /** A block-aligned byte range of a file. Only the file's last block may be shorter than the block size. */
-export type Piece = { readonly file: ByteString; readonly offset: number; readonly length: number };
+export type FileRange = { readonly file: ByteString; readonly offset: number; readonly length: number };
 
-export type Pieces = {
-  readonly pieces: readonly Piece[];
+export type HashedFileRanges = {
+  readonly pieces: readonly FileRange[];
   /** The 32-byte hashes of all the blocks in `pieces`, in order. */
   readonly hashes: Uint8Array;
   readonly blockBytes: number;
@@ -15,11 +15,11 @@ export type Pieces = {
 };
 
 /** Returns the file ranges and hashes of blocks `[from, end)`. */
-export function piecesOf(index: PackedIndex, from: number, end: number): Pieces {
+export function fileRangesOf(index: PackedIndex, from: number, end: number): HashedFileRanges {
   const { blockBytes, hashName } = index;
-  const pieces: Piece[] = [];
+  const pieces: FileRange[] = [];
   for (let block = from; block < end; ) {
-    const { entry, offset } = placeOfBlock(index, block);
+    const { entry, offset } = locateBlock(index, block);
     const stop = Math.min(firstBlockOf(index, entry + 1), end);
     const length = Math.min(sizeOf(index, entry) - offset, (stop - block) * blockBytes);
     pieces.push({ file: pathOf(index, entry), offset, length });

@@ -6,56 +6,59 @@
  */
 import type { IndexBody } from "./builder.ts";
 import { KIND_DIRECTORY } from "./packed.ts";
-import { compareOwnNames } from "./view.ts";
+import { compareBaseNames } from "./view.ts";
 
 /**
  * A range of `count` equal entries, starting at entry `before` in the older index and at entry `after` in the newer
  * one.
  */
-export type Run = { readonly before: number; readonly after: number; readonly count: number };
+export type CommonRange = { readonly before: number; readonly after: number; readonly count: number };
 
 /** A derived tree, and the ranges that were copied from its source. Entries outside those ranges may be equal too. */
-export type Copied = { readonly tree: IndexBody; readonly runs: readonly Run[] };
+export type DerivedTree = { readonly tree: IndexBody; readonly runs: readonly CommonRange[] };
 
 /** A half-open range `[first, end)` of entry or block numbers. */
-export type Gap = { readonly first: number; readonly end: number };
+export type IndexRange = { readonly first: number; readonly end: number };
 
 const SLASH = 0x2f;
 
 /** Returns all maximal ranges of equal entries, in order. Returns none if the hash algorithms or block sizes differ. */
-export function equalRuns(before: IndexBody, after: IndexBody): readonly Run[] {
+export function findCommonRanges(before: IndexBody, after: IndexBody): readonly CommonRange[] {
   if (before.hashName !== after.hashName || before.blockBytes !== after.blockBytes) return [];
-  const runs: { before: number; after: number; count: number }[] = [];
+  const ranges: { before: number; after: number; count: number }[] = [];
   const [oldHashes, newHashes] = [wordsOf(before.hashes), wordsOf(after.hashes)];
   let last = { before: -1, after: -1, count: 0 };
-  let [oldFolder, newFolder, folderOrder] = [-1, -1, 0];
-  for (let old = 0, own = 0; old < before.entryCount && own < after.entryCount; ) {
-    if (before.directoryOf[old] !== oldFolder || after.directoryOf[own] !== newFolder) {
-      oldFolder = before.directoryOf[old] ?? 0;
-      newFolder = after.directoryOf[own] ?? 0;
-      folderOrder = compareFolders(before, oldFolder, after, newFolder);
+  let [oldDirectory, newDirectory, directoryOrder] = [-1, -1, 0];
+  for (let old = 0, current = 0; old < before.entryCount && current < after.entryCount; ) {
+    if (before.directoryOf[old] !== oldDirectory || after.directoryOf[current] !== newDirectory) {
+      oldDirectory = before.directoryOf[old] ?? 0;
+      newDirectory = after.directoryOf[current] ?? 0;
+      directoryOrder = compareDirectories(before, oldDirectory, after, newDirectory);
     }
     // A directory's stored base name is empty, so it sorts before its files.
-    const order = folderOrder === 0 ? compareOwnNames(before, old, after, own) : folderOrder;
-    if (order === 0 && isEqual(before, oldHashes, old, after, newHashes, own)) {
-      if (last.before + last.count === old && last.after + last.count === own) last.count += 1;
-      else runs.push((last = { before: old, after: own, count: 1 }));
+    const order = directoryOrder === 0 ? compareBaseNames(before, old, after, current) : directoryOrder;
+    if (order === 0 && isEqual(before, oldHashes, old, after, newHashes, current)) {
+      if (last.before + last.count === old && last.after + last.count === current) last.count += 1;
+      else ranges.push((last = { before: old, after: current, count: 1 }));
     }
     if (order <= 0) old += 1;
-    if (order >= 0) own += 1;
+    if (order >= 0) current += 1;
   }
-  return runs;
+  return ranges;
 }
 
 /** Composes ranges: given those common to indexes A and B, and to B and C, returns those common to A and C. */
-export function chainedRuns(earlier: readonly Run[], later: readonly Run[]): readonly Run[] {
-  const runs: Run[] = [];
+export function composeRanges(
+  earlier: readonly CommonRange[],
+  later: readonly CommonRange[],
+): readonly CommonRange[] {
+  const ranges: CommonRange[] = [];
   for (let [nth, other] = [0, 0]; nth < earlier.length && other < later.length; ) {
-    const [one, two] = [earlier[nth] as Run, later[other] as Run];
+    const [one, two] = [earlier[nth] as CommonRange, later[other] as CommonRange];
     const first = Math.max(one.after, two.before);
     const end = Math.min(one.after + one.count, two.before + two.count);
     if (end > first)
-      runs.push({
+      ranges.push({
         before: one.before + first - one.after,
         after: two.after + first - two.before,
         count: end - first,
@@ -63,41 +66,45 @@ export function chainedRuns(earlier: readonly Run[], later: readonly Run[]): rea
     if (end === one.after + one.count) nth += 1;
     else other += 1;
   }
-  return runs;
+  return ranges;
 }
 
 /**
  * Returns the entries that no range covers: removed or changed ones for `before`, and added or changed ones for
  * `after`.
  */
-export function gapsOf(runs: readonly Run[], side: "before" | "after", entryCount: number): readonly Gap[] {
-  const gaps: Gap[] = [];
+export function uncoveredRanges(
+  ranges: readonly CommonRange[],
+  side: "before" | "after",
+  entryCount: number,
+): readonly IndexRange[] {
+  const gaps: IndexRange[] = [];
   let first = 0;
-  for (const run of runs) {
-    if (run[side] > first) gaps.push({ first, end: run[side] });
-    first = run[side] + run.count;
+  for (const range of ranges) {
+    if (range[side] > first) gaps.push({ first, end: range[side] });
+    first = range[side] + range.count;
   }
   if (entryCount > first) gaps.push({ first, end: entryCount });
   return gaps;
 }
 
 /** Maps an entry of the newer index to its number in the older one. Returns -1 if the entry is new or changed. */
-export function entryBefore(runs: readonly Run[], entry: number): number {
-  let [low, high] = [0, runs.length - 1];
+export function previousEntryOf(ranges: readonly CommonRange[], entry: number): number {
+  let [low, high] = [0, ranges.length - 1];
   while (low <= high) {
     const middle = (low + high) >> 1;
-    const run = runs[middle] as Run;
-    if (entry < run.after) high = middle - 1;
-    else if (entry >= run.after + run.count) low = middle + 1;
-    else return run.before + entry - run.after;
+    const range = ranges[middle] as CommonRange;
+    if (entry < range.after) high = middle - 1;
+    else if (entry >= range.after + range.count) low = middle + 1;
+    else return range.before + entry - range.after;
   }
   return -1;
 }
 
 /** Compares two entries in index order. */
 export function compareEntries(a: IndexBody, entry: number, b: IndexBody, other: number): number {
-  const order = compareFolders(a, a.directoryOf[entry] ?? 0, b, b.directoryOf[other] ?? 0);
-  return order === 0 ? compareOwnNames(a, entry, b, other) : order;
+  const order = compareDirectories(a, a.directoryOf[entry] ?? 0, b, b.directoryOf[other] ?? 0);
+  return order === 0 ? compareBaseNames(a, entry, b, other) : order;
 }
 
 function wordsOf(hashes: Uint8Array): Int32Array {
@@ -116,8 +123,12 @@ function isEqual(
   if (a.kinds[entry] !== b.kinds[other] || a.sizes[entry] !== b.sizes[other]) return false;
   if (a.kinds[entry] === KIND_DIRECTORY) return true;
   const end = (a.firstBlocks[entry + 1] ?? 0) * 8;
-  for (let at = (a.firstBlocks[entry] ?? 0) * 8, its = (b.firstBlocks[other] ?? 0) * 8; at < end; at++, its++)
-    if (hashes[at] !== otherHashes[its]) return false;
+  for (
+    let at = (a.firstBlocks[entry] ?? 0) * 8, otherAt = (b.firstBlocks[other] ?? 0) * 8;
+    at < end;
+    at++, otherAt++
+  )
+    if (hashes[at] !== otherHashes[otherAt]) return false;
   const start = a.targetStarts[entry] ?? 0;
   const from = b.targetStarts[other] ?? 0;
   const length = (a.targetStarts[entry + 1] ?? 0) - start;
@@ -127,10 +138,10 @@ function isEqual(
 }
 
 /** Compares two directories, given by number, in index order. A slash sorts before every other byte. */
-function compareFolders(a: IndexBody, own: number, b: IndexBody, other: number): number {
-  const start = a.directoryStarts[own] ?? 0;
+function compareDirectories(a: IndexBody, directory: number, b: IndexBody, other: number): number {
+  const start = a.directoryStarts[directory] ?? 0;
   const from = b.directoryStarts[other] ?? 0;
-  const length = (a.directoryStarts[own + 1] ?? 0) - start;
+  const length = (a.directoryStarts[directory + 1] ?? 0) - start;
   const otherLength = (b.directoryStarts[other + 1] ?? 0) - from;
   for (let at = 0; at < length && at < otherLength; at++) {
     const one = a.directories[start + at] ?? 0;

@@ -19,7 +19,7 @@ const BITS_MAX = 14;
  * Reject checksums whose sections are more than 2^3 times smaller than ideal, since they cost the responder more than
  * they save.
  */
-const BITS_FEWER_MAX = 3;
+const BITS_BELOW_IDEAL_MAX = 3;
 const SECTION_BYTES_MAX = 0xffff;
 /** Size of the rolling hash window: a section boundary depends on this many preceding bytes. */
 const WINDOW_BYTES = 32;
@@ -31,18 +31,19 @@ export const SECTION_SUMS_BYTES_MAX = 1 + Math.ceil(INDEX_BYTES_MAX / 2 ** (BITS
 
 const STEP_BYTES = 8;
 /** Offset value that marks a literal step, whose bytes follow in the delta. */
-const NEW = 0xffffffff;
+const LITERAL_MARKER = 0xffffffff;
 const [GOLDEN, MIXER] = [0x9e3779b1, 0x85ebca6b];
 
 /** Computes the checksum list of a text: one byte for the section size in bits, then 8 bytes per section. */
-export function sumsOfSections(text: Uint8Array): Uint8Array<ArrayBuffer> {
+export function sectionChecksumsOf(text: Uint8Array): Uint8Array<ArrayBuffer> {
   const bits = bitsFor(text.length);
   const view = viewOf(text);
-  const ends = endsOf(text, bits);
+  const ends = sectionEndsOf(text, bits);
   const sums = new Uint8Array(1 + ends.length * SUM_BYTES);
   const into = viewOf(sums);
   sums[0] = bits;
-  for (const [nth, end] of ends.entries()) putSum(view, ends[nth - 1] ?? 0, end, into, 1 + nth * SUM_BYTES);
+  for (const [nth, end] of ends.entries())
+    writeChecksum(view, ends[nth - 1] ?? 0, end, into, 1 + nth * SUM_BYTES);
   return sums;
 }
 
@@ -50,57 +51,57 @@ export function sumsOfSections(text: Uint8Array): Uint8Array<ArrayBuffer> {
  * Computes the delta from the text described by `sums` to `text`. Returns null if `sums` is invalid or the delta saves
  * nothing.
  */
-export function differenceOf(text: Uint8Array, sums: Uint8Array): Uint8Array<ArrayBuffer> | null {
+export function computeIndexDelta(text: Uint8Array, sums: Uint8Array): Uint8Array<ArrayBuffer> | null {
   const bits = sums[0] ?? 0;
-  const isSound = sums.length % SUM_BYTES === 1 && sums.length <= SECTION_SUMS_BYTES_MAX && bits <= BITS_MAX;
-  if (!isSound || bits < Math.max(BITS_MIN, bitsFor(text.length) - BITS_FEWER_MAX)) return null;
+  const isValid = sums.length % SUM_BYTES === 1 && sums.length <= SECTION_SUMS_BYTES_MAX && bits <= BITS_MAX;
+  if (!isValid || bits < Math.max(BITS_MIN, bitsFor(text.length) - BITS_BELOW_IDEAL_MAX)) return null;
   const steps = stepsOf(text, bits, viewOf(sums));
   const bytes = steps.reduce((sum, { isNew, length }) => sum + STEP_BYTES + (isNew ? length : 0), 0);
   if (bytes >= text.length) return null;
-  const difference = new Uint8Array(bytes);
-  const into = viewOf(difference);
+  const delta = new Uint8Array(bytes);
+  const into = viewOf(delta);
   let at = 0;
   for (const { isNew, offset, length } of steps) {
-    into.setUint32(at, isNew ? NEW : offset, true);
+    into.setUint32(at, isNew ? LITERAL_MARKER : offset, true);
     into.setUint32(at + 4, length, true);
     at += STEP_BYTES;
     if (!isNew) continue;
-    difference.set(text.subarray(offset, offset + length), at);
+    delta.set(text.subarray(offset, offset + length), at);
     at += length;
   }
-  return difference;
+  return delta;
 }
 
 /**
  * Applies a delta to the older text, or returns null if the delta is invalid. The delta is untrusted, so it is fully
  * validated before memory is allocated, and it may not copy more bytes than the older text has.
  */
-export function applyDifference(before: Uint8Array, difference: Uint8Array): Uint8Array<ArrayBuffer> | null {
-  const bytes = eachPart(before, difference, () => {});
+export function applyIndexDelta(before: Uint8Array, delta: Uint8Array): Uint8Array<ArrayBuffer> | null {
+  const bytes = forEachStep(before, delta, () => {});
   if (bytes === null) return null;
   const text = new Uint8Array(bytes);
-  eachPart(before, difference, (from, offset, length, at) =>
+  forEachStep(before, delta, (from, offset, length, at) =>
     text.set(from.subarray(offset, offset + length), at),
   );
   return text;
 }
 
 /** Calls `take` for each step of a delta. Returns the total output length, or null if a step is invalid. */
-function eachPart(
+function forEachStep(
   before: Uint8Array,
-  difference: Uint8Array,
+  delta: Uint8Array,
   take: (from: Uint8Array, offset: number, length: number, at: number) => void,
 ): number | null {
-  const view = viewOf(difference);
+  const view = viewOf(delta);
   // At worst, literal steps alternate with copied sections.
   const stepsMax = 2 * (before.length / 2 ** (BITS_MIN - 1)) + 3;
   let [bytes, copied] = [0, 0];
-  for (let at = 0, steps = 1; at < difference.length; steps++) {
-    if (at + STEP_BYTES > difference.length || steps > stepsMax) return null;
-    const [place, length] = [view.getUint32(at, true), view.getUint32(at + 4, true)];
+  for (let at = 0, steps = 1; at < delta.length; steps++) {
+    if (at + STEP_BYTES > delta.length || steps > stepsMax) return null;
+    const [sourceOffset, length] = [view.getUint32(at, true), view.getUint32(at + 4, true)];
     at += STEP_BYTES;
-    const [from, offset] = place === NEW ? [difference, at] : [before, place];
-    if (place === NEW) at += length;
+    const [from, offset] = sourceOffset === LITERAL_MARKER ? [delta, at] : [before, sourceOffset];
+    if (sourceOffset === LITERAL_MARKER) at += length;
     else copied += length;
     if (offset + length > from.length || copied > before.length || bytes + length > INDEX_BYTES_MAX)
       return null;
@@ -111,16 +112,16 @@ function eachPart(
 }
 
 /** One delta instruction. `offset` refers to the new text if `isNew` is true, and otherwise to the older text. */
-type Step = { readonly isNew: boolean; readonly offset: number; length: number };
+type DeltaStep = { readonly isNew: boolean; readonly offset: number; length: number };
 
-function stepsOf(text: Uint8Array, bits: number, sums: DataView): readonly Step[] {
+function stepsOf(text: Uint8Array, bits: number, sums: DataView): readonly DeltaStep[] {
   const offsets = new Map<string, number>();
   let left = 0;
   for (let at = 1; at < sums.byteLength; at += SUM_BYTES) {
     offsets.set(keyOf(sums, at), left);
     left += sums.getUint16(at + 6, true);
   }
-  const steps: Step[] = [];
+  const steps: DeltaStep[] = [];
   function add(isNew: boolean, offset: number, length: number): void {
     const last = steps.at(-1);
     if (last?.isNew === isNew && last.offset + last.length === offset) last.length += length;
@@ -128,8 +129,8 @@ function stepsOf(text: Uint8Array, bits: number, sums: DataView): readonly Step[
   }
   const [view, sum] = [viewOf(text), viewOf(new Uint8Array(SUM_BYTES))];
   let from = 0;
-  for (const end of endsOf(text, bits)) {
-    putSum(view, from, end, sum, 0);
+  for (const end of sectionEndsOf(text, bits)) {
+    writeChecksum(view, from, end, sum, 0);
     const offset = end - from <= left ? offsets.get(keyOf(sum, 0)) : undefined;
     if (offset !== undefined) left -= end - from;
     add(offset === undefined, offset ?? from, end - from);
@@ -153,11 +154,11 @@ function bitsFor(textBytes: number): number {
 }
 
 /** Returns the end offsets of all sections. The footer is not part of any section. */
-function endsOf(text: Uint8Array, bits: number): readonly number[] {
+function sectionEndsOf(text: Uint8Array, bits: number): readonly number[] {
   const ends: number[] = [];
   const length = text.length - FOOTER_BYTES;
   for (let from = 0; from < length; ends.push(from))
-    from = endOf(text, from, Math.min(length, from + Math.min(4 << bits, SECTION_BYTES_MAX)), bits);
+    from = findSectionEnd(text, from, Math.min(length, from + Math.min(4 << bits, SECTION_BYTES_MAX)), bits);
   return ends;
 }
 
@@ -165,33 +166,33 @@ function endsOf(text: Uint8Array, bits: number): readonly number[] {
  * Finds the end of a section. Sections have at least half the mean size, and the rolling hash adds another half on
  * average.
  */
-function endOf(text: Uint8Array, from: number, most: number, bits: number): number {
-  const least = from + (1 << (bits - 1));
+function findSectionEnd(text: Uint8Array, from: number, maxEnd: number, bits: number): number {
+  const minEnd = from + (1 << (bits - 1));
   const shift = 33 - bits;
   let window = 0;
-  for (let at = Math.max(0, least - WINDOW_BYTES); at < most; at++) {
+  for (let at = Math.max(0, minEnd - WINDOW_BYTES); at < maxEnd; at++) {
     window = ((window << 1) + (text[at] ?? 0)) | 0;
-    if (Math.imul(window, GOLDEN) >>> shift === 0 && at >= least - 1) return at + 1;
+    if (Math.imul(window, GOLDEN) >>> shift === 0 && at >= minEnd - 1) return at + 1;
   }
-  return most;
+  return maxEnd;
 }
 
 /** Writes a section's checksum: a 6-byte hash followed by a 2-byte length. */
-function putSum(text: DataView, from: number, end: number, into: DataView, place: number): void {
-  let one = 0;
-  let other = 0;
+function writeChecksum(text: DataView, from: number, end: number, into: DataView, offset: number): void {
+  let hashA = 0;
+  let hashB = 0;
   for (let at = from; at < end; ) {
     const isWord = at + 4 <= end;
     const value = isWord ? text.getInt32(at, true) : text.getUint8(at);
     at += isWord ? 4 : 1;
-    one = Math.imul(one ^ value, GOLDEN);
-    one ^= one >>> 15;
-    other = Math.imul((other + one) | 0, MIXER);
-    other ^= other >>> 13;
+    hashA = Math.imul(hashA ^ value, GOLDEN);
+    hashA ^= hashA >>> 15;
+    hashB = Math.imul((hashB + hashA) | 0, MIXER);
+    hashB ^= hashB >>> 13;
   }
-  into.setInt32(place, other, true);
-  into.setUint16(place + 4, one, true);
-  into.setUint16(place + 6, end - from, true);
+  into.setInt32(offset, hashB, true);
+  into.setUint16(offset + 4, hashA, true);
+  into.setUint16(offset + 6, end - from, true);
 }
 
 function viewOf({ buffer, byteOffset, length }: Uint8Array): DataView {

@@ -6,7 +6,7 @@ import { firstBlockOf, sizeOf } from "./view.ts";
  * Copies entries `[from, to)` and renumbers them from 0. Block hashes are omitted, because the receiver computes them.
  * The arrays are exact-size copies, so that transferring them does not take the rest of the index along.
  */
-export function sliceOf(index: IndexBody, from: number, to: number): IndexBody {
+export function sliceIndex(index: IndexBody, from: number, to: number): IndexBody {
   const firstBlock = firstBlockOf(index, from);
   const firstDirectory = index.directoryOf[from] ?? 0;
   const endDirectory = (index.directoryOf[to - 1] ?? 0) + 1;

@@ -1,12 +1,12 @@
 /** Helpers for batches of blocks that are requested, read or written together. */
 import type { PackedIndex } from "./packed.ts";
-import { type BlockPlace, pathOf } from "./view.ts";
+import { type BlockLocation, pathOf } from "./view.ts";
 import type { ByteString } from "../text.ts";
 
 /** Converts block locations to the parallel arrays of files, offsets and lengths that disk requests use. */
-export function placesOf(
+export function blockLocationArrays(
   index: PackedIndex,
-  parts: readonly { readonly location: BlockPlace }[],
+  parts: readonly { readonly location: BlockLocation }[],
 ): {
   readonly files: readonly ByteString[];
   readonly offsets: readonly number[];
@@ -15,13 +15,13 @@ export function placesOf(
   let last = -1;
   let file = "" as ByteString;
   return {
-    files: parts.map(({ location: place }) => {
-      if (place.entry !== last) file = pathOf(index, place.entry);
-      last = place.entry;
+    files: parts.map(({ location }) => {
+      if (location.entry !== last) file = pathOf(index, location.entry);
+      last = location.entry;
       return file;
     }),
-    offsets: parts.map(({ location: place }) => place.offset),
-    lengths: parts.map(({ location: place }) => place.length),
+    offsets: parts.map(({ location }) => location.offset),
+    lengths: parts.map(({ location }) => location.length),
   };
 }
 
@@ -34,22 +34,22 @@ export function hashesOfBlocks(index: PackedIndex, blocks: readonly number[]): U
 }
 
 /** Returns how many of the blocks with these lengths fit completely into the first `bytes` bytes. */
-export function wholeBlocks(lengths: readonly number[], bytes: number): number {
+export function countWholeBlocks(lengths: readonly number[], bytes: number): number {
   let end = 0;
-  const lacking = lengths.findIndex((length) => {
+  const firstIncomplete = lengths.findIndex((length) => {
     end += length;
     return end > bytes;
   });
-  return lacking < 0 ? lengths.length : lacking;
+  return firstIncomplete < 0 ? lengths.length : firstIncomplete;
 }
 
 /** Encodes ascending numbers as a bitmap, least significant bit first. */
-export function bitsOf(numbers: readonly number[]): Uint8Array {
+export function bitmapOf(numbers: readonly number[]): Uint8Array {
   const bits = new Uint8Array(((numbers.at(-1) ?? -1) >> 3) + 1);
   for (const at of numbers) bits[at >> 3] = (bits[at >> 3] ?? 0) | (1 << (at & 7));
   return bits;
 }
 
-export function firstBits(count: number): Uint8Array {
-  return bitsOf(Array.from({ length: count }, (_, at) => at));
+export function prefixBitmap(count: number): Uint8Array {
+  return bitmapOf(Array.from({ length: count }, (_, at) => at));
 }

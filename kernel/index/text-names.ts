@@ -11,7 +11,7 @@ import { pathOf, sizeOf } from "./view.ts";
 /**
  * Returns the first non-empty file whose path is not UTF-8, or null. Links and empty files have no blocks and are safe.
  */
-export function fileWithoutText(index: IndexBody): ByteString | null {
+export function findNonUtf8File(index: IndexBody): ByteString | null {
   if (isAscii(index.names) && isAscii(index.directories)) return null;
   for (let entry = 0; entry < index.entryCount; entry++) {
     if (sizeOf(index, entry) === 0) continue;

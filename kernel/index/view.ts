@@ -2,7 +2,7 @@
 import { assert } from "../assert.ts";
 import { type ByteString, byteString, equalBytes, toHex } from "../text.ts";
 import type { BlockHash } from "../ids.ts";
-import { type Entry, type EntryKind, KIND_DIRECTORY, KIND_EXECUTABLE, KIND_LINK } from "./packed.ts";
+import { type IndexEntry, type EntryKind, KIND_DIRECTORY, KIND_EXECUTABLE, KIND_LINK } from "./packed.ts";
 import type { IndexBody } from "./builder.ts";
 
 const SLASH = 0x2f;
@@ -14,25 +14,31 @@ export function kindOf(index: IndexBody, entry: number): EntryKind {
 }
 
 export function pathOf(index: IndexBody, entry: number): ByteString {
-  const own = index.directoryOf[entry];
-  assert(own !== undefined, "an entry number is below entryCount");
-  const directory = directoryPathOf(index, own);
-  if (kindOf(index, entry) !== KIND_DIRECTORY) return `${directory}/${ownNameOf(index, entry)}` as ByteString;
+  const directoryNumber = index.directoryOf[entry];
+  assert(directoryNumber !== undefined, "an entry number is below entryCount");
+  const directory = directoryPathOf(index, directoryNumber);
+  if (kindOf(index, entry) !== KIND_DIRECTORY)
+    return `${directory}/${baseNameOf(index, entry)}` as ByteString;
   return directory === "" ? ("/" as ByteString) : directory;
 }
 
 /** Returns the path of the directory with the given directory number. The root's path is empty. */
-export function directoryPathOf({ directories, directoryStarts }: IndexBody, own: number): ByteString {
-  return byteString(directories.subarray(directoryStarts[own], directoryStarts[own + 1]));
+export function directoryPathOf(
+  { directories, directoryStarts }: IndexBody,
+  directoryNumber: number,
+): ByteString {
+  return byteString(
+    directories.subarray(directoryStarts[directoryNumber], directoryStarts[directoryNumber + 1]),
+  );
 }
 
 /** Returns the base name of a file or link. */
-export function ownNameOf(index: IndexBody, entry: number): ByteString {
+export function baseNameOf(index: IndexBody, entry: number): ByteString {
   return byteString(index.names.subarray(index.nameStarts[entry], index.nameStarts[entry + 1]));
 }
 
 /** Compares the base names of two entries in byte order. */
-export function compareOwnNames(a: IndexBody, entry: number, b: IndexBody, other: number): number {
+export function compareBaseNames(a: IndexBody, entry: number, b: IndexBody, other: number): number {
   const [start, from] = [a.nameStarts[entry] ?? 0, b.nameStarts[other] ?? 0];
   const length = (a.nameStarts[entry + 1] ?? 0) - start;
   const otherLength = (b.nameStarts[other + 1] ?? 0) - from;
@@ -47,7 +53,7 @@ export function sizeOf(index: IndexBody, entry: number): number {
   return index.sizes[entry] ?? 0;
 }
 
-export function entryOf(index: IndexBody, entry: number): Entry {
+export function entryOf(index: IndexBody, entry: number): IndexEntry {
   const path = pathOf(index, entry);
   const kind = kindOf(index, entry);
   if (kind === KIND_DIRECTORY) return { kind: "directory", path };
@@ -78,10 +84,10 @@ export function sameContent(a: IndexBody, entry: number, b: IndexBody, other: nu
   return sizeOf(a, entry) === sizeOf(b, other) && equalBytes(hashesOf(a, entry), hashesOf(b, other));
 }
 
-export type BlockPlace = { readonly entry: number; readonly offset: number; readonly length: number };
+export type BlockLocation = { readonly entry: number; readonly offset: number; readonly length: number };
 
 /** Returns the location of a block: its file, its byte offset in that file, and its length. */
-export function placeOfBlock(index: IndexBody, block: number): BlockPlace {
+export function locateBlock(index: IndexBody, block: number): BlockLocation {
   assert(block >= 0 && block < index.blockCount, "a block number is below blockCount");
   let low = 0;
   let high = index.entryCount - 1;
@@ -167,7 +173,7 @@ export function entryOfDirectory({ directoryOf, entryCount }: IndexBody, directo
  *
  * @param from  where to start searching: after the directory's own entry, and not after the result
  */
-export function endBelow(index: IndexBody, directory: number, from: number): number {
+export function subtreeEnd(index: IndexBody, directory: number, from: number): number {
   let [low, high] = [from, index.entryCount];
   // Probe `from` first, which ends the search at once for a directory that has no subdirectories.
   for (let middle = from; low < high; middle = (low + high) >> 1) {
@@ -189,9 +195,13 @@ function isWithin({ directories, directoryStarts }: IndexBody, outer: number, in
 }
 
 /** Compares paths in index order. A slash sorts before every other byte, so a subtree precedes its next sibling. */
-function compareDirectory({ directories, directoryStarts }: IndexBody, own: number, path: string): number {
-  const start = directoryStarts[own] ?? 0;
-  const length = (directoryStarts[own + 1] ?? 0) - start;
+function compareDirectory(
+  { directories, directoryStarts }: IndexBody,
+  directoryNumber: number,
+  path: string,
+): number {
+  const start = directoryStarts[directoryNumber] ?? 0;
+  const length = (directoryStarts[directoryNumber + 1] ?? 0) - start;
   for (let at = 0; at < length && at < path.length; at++) {
     const [one, other] = [directories[start + at] ?? 0, path.charCodeAt(at)];
     if (one === other) continue;

@@ -2,66 +2,78 @@
  * Domain events: notifies the server's modules when an image is committed, aborted, superseded, removed or re-signed,
  * or a directory is dropped.
  *
- * `HEARS` lists the handlers of each event. They run synchronously, and their order matters. To make a module react to
+ * `HANDLERS` lists the handlers of each event. They run synchronously, and their order matters. To make a module react to
  * an event, add its handler to that table.
  */
 import { unreachable } from "../assert.ts";
 import {
-  abortPromise,
-  commitPromise,
-  forgetKey,
+  abortPendingUpload,
+  commitPendingUpload,
+  dropDirectoryEntries,
   getEntry,
   putCommitted,
-  putPromise,
+  putPendingUpload,
   removeCommitted,
-  setWork,
+  setPathActivity,
 } from "../catalog/catalog.ts";
-import { isPast, isRemoved } from "../catalog/offer.ts";
-import { putRare, rareAt } from "../catalog/rare.ts";
-import { type Rank, takesBack, type Version } from "../catalog/version.ts";
-import { cleanUp } from "../chores/cleaning.ts";
-import { endGrace, keepOldTree } from "../chores/old-trees.ts";
-import { forgetLineage, forgetLineages, heirCommitted, heirEnded } from "../chores/spares.ts";
-import { indexStored, indexUnused, leaveIndexes, perhapsHere } from "../chores/state.ts";
+import { isDowngrade, isTombstoned } from "../catalog/offer.ts";
+import { updateSparseMetadata, sparseMetadataAt } from "../catalog/rare.ts";
+import { type VersionRank, isRollbackOf, type Version } from "../catalog/version.ts";
+import { requestCleanup } from "../chores/cleaning.ts";
+import { endGracePeriod, deferTreeDeletion } from "../chores/old-trees.ts";
+import { discardLineage, discardLineages, advanceLineage, endRecycling } from "../chores/spares.ts";
+import { countStoredIndex, countRemovedImage, pauseIndexGc, recordUncertainCommit } from "../chores/state.ts";
 import type { DirectoryConfig } from "../config.ts";
-import { avoid, forgetAvoided } from "../downloads/avoided.ts";
-import { endDownload, shareLines } from "../downloads/state.ts";
-import { endFollowing } from "../downloads/following.ts";
-import { commitOf, type Download, placeOf } from "../fetch/state.ts";
-import { sendWave } from "../gossip/rounds.ts";
-import { forgetDeleted, tellDeleted } from "../gossip/state.ts";
+import { startRetryBackoff, clearRetryBackoffs } from "../downloads/avoided.ts";
+import { endDownload, prioritiseDownloads } from "../downloads/state.ts";
+import { endSubscriptions } from "../downloads/following.ts";
+import { commitStatusOf, type Download, downloadLocationOf } from "../fetch/state.ts";
+import { broadcastChange } from "../gossip/rounds.ts";
+import { forgetDeleted, advertiseDeletion } from "../gossip/state.ts";
 import {
-  dropVersions,
-  forgetVersions,
-  keepAfterCheck,
-  keepReplaced,
-  keepUnreleased,
+  dropRetainedVersions,
+  forgetRetainedVersions,
+  retainAfterFailedCheck,
+  retainReplaced,
+  retainUnreleased,
 } from "../history/history.ts";
-import { isKept } from "../history/state.ts";
-import { CANARY_FAILED, canaryGivenUp, canaryOf } from "../canary/plans.ts";
+import { isRetainedStage } from "../history/state.ts";
+import { CANARY_FAILED, failCanaryOnAbort, canaryOf } from "../canary/plans.ts";
 import { CHECK_FAILED, CHECK_REFUSED } from "../hook-report.ts";
-import { afterAgain, afterDue, endCheck, forgetHooks, forgetReport, isOwing } from "../hooks/owed.ts";
-import { completeOf } from "../hooks/telling.ts";
-import { tellTrouble } from "../hooks/trouble.ts";
+import {
+  retryAfterHook,
+  queueAfterHook,
+  cancelCheckHook,
+  cancelDirectoryHooks,
+  discardHookReport,
+  hasPendingHook,
+} from "../hooks/owed.ts";
+import { completeMessageOf } from "../hooks/telling.ts";
+import { updateHookProblem } from "../hooks/trouble.ts";
 import { keyOf, parentOf, type VPath } from "../ids.ts";
 import { cacheIndex } from "../index/cache.ts";
-import { problem } from "../problems/state.ts";
-import { directoryMended, keyForgotten, missingOver, startMended } from "../problems/texts.ts";
-import { sendReceipts, tellAborted } from "../receipts/receipts.ts";
-import { forgetBasesOf, forgetContained } from "../reconcile/state.ts";
-import { isListed, type Removal, rulesChanged } from "../retention/state.ts";
-import { scrubFirst, scrubForget } from "../scrub/state.ts";
-import { forgetLack } from "../standstill/paths.ts";
+import { setProblem } from "../problems/state.ts";
+import {
+  clearRootProblem,
+  clearDirectoryProblems,
+  resolveMissingImage,
+  clearStartupProblem,
+} from "../problems/texts.ts";
+import { sendReceipts, notifyAborted } from "../receipts/receipts.ts";
+import { discardAntiEntropyState, invalidateReconciledBase } from "../reconcile/state.ts";
+import { isInKeepList, type ImageRemoval, resetRetentionDecisions } from "../retention/state.ts";
+import { scrubFirst, clearScrubState } from "../scrub/state.ts";
+import { clearDownloadStall } from "../standstill/paths.ts";
 import { refreshMounts } from "../problems/mounts.ts";
-import { type NodeState, trace } from "./state.ts";
+import { type NodeState, logEvent } from "./state.ts";
 
-export type Fact =
+export type DomainEvent =
   /** A download was committed, and its image is now live. */
   | { readonly kind: "committed"; readonly download: Download }
   | { readonly kind: "given_up"; readonly download: Download; readonly reason: string }
   /** A newer version superseded a running download. */
-  | { readonly kind: "superseded"; readonly download: Download; readonly by: Rank }
-  | { readonly kind: "removed"; readonly removal: Removal }
+  | { readonly kind: "superseded"; readonly download: Download; readonly by: VersionRank }
+  | { readonly kind: "removed"; readonly removal: ImageRemoval }
   /** A stored image, or an image being downloaded, received additional signatures. */
   | {
       readonly kind: "resigned";
@@ -72,154 +84,201 @@ export type Fact =
   /** A directory is no longer served. */
   | { readonly kind: "directory_gone"; readonly directory: DirectoryConfig };
 
-type Of<Kind extends Fact["kind"]> = Extract<Fact, { kind: Kind }>;
-type Hears<Kind extends Fact["kind"]> = (node: NodeState, fact: Of<Kind>) => void;
+type EventOfKind<Kind extends DomainEvent["kind"]> = Extract<DomainEvent, { kind: Kind }>;
+type DomainEventHandler<Kind extends DomainEvent["kind"]> = (
+  node: NodeState,
+  event: EventOfKind<Kind>,
+) => void;
 
-const HEARS: { readonly [Kind in Fact["kind"]]: readonly Hears<Kind>[] } = {
+const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHandler<Kind>[] } = {
   committed: [
-    overtaken,
-    history,
-    hooks,
-    downloads,
-    catalog,
-    missing,
-    problems,
-    serving,
-    chores,
-    log,
-    receipts,
-    gossip,
+    notifyReplacedClients,
+    updateHistory,
+    updateHooks,
+    updateDownloads,
+    updateCatalog,
+    updateMissing,
+    updateProblems,
+    updateIndexCache,
+    updateGc,
+    logDomainEvent,
+    updateReceipts,
+    updateGossip,
   ],
-  given_up: [hooks, history, downloads, catalog, missing, chores, gossip, log, receipts],
-  superseded: [hooks, history, downloads, log, problems, chores, receipts],
-  removed: [hooks, history, catalog, problems, chores, gossip, reconcile, log],
-  resigned: [catalog, hooksAgain, problems],
-  directory_gone: [hooks, history, chores, downloads, catalog, reconcile, retention, problems, gossip],
+  given_up: [
+    updateHooks,
+    updateHistory,
+    updateDownloads,
+    updateCatalog,
+    updateMissing,
+    updateGc,
+    updateGossip,
+    logDomainEvent,
+    updateReceipts,
+  ],
+  superseded: [
+    updateHooks,
+    updateHistory,
+    updateDownloads,
+    logDomainEvent,
+    updateProblems,
+    updateGc,
+    updateReceipts,
+  ],
+  removed: [
+    updateHooks,
+    updateHistory,
+    updateCatalog,
+    updateProblems,
+    updateGc,
+    updateGossip,
+    updateAntiEntropy,
+    logDomainEvent,
+  ],
+  resigned: [updateCatalog, retryHooks, updateProblems],
+  directory_gone: [
+    updateHooks,
+    updateHistory,
+    updateGc,
+    updateDownloads,
+    updateCatalog,
+    updateAntiEntropy,
+    updateRetention,
+    updateProblems,
+    updateGossip,
+  ],
 };
 
-export function happened<Kind extends Fact["kind"]>(node: NodeState, fact: Of<Kind>): void {
-  for (const hears of HEARS[fact.kind]) hears(node, fact);
+export function emitDomainEvent<Kind extends DomainEvent["kind"]>(
+  node: NodeState,
+  event: EventOfKind<Kind>,
+): void {
+  for (const handler of HANDLERS[event.kind]) handler(node, event);
 }
 
 /** Notifies clients that are still waiting for the replaced version that the remaining servers will not receive it. */
-function overtaken(node: NodeState, { download: { path, pending: promised } }: Of<"committed">): void {
+function notifyReplacedClients(
+  node: NodeState,
+  { download: { path, pending } }: EventOfKind<"committed">,
+): void {
   const { committed } = getEntry(node.catalog, path);
-  if (committed !== null && committed.image !== promised.image)
-    tellAborted(node, path, committed.image, whyReplaced(node, path, committed, promised));
+  if (committed !== null && committed.image !== pending.image)
+    notifyAborted(node, path, committed.image, replacementReason(node, path, committed, pending));
 }
 
-function hooks(
+function updateHooks(
   node: NodeState,
-  fact: Of<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
 ): void {
-  if (fact.kind === "directory_gone") return forgetHooks(node, fact.directory.key);
-  if (fact.kind === "removed") return forgetReport(node, fact.removal);
-  if (fact.kind === "committed") return afterDue(node, fact.download);
-  endCheck(node, fact.download);
-  if (fact.kind === "given_up") canaryGivenUp(node, fact.download.path, fact.download.pending);
+  if (event.kind === "directory_gone") return cancelDirectoryHooks(node, event.directory.key);
+  if (event.kind === "removed") return discardHookReport(node, event.removal);
+  if (event.kind === "committed") return queueAfterHook(node, event.download);
+  cancelCheckHook(node, event.download);
+  if (event.kind === "given_up") failCanaryOnAbort(node, event.download.path, event.download.pending);
 }
 
-function hooksAgain(node: NodeState, { path, version, at }: Of<"resigned">): void {
-  if (at === "committed") afterAgain(node, path, version);
+function retryHooks(node: NodeState, { path, version, at }: EventOfKind<"resigned">): void {
+  if (at === "committed") retryAfterHook(node, path, version);
 }
 
-function downloads(
+function updateDownloads(
   node: NodeState,
-  fact: Of<"committed" | "given_up" | "superseded" | "directory_gone">,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "directory_gone">,
 ): void {
-  if (fact.kind === "directory_gone") {
-    const isOfKey = (path: VPath): boolean => keyOf(path) === fact.directory.key;
+  if (event.kind === "directory_gone") {
+    const isInDirectory = (path: VPath): boolean => keyOf(path) === event.directory.key;
     for (const download of node.downloads.running.values())
-      if (isOfKey(download.path)) dropDownload(node, download);
-    return forgetAvoided(node.downloads, isOfKey);
+      if (isInDirectory(download.path)) dropDownload(node, download);
+    return clearRetryBackoffs(node.downloads, isInDirectory);
   }
-  const { download, kind } = fact;
+  const { download, kind } = event;
   endDownload(node.downloads, download);
-  if (kind === "committed") shareLines(node.downloads, node.now);
-  else setWork(node.catalog, download.path, "none");
-  endFollowing(node, download, kind === "committed");
-  if (kind === "given_up") avoid(node.downloads, download, fact.reason, node.now);
+  if (kind === "committed") prioritiseDownloads(node.downloads, node.now);
+  else setPathActivity(node.catalog, download.path, "none");
+  endSubscriptions(node, download, kind === "committed");
+  if (kind === "given_up") startRetryBackoff(node.downloads, download, event.reason, node.now);
 }
 
 /** Reason code for uploads to a path that is not configured. */
-const GONE = "no_config";
+const NO_CONFIG = "no_config";
 
 function dropDownload(node: NodeState, download: Download): void {
-  const { path, pending: promised } = download;
+  const { path, pending } = download;
   endDownload(node.downloads, download);
-  heirEnded(node, download, false);
-  endFollowing(node, download, false);
-  problem(node, `download ${path}`, null);
+  endRecycling(node, download, false);
+  endSubscriptions(node, download, false);
+  setProblem(node, `download ${path}`, null);
   // Keep the stage if a commit is running or has failed. It may have stopped at any step, which the next recovery will
   // sort out.
-  const request = { kind: "abort", place: placeOf(download), stage: promised.stage } as const;
-  if (commitOf(download) === null) cleanUp(node, "abort", request);
-  trace(node, "download_aborted", { path, image: promised.image, reason: GONE });
-  tellAborted(node, path, promised.image, GONE);
+  const request = { kind: "abort", place: downloadLocationOf(download), stage: pending.stage } as const;
+  if (commitStatusOf(download) === null) requestCleanup(node, "abort", request);
+  logEvent(node, "download_aborted", { path, image: pending.image, reason: NO_CONFIG });
+  notifyAborted(node, path, pending.image, NO_CONFIG);
 }
 
 /**
  * Updates the retained versions. Must run before the hook and catalog handlers, which discard the replaced version's
  * details.
  */
-function history(
+function updateHistory(
   node: NodeState,
-  fact: Of<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
 ): void {
-  switch (fact.kind) {
+  switch (event.kind) {
     case "committed":
-      return keepReplaced(node, fact.download);
+      return retainReplaced(node, event.download);
     case "given_up":
       // These failures may be temporary. Retain the complete tree, so that it can be released again without its
       // uploader.
-      if (fact.reason === CANARY_FAILED) keepUnreleased(node, fact.download);
-      if (fact.reason === CHECK_REFUSED || fact.reason === CHECK_FAILED) keepAfterCheck(node, fact.download);
+      if (event.reason === CANARY_FAILED) retainUnreleased(node, event.download);
+      if (event.reason === CHECK_REFUSED || event.reason === CHECK_FAILED)
+        retainAfterFailedCheck(node, event.download);
       return;
     case "superseded":
-      if (takesBack(fact.by, fact.download.pending)) keepUnreleased(node, fact.download);
+      if (isRollbackOf(event.by, event.download.pending)) retainUnreleased(node, event.download);
       return;
     case "removed":
-      return dropVersions(node, fact.removal.path, () => true);
+      return dropRetainedVersions(node, event.removal.path, () => true);
     case "directory_gone":
-      return forgetVersions(node, fact.directory.key);
+      return forgetRetainedVersions(node, event.directory.key);
     default:
-      return unreachable(fact);
+      return unreachable(event);
   }
 }
 
-function catalog(
+function updateCatalog(
   node: NodeState,
-  fact: Of<"committed" | "given_up" | "removed" | "resigned" | "directory_gone">,
+  event: EventOfKind<"committed" | "given_up" | "removed" | "resigned" | "directory_gone">,
 ): void {
-  switch (fact.kind) {
+  switch (event.kind) {
     case "committed":
-      commitPromise(node.catalog, fact.download.path, fact.download.pending.stage);
+      commitPendingUpload(node.catalog, event.download.path, event.download.pending.stage);
       return;
     case "given_up":
-      abortPromise(node.catalog, fact.download.path, fact.download.pending.stage);
+      abortPendingUpload(node.catalog, event.download.path, event.download.pending.stage);
       return;
     case "removed": {
-      const { path, version } = fact.removal;
+      const { path, version } = event.removal;
       removeCommitted(node.catalog, path, version);
-      return putRare(node.catalog.sparse, path, {
+      return updateSparseMetadata(node.catalog.sparse, path, {
         floor: { timestamp: version.timestamp, image: version.image },
       });
     }
     case "resigned": {
-      const { path, version, at } = fact;
-      const { committed, pending: promised } = getEntry(node.catalog, path);
+      const { path, version, at } = event;
+      const { committed, pending } = getEntry(node.catalog, path);
       if (at === "committed" && committed?.image === version.image) putCommitted(node.catalog, path, version);
-      if (at === "committed" || promised?.image !== version.image) return;
-      putPromise(node.catalog, path, { ...promised, ...version });
+      if (at === "committed" || pending?.image !== version.image) return;
+      putPendingUpload(node.catalog, path, { ...pending, ...version });
       const download = node.downloads.running.get(path);
       if (download !== undefined) download.pending = { ...download.pending, ...version };
       return;
     }
     case "directory_gone":
-      if (forgetKey(node.catalog, fact.directory.key)) leaveIndexes(node.gc, fact.directory);
+      if (dropDirectoryEntries(node.catalog, event.directory.key)) pauseIndexGc(node.gc, event.directory);
       return;
     default:
-      return unreachable(fact);
+      return unreachable(event);
   }
 }
 
@@ -227,143 +286,163 @@ function catalog(
  * Updates an image that was missing from the disk at startup. Either it was restored, or its download was aborted. In
  * that case it is removed from the catalog, because its entry would block the versions that peers have.
  */
-function missing(node: NodeState, { kind, download: { path } }: Of<"committed" | "given_up">): void {
-  if (kind === "committed") missingOver(node, path);
-  else forgetMissing(node, path);
-}
-
-export function forgetMissing(node: NodeState, path: VPath): void {
-  const { committed } = getEntry(node.catalog, path);
-  if (!missingOver(node, path) || committed === null) return;
-  removeCommitted(node.catalog, path, committed);
-  putRare(node.catalog.sparse, path, { published: null });
-}
-
-function problems(
+function updateMissing(
   node: NodeState,
-  fact: Of<"committed" | "superseded" | "removed" | "resigned" | "directory_gone">,
+  { kind, download: { path } }: EventOfKind<"committed" | "given_up">,
 ): void {
-  switch (fact.kind) {
+  if (kind === "committed") resolveMissingImage(node, path);
+  else forgetMissingImage(node, path);
+}
+
+export function forgetMissingImage(node: NodeState, path: VPath): void {
+  const { committed } = getEntry(node.catalog, path);
+  if (!resolveMissingImage(node, path) || committed === null) return;
+  removeCommitted(node.catalog, path, committed);
+  updateSparseMetadata(node.catalog.sparse, path, { published: null });
+}
+
+function updateProblems(
+  node: NodeState,
+  event: EventOfKind<"committed" | "superseded" | "removed" | "resigned" | "directory_gone">,
+): void {
+  switch (event.kind) {
     case "superseded":
-      return problem(node, `download ${fact.download.path}`, null);
+      return setProblem(node, `download ${event.download.path}`, null);
     case "resigned": {
-      const { path, version, at } = fact;
-      const rare = rareAt(node.catalog.sparse, path);
-      const isBack = isRemoved(rare, version, () => isListed(node.retention, path));
-      if (at === "committed" && !isBack && !isPast(rare, version)) startMended(node, path);
-      if (at === "committed") tellTrouble(node, path);
+      const { path, version, at } = event;
+      const metadata = sparseMetadataAt(node.catalog.sparse, path);
+      const isResurrected = isTombstoned(metadata, version, () => isInKeepList(node.retention, path));
+      if (at === "committed" && !isResurrected && !isDowngrade(metadata, version))
+        clearStartupProblem(node, path);
+      if (at === "committed") updateHookProblem(node, path);
       return;
     }
     case "directory_gone":
       for (const path of node.stalls.paths.keys())
-        if (keyOf(path) === fact.directory.key) forgetLack(node, path);
-      keyForgotten(node, fact.directory.key);
-      return directoryMended(node, fact.directory.root);
+        if (keyOf(path) === event.directory.key) clearDownloadStall(node, path);
+      clearDirectoryProblems(node, event.directory.key);
+      return clearRootProblem(node, event.directory.root);
     case "committed":
     case "removed": {
-      const { path, directory } = fact.kind === "committed" ? fact.download : fact.removal;
+      const { path, directory } = event.kind === "committed" ? event.download : event.removal;
       // Scrub again if damage was suspected during the commit, because a commit that recycles a tree does not verify
       // every file.
       if (node.scrub.damaged.has(path) && node.gc.lineages.has(path)) scrubFirst(node.scrub, [path]);
-      scrubForget(node.scrub, path);
-      forgetLack(node, path);
-      problem(node, `damage of ${path}`, null);
-      problem(node, `download ${path}`, null);
-      startMended(node, path);
-      tellTrouble(node, path);
-      if (fact.kind === "committed") directoryMended(node, directory.root);
+      clearScrubState(node.scrub, path);
+      clearDownloadStall(node, path);
+      setProblem(node, `damage of ${path}`, null);
+      setProblem(node, `download ${path}`, null);
+      clearStartupProblem(node, path);
+      updateHookProblem(node, path);
+      if (event.kind === "committed") clearRootProblem(node, directory.root);
       return;
     }
     default:
-      return unreachable(fact);
+      return unreachable(event);
   }
 }
 
-function serving(node: NodeState, { download: { index } }: Of<"committed">): void {
+function updateIndexCache(node: NodeState, { download: { index } }: EventOfKind<"committed">): void {
   if (index !== null) cacheIndex(node.serving.indexes, index);
 }
 
-function chores(
+function updateGc(
   node: NodeState,
-  fact: Of<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
 ): void {
-  if (fact.kind === "removed") {
-    forgetLineage(node, fact.removal.path);
-    return indexUnused(node.gc);
+  if (event.kind === "removed") {
+    discardLineage(node, event.removal.path);
+    return countRemovedImage(node.gc);
   }
-  if (fact.kind === "directory_gone") {
-    forgetLineages(node, ({ key }) => key === fact.directory.key);
+  if (event.kind === "directory_gone") {
+    discardLineages(node, ({ key }) => key === event.directory.key);
     // Delete the old trees now, because the directory cannot be scanned again until they are gone.
-    endGrace(node, ({ path }) => keyOf(path) === fact.directory.key);
+    endGracePeriod(node, ({ path }) => keyOf(path) === event.directory.key);
     return;
   }
-  const { path, directory, pending: promised, index } = fact.download;
-  const { stage } = promised;
-  if (index !== null) indexStored(node.gc, index);
-  const isUnsure =
-    fact.kind !== "committed" && commitOf(fact.download) === "failed" && fact.download.mayBePublished;
-  perhapsHere(node.gc, path, isUnsure ? promised.image : null, fact.kind === "committed");
+  const { path, directory, pending, index } = event.download;
+  const { stage } = pending;
+  if (index !== null) countStoredIndex(node.gc, index);
+  const mayBeOnDisk =
+    event.kind !== "committed" &&
+    commitStatusOf(event.download) === "failed" &&
+    event.download.mayBePublished;
+  recordUncertainCommit(node.gc, path, mayBeOnDisk ? pending.image : null, event.kind === "committed");
   refreshMounts(node, path);
-  const isStaying = isKept(node.history, path, stage);
-  if (fact.kind === "committed") heirCommitted(node, fact.download);
-  else if (heirEnded(node, fact.download, fact.kind === "superseded" && !isStaying)) return;
-  const place = placeOf(fact.download);
-  const kept = isStaying ? ({ isKept: true } as const) : {};
-  if (fact.kind === "given_up") return cleanUp(node, "abort", { kind: "abort", place, stage, ...kept });
-  if (isStaying) return;
-  if (fact.kind === "committed") keepOldTree(node, { path, directory, stage });
-  else cleanUp(node, "superseded", { kind: "delete_old", place, stage });
+  const isRetained = isRetainedStage(node.history, path, stage);
+  if (event.kind === "committed") advanceLineage(node, event.download);
+  else if (endRecycling(node, event.download, event.kind === "superseded" && !isRetained)) return;
+  const location = downloadLocationOf(event.download);
+  const retainedFlag = isRetained ? ({ isKept: true } as const) : {};
+  if (event.kind === "given_up")
+    return requestCleanup(node, "abort", { kind: "abort", place: location, stage, ...retainedFlag });
+  if (isRetained) return;
+  if (event.kind === "committed") deferTreeDeletion(node, { path, directory, stage });
+  else requestCleanup(node, "superseded", { kind: "delete_old", place: location, stage });
 }
 
-function log(node: NodeState, fact: Of<"committed" | "given_up" | "superseded" | "removed">): void {
-  if (fact.kind === "removed") {
-    const { path, version } = fact.removal;
-    return trace(node, "image_removed", { path, image: version.image, timestamp: version.timestamp });
+function logDomainEvent(
+  node: NodeState,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed">,
+): void {
+  if (event.kind === "removed") {
+    const { path, version } = event.removal;
+    return logEvent(node, "image_removed", { path, image: version.image, timestamp: version.timestamp });
   }
-  const { path, pending: promised, fetchedBytes, linkedBytes } = fact.download;
-  const { image, timestamp } = promised;
-  const moved = { fetched_bytes: fetchedBytes, linked_bytes: linkedBytes };
-  if (fact.kind === "committed") trace(node, "download_done", { path, image, timestamp, ...moved });
-  else if (fact.kind === "given_up") trace(node, "download_aborted", { path, image, reason: fact.reason });
-  else trace(node, "download_superseded", { path, image });
+  const { path, pending, fetchedBytes, linkedBytes } = event.download;
+  const { image, timestamp } = pending;
+  const transferred = { fetched_bytes: fetchedBytes, linked_bytes: linkedBytes };
+  if (event.kind === "committed") logEvent(node, "download_done", { path, image, timestamp, ...transferred });
+  else if (event.kind === "given_up")
+    logEvent(node, "download_aborted", { path, image, reason: event.reason });
+  else logEvent(node, "download_superseded", { path, image });
 }
 
-function receipts(node: NodeState, fact: Of<"committed" | "given_up" | "superseded">): void {
-  const { path, pending: promised } = fact.download;
-  if (fact.kind === "committed") return sendReceipts(node, path, promised.image);
-  const reason = fact.kind === "given_up" ? fact.reason : whyReplaced(node, path, promised, fact.by);
-  tellAborted(node, path, promised.image, reason);
+function updateReceipts(node: NodeState, event: EventOfKind<"committed" | "given_up" | "superseded">): void {
+  const { path, pending } = event.download;
+  if (event.kind === "committed") return sendReceipts(node, path, pending.image);
+  const reason = event.kind === "given_up" ? event.reason : replacementReason(node, path, pending, event.by);
+  notifyAborted(node, path, pending.image, reason);
 }
 
 /** Returns the reason code that is sent to a client whose version was replaced by version `by`. */
-function whyReplaced(node: NodeState, path: VPath, version: Rank, by: Rank): string {
+function replacementReason(node: NodeState, path: VPath, version: VersionRank, by: VersionRank): string {
   const hasFailed = (canaryOf(node, path, version)?.failed ?? null) !== null;
   if (hasFailed) return CANARY_FAILED;
-  return takesBack(by, version) ? "taken_back" : "superseded_by_newer";
+  return isRollbackOf(by, version) ? "taken_back" : "superseded_by_newer";
 }
 
-function gossip(node: NodeState, fact: Of<"committed" | "given_up" | "removed" | "directory_gone">): void {
-  if (fact.kind === "directory_gone")
-    return forgetDeleted(node.gossip, (path) => keyOf(path) === fact.directory.key);
+function updateGossip(
+  node: NodeState,
+  event: EventOfKind<"committed" | "given_up" | "removed" | "directory_gone">,
+): void {
+  if (event.kind === "directory_gone")
+    return forgetDeleted(node.gossip, (path) => keyOf(path) === event.directory.key);
   const [path, image] =
-    fact.kind === "removed"
-      ? [fact.removal.path, fact.removal.version.image]
-      : [fact.download.path, fact.download.pending.image];
-  if (fact.kind !== "committed") return tellDeleted(node.gossip, path, image, node.now);
-  if (!isOwing(node, path, image))
-    sendWave(node.gossip.view, path, completeOf(node, path, image), node.runtime.prng, node.effects);
+    event.kind === "removed"
+      ? [event.removal.path, event.removal.version.image]
+      : [event.download.path, event.download.pending.image];
+  if (event.kind !== "committed") return advertiseDeletion(node.gossip, path, image, node.now);
+  if (!hasPendingHook(node, path, image))
+    broadcastChange(
+      node.gossip.view,
+      path,
+      completeMessageOf(node, path, image),
+      node.runtime.prng,
+      node.effects,
+    );
 }
 
-function reconcile(node: NodeState, fact: Of<"removed" | "directory_gone">): void {
-  if (fact.kind === "directory_gone") return forgetBasesOf(node.antiEntropy, fact.directory.key);
-  const { path, directory } = fact.removal;
+function updateAntiEntropy(node: NodeState, event: EventOfKind<"removed" | "directory_gone">): void {
+  if (event.kind === "directory_gone") return discardAntiEntropyState(node.antiEntropy, event.directory.key);
+  const { path, directory } = event.removal;
   const base = parentOf(path);
   // Listings that were already reconciled may now offer something new: another image that conflicted with the removed
   // one, or the removed image itself if it was added to the keep list during the removal.
-  const mayWantPath = directory.appendOnly || isListed(node.retention, path);
-  if (mayWantPath && base !== null) forgetContained(node.antiEntropy, base);
+  const mayWantPath = directory.appendOnly || isInKeepList(node.retention, path);
+  if (mayWantPath && base !== null) invalidateReconciledBase(node.antiEntropy, base);
 }
 
-function retention(node: NodeState, { directory }: Of<"directory_gone">): void {
-  rulesChanged(node.retention, directory.key);
+function updateRetention(node: NodeState, { directory }: EventOfKind<"directory_gone">): void {
+  resetRetentionDecisions(node.retention, directory.key);
 }

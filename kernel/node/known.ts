@@ -5,25 +5,25 @@
 import type { BaseDir, Catalog } from "../catalog/catalog.ts";
 import type { GossipState } from "../gossip/state.ts";
 import type { RoundState } from "../gossip/rounds.ts";
-import type { Peer, ListedAddress, View } from "../gossip/view.ts";
+import type { Peer, PeerListEntry, PeerTable } from "../gossip/view.ts";
 import type { DownloadsState } from "../downloads/state.ts";
 import type { NodeState } from "./state.ts";
 
-type Field =
+type StateFieldName =
   | keyof NodeState
   | keyof Catalog
   | keyof BaseDir
   | keyof GossipState
   | keyof RoundState
-  | keyof View
+  | keyof PeerTable
   | keyof Peer
-  | keyof ListedAddress
+  | keyof PeerListEntry
   | keyof DownloadsState;
 
-const fields = (...names: readonly Field[]): ReadonlySet<string> => new Set(names);
+const fields = (...names: readonly StateFieldName[]): ReadonlySet<string> => new Set(names);
 
 /** Maps and sets whose iteration order must not matter. Code that chooses among their elements must sort them first. */
-export const UNORDERED = fields(
+export const UNORDERED_FIELDS = fields(
   "listed",
   "hosts",
   "selfAt",
@@ -42,7 +42,7 @@ export const UNORDERED = fields(
 /**
  * Fields that are left out of state comparisons, because they are constant or derived from other state and from inputs.
  */
-export const DERIVED = fields(
+export const DERIVED_FIELDS = fields(
   "lastMatchingMessage",
   "arrived",
   "config",

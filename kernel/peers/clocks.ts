@@ -11,70 +11,75 @@
  */
 import { peersOf } from "../gossip/view.ts";
 import type { Address, MonoMs, UnixMs } from "../ids.ts";
-import { operation } from "../operations.ts";
+import { registerOperation } from "../operations.ts";
 import { sample } from "../prng.ts";
 import { rfc3339 } from "../rfc3339.ts";
 import type { NodeState } from "../node/state.ts";
-import { problem } from "../problems/state.ts";
+import { setProblem } from "../problems/state.ts";
 
 /** Number of peer clocks to sample. A majority of five is as informative as a majority of a thousand. */
 const PEERS_MAX = 5;
 const PEERS_MIN = 2;
-const LASTING_MS = 600_000;
-const ASK_MS = 2_000;
+const SAMPLE_TTL_MS = 600_000;
+const PROBE_INTERVAL_MS = 2_000;
 /**
  * The skew that is reported. Signatures may be five minutes ahead, so the operator is warned before any is rejected.
  */
-const APART_MS = 60_000;
+const SKEW_THRESHOLD_MS = 60_000;
 /** The page that clock probes fetch. It is the smallest one that 0.6.12 also serves. */
-const PAGE = "/configs/";
+const PROBE_PAGE = "/configs/";
 
 /** Records the time in a peer's HTTP response, whichever page was requested. */
-export function clockRead(node: NodeState, address: Address, date: UnixMs | undefined): void {
+export function recordPeerClock(node: NodeState, address: Address, date: UnixMs | undefined): void {
   const machine = node.gossip.view.listed.get(address)?.currentPeer?.machine;
-  const { samples: read } = node.membership.clocks;
+  const { samples } = node.membership.clocks;
   if (date === undefined || machine === undefined) return;
-  if (read.has(machine) || read.size < PEERS_MAX)
-    read.set(machine, { offset: date - node.now.mono, at: node.now.mono });
-  compare(node);
+  if (samples.has(machine) || samples.size < PEERS_MAX)
+    samples.set(machine, { offset: date - node.now.mono, at: node.now.mono });
+  updateSkewProblem(node);
 }
 
 /** Expires old clock samples, and probes another peer if more are needed. Called once per gossip round. */
-export function lookAtClocks(node: NodeState): void {
+export function checkPeerClocks(node: NodeState): void {
   const { clocks } = node.membership;
   const { view } = node.gossip;
   for (const [machine, { at }] of clocks.samples)
-    if (node.now.mono - at > LASTING_MS || !view.peers.has(machine)) clocks.samples.delete(machine);
-  compare(node);
+    if (node.now.mono - at > SAMPLE_TTL_MS || !view.peers.has(machine)) clocks.samples.delete(machine);
+  updateSkewProblem(node);
   if (node.now.mono < clocks.probeAt || clocks.samples.size >= PEERS_MAX) return;
-  clocks.probeAt = (node.now.mono + ASK_MS) as MonoMs;
-  const unread = peersOf(view).filter(({ machine }) => !clocks.samples.has(machine));
-  for (const { address } of sample(node.runtime.prng, unread, 1))
+  clocks.probeAt = (node.now.mono + PROBE_INTERVAL_MS) as MonoMs;
+  const unsampled = peersOf(view).filter(({ machine }) => !clocks.samples.has(machine));
+  for (const { address } of sample(node.runtime.prng, unsampled, 1))
     node.effects.push({
       kind: "http_get",
-      op: operation(node.runtime.operations, { kind: "clock", address }),
+      op: registerOperation(node.runtime.operations, { kind: "clock", address }),
       address,
-      path: PAGE,
+      path: PROBE_PAGE,
     });
 }
 
-function compare(node: NodeState): void {
+function updateSkewProblem(node: NodeState): void {
   const { clocks } = node.membership;
-  const ahead = [...clocks.samples.values()].map(({ offset: zero }) => zero + node.now.mono - node.now.wall);
-  const [before, after] = [ahead.filter((ms) => ms > APART_MS), ahead.filter((ms) => ms < -APART_MS)];
-  const apart = (before.length > after.length ? before : after).toSorted((a, b) => a - b);
-  const middle = apart[apart.length >> 1];
-  if (ahead.length < PEERS_MIN || middle === undefined || 2 * apart.length <= ahead.length) {
+  const offsets = [...clocks.samples.values()].map(({ offset }) => offset + node.now.mono - node.now.wall);
+  const [peersAhead, peersBehind] = [
+    offsets.filter((ms) => ms > SKEW_THRESHOLD_MS),
+    offsets.filter((ms) => ms < -SKEW_THRESHOLD_MS),
+  ];
+  const skewed = (peersAhead.length > peersBehind.length ? peersAhead : peersBehind).toSorted(
+    (a, b) => a - b,
+  );
+  const median = skewed[skewed.length >> 1];
+  if (offsets.length < PEERS_MIN || median === undefined || 2 * skewed.length <= offsets.length) {
     clocks.reportedSkewMs = null;
-    return problem(node, "clocks of peers", null);
+    return setProblem(node, "clocks of peers", null);
   }
-  if (clocks.reportedSkewMs !== null && Math.abs(clocks.reportedSkewMs - middle) < APART_MS) return; // the same skew is already reported
-  clocks.reportedSkewMs = middle;
-  const [own, theirs] = [node.now.wall, node.now.wall + middle].map((ms) => `${rfc3339(ms).slice(0, 19)}Z`);
-  const what = `this server's clock shows ${own}, but ${apart.length} of ${ahead.length} peers show about ${theirs}`;
-  problem(
+  if (clocks.reportedSkewMs !== null && Math.abs(clocks.reportedSkewMs - median) < SKEW_THRESHOLD_MS) return; // the same skew is already reported
+  clocks.reportedSkewMs = median;
+  const [own, theirs] = [node.now.wall, node.now.wall + median].map((ms) => `${rfc3339(ms).slice(0, 19)}Z`);
+  const message = `this server's clock shows ${own}, but ${skewed.length} of ${offsets.length} peers show about ${theirs}`;
+  setProblem(
     node,
     "clocks of peers",
-    `${what}: correct this server's clock, and keep it synchronised with chrony or systemd-timesyncd`,
+    `${message}: correct this server's clock, and keep it synchronised with chrony or systemd-timesyncd`,
   );
 }

@@ -9,21 +9,21 @@
  */
 import { type Peer, peersOf } from "../gossip/view.ts";
 import { type Address, type Digest, type VPath, parseVPath } from "../ids.ts";
-import { operation } from "../operations.ts";
-import { pageOf } from "../page.ts";
+import { registerOperation } from "../operations.ts";
+import { parseJsonPage } from "../page.ts";
 import { compareText } from "../text.ts";
 import { digestOfConfigList } from "../wire/state-file.ts";
 import type { NodeState } from "../node/state.ts";
 
 /** Maximum number of config lists that are fetched concurrently. */
-const ASKED_MAX = 8;
+const FETCHES_IN_FLIGHT_MAX = 8;
 /** Size limit for a `/configs/` page, enough for ten thousand directories with names of maximum length. */
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 
-export function configListHeard(node: NodeState, peer: Peer, paths: readonly VPath[]): void {
+export function handleConfigList(node: NodeState, peer: Peer, paths: readonly VPath[]): void {
   // Share our own set if the peer's list is identical, as it usually is. This saves memory in a large cluster.
   const isOwn = isOwnConfig(node, paths);
-  peer.configs = isOwn ? node.directories.paths : configsOf(node, paths);
+  peer.configs = isOwn ? node.directories.paths : truncateConfigs(node, paths);
   // The digest covers the untruncated list, so that it matches the peer's.
   peer.configDigest = isOwn ? node.directories.digest : digestOfConfigList(paths);
 }
@@ -31,7 +31,7 @@ export function configListHeard(node: NodeState, peer: Peer, paths: readonly VPa
 /**
  * Truncates a peer's list. Keeps every directory that we also serve, but limits the rest, which only status pages use.
  */
-function configsOf(
+function truncateConfigs(
   { config, directories: { paths: own } }: NodeState,
   paths: readonly VPath[],
 ): ReadonlySet<VPath> {
@@ -44,40 +44,40 @@ function isOwnConfig({ config }: NodeState, paths: readonly VPath[]): boolean {
   return paths.length === directories.length && directories.every(({ key }, at) => paths[at] === `/${key}`);
 }
 
-export function configDigestHeard(node: NodeState, peer: Peer, digest: Digest): void {
+export function handleConfigDigest(node: NodeState, peer: Peer, digest: Digest): void {
   if (digest === peer.configDigest) return;
-  const alike = peersOf(node.gossip.view).find((each) => each.configDigest === digest);
-  const configs = digest === node.directories.digest ? node.directories.paths : alike?.configs;
+  const matchingPeer = peersOf(node.gossip.view).find((each) => each.configDigest === digest);
+  const configs = digest === node.directories.digest ? node.directories.paths : matchingPeer?.configs;
   if (configs !== undefined) {
     peer.configs = configs;
     peer.configDigest = digest;
     return;
   }
-  const isAsked = node.membership.unknownConfigs.get(peer.address)?.isInFlight ?? false;
-  node.membership.unknownConfigs.set(peer.address, { digest, isInFlight: isAsked });
+  const isInFlight = node.membership.unknownConfigs.get(peer.address)?.isInFlight ?? false;
+  node.membership.unknownConfigs.set(peer.address, { digest, isInFlight });
 }
 
 /**
  * Fetches unknown config lists. This runs once per gossip round, so that a forged datagram cannot trigger a request
  * directly.
  */
-export function askForConfigs(node: NodeState): void {
-  const { unknownConfigs: configNews } = node.membership;
-  if (configNews.size === 0) return;
-  const asked = new Set(
-    [...configNews.values()].filter(({ isInFlight: isAsked }) => isAsked).map(({ digest }) => digest),
+export function fetchUnknownConfigs(node: NodeState): void {
+  const { unknownConfigs } = node.membership;
+  if (unknownConfigs.size === 0) return;
+  const inFlight = new Set(
+    [...unknownConfigs.values()].filter(({ isInFlight }) => isInFlight).map(({ digest }) => digest),
   );
-  const waiting = [...configNews].filter(([, { isInFlight: isAsked }]) => !isAsked);
+  const waiting = [...unknownConfigs].filter(([, { isInFlight }]) => !isInFlight);
   for (const [address, { digest }] of waiting) {
-    if (asked.size >= ASKED_MAX) return;
-    if (asked.has(digest)) continue;
+    if (inFlight.size >= FETCHES_IN_FLIGHT_MAX) return;
+    if (inFlight.has(digest)) continue;
     const peer = node.gossip.view.listed.get(address)?.currentPeer ?? null;
-    configNews.delete(address);
-    if (peer !== null) configDigestHeard(node, peer, digest); // another peer may have supplied the list since
-    if (!configNews.has(address)) continue;
-    configNews.set(address, { digest, isInFlight: true });
-    asked.add(digest);
-    const op = operation(node.runtime.operations, { kind: "configs", address });
+    unknownConfigs.delete(address);
+    if (peer !== null) handleConfigDigest(node, peer, digest); // another peer may have supplied the list since
+    if (!unknownConfigs.has(address)) continue;
+    unknownConfigs.set(address, { digest, isInFlight: true });
+    inFlight.add(digest);
+    const op = registerOperation(node.runtime.operations, { kind: "configs", address });
     node.effects.push({ kind: "http_get", op, address, path: "/configs/" });
   }
 }
@@ -86,11 +86,11 @@ export function askForConfigs(node: NodeState): void {
  * Handles a peer's `/configs/` page. A failure needs no retry: the peer resends its digest while we report its list as
  * unknown.
  */
-export function readConfigs(node: NodeState, address: Address, body: Uint8Array | null): void {
+export function handleConfigsPage(node: NodeState, address: Address, body: Uint8Array | null): void {
   node.membership.unknownConfigs.delete(address);
   const peer = node.gossip.view.listed.get(address)?.currentPeer ?? null;
-  const page = body === null || body.length > PAGE_BYTES_MAX ? null : pageOf(body);
+  const page = body === null || body.length > PAGE_BYTES_MAX ? null : parseJsonPage(body);
   if (peer === null || page === null) return;
   const paths = Object.keys(page).map((key) => parseVPath(`/${key}`));
-  configListHeard(node, peer, paths.filter((path) => path !== null).toSorted(compareText));
+  handleConfigList(node, peer, paths.filter((path) => path !== null).toSorted(compareText));
 }

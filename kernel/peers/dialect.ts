@@ -9,95 +9,121 @@
  * result.
  */
 import { type Address, type ConnId, type MonoMs, type VPath, hostOf } from "../ids.ts";
-import { operation } from "../operations.ts";
-import { isOfOurs, pageOf } from "../page.ts";
+import { registerOperation } from "../operations.ts";
+import { isNonLegacyStatus, parseJsonPage } from "../page.ts";
 import { compareText } from "../text.ts";
 import type { NodeState } from "../node/state.ts";
 
-const ASKED_MAX = 32;
-const AGAIN_MS = 1_000;
+const PROBES_IN_FLIGHT_MAX = 32;
+const PROBE_INTERVAL_MS = 1_000;
 /**
  * Minimum lifetime of a probe result. Without it, clients that keep connecting from a peer's host could block images
  * forever.
  */
-const FRESH_MS = 5_000;
+const RESULT_TTL_MS_MIN = 5_000;
 /** Maximum number of cached results for unlisted servers. At the limit, all of those results are discarded. */
 const UNLISTED_MAX = 256;
 
 /** Returns true if every listed server is known to support file names that are not UTF-8. */
-export function allTakeBytes(node: NodeState): boolean {
-  for (const address of node.gossip.view.listed.keys()) if (!isShown(node, address)) return false;
+export function allPeersSupportNonUtf8(node: NodeState): boolean {
+  for (const address of node.gossip.view.listed.keys()) if (!isKnownCurrent(node, address)) return false;
   return true;
 }
 
 /** Returns the sorted addresses of the listed servers that may be running 0.6.12. */
-function unshown(node: NodeState): readonly Address[] {
+function possiblyLegacyPeers(node: NodeState): readonly Address[] {
   return [...node.gossip.view.listed.keys()]
-    .filter((address) => !isShown(node, address))
+    .filter((address) => !isKnownCurrent(node, address))
     .toSorted(compareText);
 }
 
-function isShown(node: NodeState, address: Address): boolean {
+function isKnownCurrent(node: NodeState, address: Address): boolean {
   if (isOwn(node, address)) return true;
-  const dialect = node.membership.peerVersions.get(address);
-  if (dialect?.isOurs !== true) return false;
-  return dialect.probedAt >= dialect.invalidatedAt || node.runtime.clock.mono - dialect.probedAt < FRESH_MS;
+  const peerVersion = node.membership.peerVersions.get(address);
+  if (peerVersion?.isOurs !== true) return false;
+  return (
+    peerVersion.probedAt >= peerVersion.invalidatedAt ||
+    node.runtime.clock.mono - peerVersion.probedAt < RESULT_TTL_MS_MIN
+  );
 }
 
 /**
  * Invalidates the results for a host after a connection with it opens or closes, because its server may have been
  * replaced.
  */
-export function doubtDialects({ membership: { peerVersions: dialects }, now }: NodeState, place: Address | undefined): void {
-  if (dialects.size === 0 || place === undefined) return;
-  const host = hostOf(place);
-  for (const [address, dialect] of dialects) if (hostOf(address) === host) dialect.invalidatedAt = now.mono;
+export function invalidatePeerVersions(
+  { membership: { peerVersions }, now }: NodeState,
+  remote: Address | undefined,
+): void {
+  if (peerVersions.size === 0 || remote === undefined) return;
+  const host = hostOf(remote);
+  for (const [address, peerVersion] of peerVersions)
+    if (hostOf(address) === host) peerVersion.invalidatedAt = now.mono;
 }
 
 /**
  * Forgets a server's result when its gossip stops offering features: it was downgraded, or has disabled all of them.
  */
-export function forgetDialect({ membership: { peerVersions: dialects } }: NodeState, address: Address): void {
-  dialects.delete(address);
+export function forgetPeerVersion({ membership: { peerVersions } }: NodeState, address: Address): void {
+  peerVersions.delete(address);
 }
 
-function isOwn({ membership: peers, gossip }: NodeState, address: Address): boolean {
-  return peers.ownAddresses.has(address) || gossip.view.loggedOwnAddresses.has(address);
+function isOwn({ membership, gossip }: NodeState, address: Address): boolean {
+  return membership.ownAddresses.has(address) || gossip.view.loggedOwnAddresses.has(address);
 }
 
 /** Probes every listed server that may be running 0.6.12. Called when an image has a file name that is not UTF-8. */
-export function askDialects(node: NodeState): void {
-  for (const address of unshown(node)) askDialect(node, address);
+export function probePeerVersions(node: NodeState): void {
+  for (const address of possiblyLegacyPeers(node)) probePeerVersion(node, address);
 }
 
-function askDialect(node: NodeState, address: Address): void {
+function probePeerVersion(node: NodeState, address: Address): void {
   const before = node.membership.peerVersions.get(address);
-  if (before?.isInFlight === true || (before !== undefined && node.now.mono - before.probedAt < AGAIN_MS)) return;
-  if ([...node.membership.peerVersions.values()].filter(({ isInFlight: isAsked }) => isAsked).length >= ASKED_MAX) return;
-  if (before === undefined && node.membership.peerVersions.size >= node.gossip.view.listed.size + UNLISTED_MAX)
-    forgetDialects(node);
-  const { isOurs = null, invalidatedAt: doubtedAt = node.now.mono } = before ?? {};
-  node.membership.peerVersions.set(address, { isOurs, probedAt: node.now.mono, isInFlight: true, invalidatedAt: doubtedAt });
+  if (
+    before?.isInFlight === true ||
+    (before !== undefined && node.now.mono - before.probedAt < PROBE_INTERVAL_MS)
+  )
+    return;
+  if (
+    [...node.membership.peerVersions.values()].filter(({ isInFlight }) => isInFlight).length >=
+    PROBES_IN_FLIGHT_MAX
+  )
+    return;
+  if (
+    before === undefined &&
+    node.membership.peerVersions.size >= node.gossip.view.listed.size + UNLISTED_MAX
+  )
+    forgetUnlistedPeerVersions(node);
+  const { isOurs = null, invalidatedAt = node.now.mono } = before ?? {};
+  node.membership.peerVersions.set(address, {
+    isOurs,
+    probedAt: node.now.mono,
+    isInFlight: true,
+    invalidatedAt,
+  });
   node.effects.push({
     kind: "http_get",
-    op: operation(node.runtime.operations, { kind: "dialect", address }),
+    op: registerOperation(node.runtime.operations, { kind: "dialect", address }),
     address,
     path: "/status/",
   });
 }
 
-export function readDialect(node: NodeState, address: Address, body: Uint8Array | null): void {
-  const dialect = node.membership.peerVersions.get(address);
-  if (dialect === undefined) return;
-  dialect.isInFlight = false;
-  const page = pageOf(body);
-  if (page !== null) dialect.isOurs = isOfOurs(page);
-  askDialects(node); // in a large cluster, probe the next servers
+export function handleVersionProbe(node: NodeState, address: Address, body: Uint8Array | null): void {
+  const peerVersion = node.membership.peerVersions.get(address);
+  if (peerVersion === undefined) return;
+  peerVersion.isInFlight = false;
+  const page = parseJsonPage(body);
+  if (page !== null) peerVersion.isOurs = isNonLegacyStatus(page);
+  probePeerVersions(node); // in a large cluster, probe the next servers
 }
 
 /** Discards the results for servers that are not, or are no longer, in the peer list. */
-export function forgetDialects({ membership: { peerVersions: dialects }, gossip: { view } }: NodeState): void {
-  for (const address of dialects.keys()) if (!view.listed.has(address)) dialects.delete(address);
+export function forgetUnlistedPeerVersions({
+  membership: { peerVersions },
+  gossip: { view },
+}: NodeState): void {
+  for (const address of peerVersions.keys()) if (!view.listed.has(address)) peerVersions.delete(address);
 }
 
 /**
@@ -105,28 +131,28 @@ export function forgetDialects({ membership: { peerVersions: dialects }, gossip:
  * since it connected, so that a downgrade is noticed. Otherwise we probe it now, in time for its next request. An
  * unlisted server is probed on our own port.
  */
-export function takesBytes(node: NodeState, conn: ConnId): boolean {
-  const line = node.connections.conns.get(conn);
-  if (line === undefined) return false;
-  const host = hostOf(line.address);
+export function peerSupportsNonUtf8(node: NodeState, conn: ConnId): boolean {
+  const connection = node.connections.conns.get(conn);
+  if (connection === undefined) return false;
+  const host = hostOf(connection.address);
   const listed = [...node.gossip.view.listed.keys()].filter((address) => hostOf(address) === host);
-  const places = listed.length > 0 ? listed : [`${host}:${node.config.port}` as Address];
-  const open = places
-    .filter((address) => !isOwn(node, address) && !hasShownSince(node, address, line.openedAt))
+  const addresses = listed.length > 0 ? listed : [`${host}:${node.config.port}` as Address];
+  const unverified = addresses
+    .filter((address) => !isOwn(node, address) && !isVerifiedSince(node, address, connection.openedAt))
     .toSorted(compareText);
-  for (const address of open) askDialect(node, address);
-  return open.length === 0;
+  for (const address of unverified) probePeerVersion(node, address);
+  return unverified.length === 0;
 }
 
-function hasShownSince({ membership: { peerVersions: dialects } }: NodeState, address: Address, at: MonoMs): boolean {
-  const dialect = dialects.get(address);
-  return dialect?.isOurs === true && dialect.probedAt >= at;
+function isVerifiedSince({ membership: { peerVersions } }: NodeState, address: Address, at: MonoMs): boolean {
+  const peerVersion = peerVersions.get(address);
+  return peerVersion?.isOurs === true && peerVersion.probedAt >= at;
 }
 
 /** Returns the message that tells the operator why an image with a non-UTF-8 file name is not accepted. */
-export function wordsOfNoText(node: NodeState, path: VPath, file: string): string {
+export function nonUtf8NameMessage(node: NodeState, path: VPath, file: string): string {
   // The peer may have identified itself since the stage was refused.
-  const [first = "a server listed in peers.txt", ...others] = unshown(node);
+  const [first = "a server listed in peers.txt", ...others] = possiblyLegacyPeers(node);
   const who = others.length === 0 ? first : `${first} and ${others.length} other servers`;
   const why = `the file name ${file} is not valid UTF-8, and ${who} may be running ciruela 0.6.12, which crashes on such names`;
   return `${path}: ${why}: rename the file in the source directory, or upgrade every server in peers.txt`;

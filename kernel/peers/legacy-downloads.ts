@@ -12,9 +12,9 @@
  */
 import { setNewest } from "../bounded.ts";
 import { getEntry } from "../catalog/catalog.ts";
-import { rareAt } from "../catalog/rare.ts";
+import { sparseMetadataAt } from "../catalog/rare.ts";
 import { directoryAt } from "../config.ts";
-import type { News } from "../gossip/rounds.ts";
+import type { LocalGossipState } from "../gossip/rounds.ts";
 import type { Peer } from "../gossip/view.ts";
 import type { ImageId, VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
@@ -26,16 +26,16 @@ const TRACKED_MAX = 1_024;
 /**
  * When a peer counts as stuck. 0.6.12 gives up after 120 s, unless a server is down or another 0.6.12 omits the image.
  */
-const STRANDED_MS = 150_000;
+const STUCK_AFTER_MS = 150_000;
 
 /** Returns true if the peer offers no protocol features, in which case we treat it as 0.6.12. */
-export function isLegacy({ features }: Peer): boolean {
+export function isLegacyPeer({ features }: Peer): boolean {
   return features === null || features.length === 0;
 }
 
 /** Records that a peer reports a running download. Ignores peers that can cancel their downloads. */
-export function trackDownload(node: NodeState, peer: Peer, path: VPath, image: ImageId): void {
-  if (!isLegacy(peer) || directoryAt(node.config, path) === undefined) return;
+export function trackLegacyDownload(node: NodeState, peer: Peer, path: VPath, image: ImageId): void {
+  if (!isLegacyPeer(peer) || directoryAt(node.config, path) === undefined) return;
   const { address } = peer;
   const { mono } = node.now;
   const key = `${address} ${path}`;
@@ -54,21 +54,26 @@ export function trackDownload(node: NodeState, peer: Peer, path: VPath, image: I
  */
 export function updateLegacyDownloads(node: NodeState): void {
   for (const [key, tracked] of node.membership.legacyDownloads) {
-    const peer = peerOf(node, tracked);
+    const peer = legacyPeerOf(node, tracked);
     const isExpired = node.now.mono - tracked.seenAt >= TRACKING_MS;
-    if (isExpired || peer === null || !isLegacy(peer) || directoryAt(node.config, tracked.path) === undefined)
+    if (
+      isExpired ||
+      peer === null ||
+      !isLegacyPeer(peer) ||
+      directoryAt(node.config, tracked.path) === undefined
+    )
       node.membership.legacyDownloads.delete(key);
     else if (hasImage(node, tracked.path, tracked.image)) tracked.droppedAt = null;
     else tracked.droppedAt ??= node.now.mono;
   }
 }
 
-export function peerOf({ gossip }: NodeState, { address }: LegacyDownload): Peer | null {
+export function legacyPeerOf({ gossip }: NodeState, { address }: LegacyDownload): Peer | null {
   return gossip.view.listed.get(address)?.currentPeer ?? null;
 }
 
 /** Returns the images that gossip and `/deleted/` report as deleted, excluding any that have been uploaded again. */
-export function deletedImages(node: NodeState): Pick<News, "awaited" | "awaiting" | "deleted"> {
+export function deletedImages(node: NodeState): Pick<LocalGossipState, "awaited" | "awaiting" | "deleted"> {
   const dropped = droppedDownloads(node).filter(({ path, image }) => !hasImage(node, path, image));
   const awaited = new Map(dropped.map(({ path, image }) => [`${path} ${image}`, [path, image] as const]));
   const deleted = node.gossip.deleted
@@ -76,7 +81,7 @@ export function deletedImages(node: NodeState): Pick<News, "awaited" | "awaiting
     .map(({ path, image }) => [path, image] as const);
   const awaiting = new Set<Peer>();
   for (const tracked of dropped) {
-    const peer = peerOf(node, tracked);
+    const peer = legacyPeerOf(node, tracked);
     if (peer?.inProgress.get(tracked.path)?.image === tracked.image) awaiting.add(peer);
   }
   return { awaited: [...awaited.values()], awaiting: [...awaiting], deleted };
@@ -86,22 +91,26 @@ export function deletedImages(node: NodeState): Pick<News, "awaited" | "awaiting
  * Returns true if a 0.6.12 peer is stuck downloading a dropped image. Only serving it the blocks can then unblock the
  * peer.
  */
-export function isStrandedOn(node: NodeState, path: VPath, image: ImageId): boolean {
+export function isLegacyPeerStuckOn(node: NodeState, path: VPath, image: ImageId): boolean {
   return droppedDownloads(node).some(
     (tracked) =>
       tracked.path === path &&
       tracked.image === image &&
-      tracked.seenAt - (tracked.droppedAt ?? Infinity) >= STRANDED_MS,
+      tracked.seenAt - (tracked.droppedAt ?? Infinity) >= STUCK_AFTER_MS,
   );
 }
 
-function droppedDownloads({ membership: peers }: NodeState): readonly LegacyDownload[] {
-  return [...peers.legacyDownloads.values()].filter(({ droppedAt }) => droppedAt !== null);
+function droppedDownloads({ membership }: NodeState): readonly LegacyDownload[] {
+  return [...membership.legacyDownloads.values()].filter(({ droppedAt }) => droppedAt !== null);
 }
 
 /** Returns true if this server is downloading the image, or has an intact copy at the path. */
 function hasImage({ catalog, scrub }: NodeState, path: VPath, image: ImageId): boolean {
-  const { committed, pending: promised } = getEntry(catalog, path);
-  if (promised?.image === image) return true;
-  return committed?.image === image && !scrub.damaged.has(path) && !rareAt(catalog.sparse, path).isMissing;
+  const { committed, pending } = getEntry(catalog, path);
+  if (pending?.image === image) return true;
+  return (
+    committed?.image === image &&
+    !scrub.damaged.has(path) &&
+    !sparseMetadataAt(catalog.sparse, path).isMissing
+  );
 }

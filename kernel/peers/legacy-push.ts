@@ -9,21 +9,21 @@
  * 0.6.12 accepts a replace regardless of its timestamp. Every push must therefore follow a fresh listing, and name the listed image as
  * `old_image`, or it could overwrite a newer upload.
  */
-import { getEntry, resting } from "../catalog/catalog.ts";
-import { compareVersions, type Rank, type Version, versionOf } from "../catalog/version.ts";
+import { getEntry, idleImageAt } from "../catalog/catalog.ts";
+import { compareVersions, type VersionRank, type Version, versionOf } from "../catalog/version.ts";
 import type { Peer } from "../gossip/view.ts";
 import { type ConnId, type MonoMs, nameOf, parentOf, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
-import { ask, awaitsAnswer, connectionTo } from "../rpc/links.ts";
+import { sendRpcRequest, awaitsResponse, connectionTo } from "../rpc/links.ts";
 import type { Request, Response } from "../wire/message.ts";
-import { peerOf } from "./legacy-downloads.ts";
+import { legacyPeerOf } from "./legacy-downloads.ts";
 import type { LegacyDownload, LegacyPushTag } from "./state.ts";
 
 /** An idle peer usually starts to download a new version by itself within this time. */
 const PUSH_DELAY_MS = 2_000;
 const RETRY_MS = 5_000;
 /** Rejections that mean the peer's state changed after we fetched its listing. Any other rejection is final. */
-const TRANSIENT: readonly (string | null)[] = [
+const TRANSIENT_REASONS: readonly (string | null)[] = [
   "already_uploading_different_version",
   "replace_doesnt_match_index",
   "already_exists",
@@ -34,28 +34,38 @@ const TRANSIENT: readonly (string | null)[] = [
  */
 export function pushToLegacyPeers(node: NodeState): void {
   for (const [key, tracked] of node.membership.legacyDownloads) {
-    const peer = peerOf(node, tracked);
+    const peer = legacyPeerOf(node, tracked);
     const base = parentOf(tracked.path);
     if (peer === null || base === null) continue;
     if (!mayBeBehind(node, peer, tracked)) postpone(node, tracked, PUSH_DELAY_MS);
     else if (node.now.mono >= tracked.pushAt && !peer.inProgress.has(tracked.path))
-      request(node, tracked, { type: "GetBaseDir", path: base }, { kind: "legacy_push", key, version: null });
+      sendPushRequest(
+        node,
+        tracked,
+        { type: "GetBaseDir", path: base },
+        { kind: "legacy_push", key, version: null },
+      );
   }
 }
 
-export function pushAnswered(node: NodeState, conn: ConnId, tag: LegacyPushTag, response: Response): void {
+export function handleLegacyPushResponse(
+  node: NodeState,
+  conn: ConnId,
+  tag: LegacyPushTag,
+  response: Response,
+): void {
   const tracked = node.membership.legacyDownloads.get(tag.key);
   if (tracked === undefined) return;
   postpone(node, tracked, RETRY_MS);
-  if (tag.version === null) return listingAnswered(node, tracked, tag, response);
+  if (tag.version === null) return handleListingResponse(node, tracked, tag, response);
   if (response.type !== "ReplaceDir" && response.type !== "AppendDir") return;
-  if (response.accepted || !TRANSIENT.includes(response.reason)) tracked.pushed = tag.version;
+  if (response.accepted || !TRANSIENT_REASONS.includes(response.reason)) tracked.pushed = tag.version;
   // Close the connection: the peer treats an uploader as a client, and would gossip a watch on the path while it stays
   // open.
-  if (!awaitsAnswer(node.connections, conn)) node.effects.push({ kind: "close", conn });
+  if (!awaitsResponse(node.connections, conn)) node.effects.push({ kind: "close", conn });
 }
 
-function listingAnswered(
+function handleListingResponse(
   node: NodeState,
   tracked: LegacyDownload,
   tag: LegacyPushTag,
@@ -67,7 +77,7 @@ function listingAnswered(
   const state = response.listing.find(([name]) => name === nameOf(path))?.[1];
   const theirs = state === undefined ? null : versionOf(state);
   const { image, timestamp, signatures } = ours;
-  const version: Rank = { image, timestamp };
+  const version: VersionRank = { image, timestamp };
   if (theirs !== null && compareVersions(theirs, ours) >= 0) {
     tracked.pushed = version;
     return;
@@ -79,7 +89,7 @@ function listingAnswered(
     theirs === null
       ? { type: "AppendDir", ...upload }
       : { type: "ReplaceDir", oldImage: theirs.image, ...upload };
-  request(node, tracked, push, { ...tag, version });
+  sendPushRequest(node, tracked, push, { ...tag, version });
 }
 
 /**
@@ -94,14 +104,20 @@ function mayBeBehind(node: NodeState, peer: Peer, { path, image, pushed }: Legac
 
 /** Returns the committed version, or null while a download, a repair or a removal is in progress at the path. */
 function settledVersion({ catalog }: NodeState, path: VPath): Version | null {
-  return resting(catalog, path) === null ? null : getEntry(catalog, path).committed;
+  return idleImageAt(catalog, path) === null ? null : getEntry(catalog, path).committed;
 }
 
-function request(node: NodeState, tracked: LegacyDownload, message: Request, tag: LegacyPushTag): void {
+function sendPushRequest(
+  node: NodeState,
+  tracked: LegacyDownload,
+  message: Request,
+  tag: LegacyPushTag,
+): void {
   const { requestMs } = node.config.limits;
   const conn = connectionTo(node.connections, tracked.address, node.now.mono, node.effects);
   const isSent =
-    conn !== null && ask(node.connections, conn, message, (node.now.mono + requestMs) as MonoMs, tag, node.effects);
+    conn !== null &&
+    sendRpcRequest(node.connections, conn, message, (node.now.mono + requestMs) as MonoMs, tag, node.effects);
   postpone(node, tracked, isSent ? requestMs : RETRY_MS);
 }
 

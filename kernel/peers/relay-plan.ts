@@ -2,7 +2,7 @@
 import type { Address } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { parseRelayRequest, printDelegatedRequest, type RelayTarget, relayTimeoutMs } from "../relay.ts";
-import { accepted, refused, type Result } from "../result.ts";
+import { okResult, errorResult, type Result } from "../result.ts";
 import type { PublicKey } from "../signature/public-key.ts";
 
 export type RelayPlan = {
@@ -29,10 +29,10 @@ export function planRelay(
   url: string,
 ): Result<RelayPlan, "not_relayable" | "not_listed"> {
   const request = parseRelayRequest(url);
-  if (request === null) return refused("not_relayable", "Only status endpoints can be relayed.");
+  if (request === null) return errorResult("not_relayable", "Only status endpoints can be relayed.");
   const address = listedAddressOf(node, request);
-  if (address === null) return refused("not_listed", "That server is not in the peer list.");
-  return accepted({
+  if (address === null) return errorResult("not_listed", "That server is not in the peer list.");
+  return okResult({
     address,
     paths: request.pages.map((page) =>
       userKeys === null ? page : printDelegatedRequest({ keys: userKeys, page }),

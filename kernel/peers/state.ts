@@ -1,19 +1,19 @@
 /**
  * The state of the membership module: the results of this server's TCP probes of its peers, which complement gossip.
  */
-import type { Rank } from "../catalog/version.ts";
+import type { VersionRank } from "../catalog/version.ts";
 import type { Address, Digest, ImageId, MachineId, MonoMs, Now, VPath } from "../ids.ts";
 
-export type PeersState = {
+export type MembershipState = {
   /** A random ID for this process, shown as "run" on the status page. It lets the server recognise its own page. */
   readonly incarnationId: string;
   /** The addresses in the peer list that lead to this server itself. */
   readonly ownAddresses: Set<Address>;
   /** The process last seen on the status page of each listed address whose machine ID we have had to verify. */
-  readonly incarnations: Map<Address, Run>;
+  readonly incarnations: Map<Address, PeerIncarnation>;
   readonly clocks: PeerClocks;
   /** Whether each peer runs 0.6.12. Peers are probed only when an image has a file name that is not UTF-8. */
-  readonly peerVersions: Map<Address, Dialect>;
+  readonly peerVersions: Map<Address, PeerVersion>;
   /**
    * The digests of config lists that we do not have, by peer address. Each list is fetched from the peer's status page.
    */
@@ -43,7 +43,7 @@ export type LegacyDownload = {
   /** Earliest time for the next attempt to push our version. */
   pushAt: MonoMs;
   /** Our newest version that needs no further push: the peer has it, has a newer one, or rejected it permanently. */
-  pushed: Rank | null;
+  pushed: VersionRank | null;
 };
 
 /**
@@ -53,14 +53,14 @@ export type LegacyDownload = {
 export type LegacyPushTag = {
   readonly kind: "legacy_push";
   readonly key: string;
-  readonly version: Rank | null;
+  readonly version: VersionRank | null;
 };
 
 /**
  * One process of a server, identified by the "run" field of its status page, and the period during which we observed
  * it.
  */
-export type Run = {
+export type PeerIncarnation = {
   readonly machine: MachineId;
   /** The random process ID. Empty for 0.6.12, which reports none. */
   readonly id: string;
@@ -69,7 +69,7 @@ export type Run = {
 };
 
 /** The result of probing whether a server runs this implementation or 0.6.12. */
-export type Dialect = {
+export type PeerVersion = {
   /** True for this implementation, false for 0.6.12, and null until the first response. */
   isOurs: boolean | null;
   /** When the last probe was sent. The result can go stale, because the server at an address may be replaced. */
@@ -89,7 +89,7 @@ export type PeerClocks = {
 };
 
 /** An outstanding request for a peer's status page. `kind` is its purpose, where "dialect" means version detection. */
-export type PeersWaiting = {
+export type MembershipOperation = {
   readonly kind:
     | "identity"
     | "dialect"
@@ -100,14 +100,18 @@ export type PeersWaiting = {
   readonly address: Address;
 };
 
-const FIRST_CLOCK_MS = 2_000;
+const FIRST_CLOCK_PROBE_MS = 2_000;
 
-export function createPeers(now: Now, run: string): PeersState {
+export function createMembershipState(now: Now, incarnationId: string): MembershipState {
   return {
-    incarnationId: run,
+    incarnationId,
     ownAddresses: new Set(),
     incarnations: new Map(),
-    clocks: { samples: new Map(), probeAt: (now.mono + FIRST_CLOCK_MS) as MonoMs, reportedSkewMs: null },
+    clocks: {
+      samples: new Map(),
+      probeAt: (now.mono + FIRST_CLOCK_PROBE_MS) as MonoMs,
+      reportedSkewMs: null,
+    },
     peerVersions: new Map(),
     unknownConfigs: new Map(),
     probesInFlight: 0,

@@ -11,125 +11,140 @@
  * Each duplicate is then tracked by its address. Otherwise peers would see one server jumping between addresses. The
  * duplicates ignore each other, because each takes the other's datagrams for its own.
  */
-import { askPlace } from "../gossip/second-address.ts";
-import { type ListedAddress, setTwin } from "../gossip/view.ts";
+import { sendChallenge } from "../gossip/second-address.ts";
+import { type PeerListEntry, setDuplicateId } from "../gossip/view.ts";
 import type { Address, MachineId } from "../ids.ts";
-import { machineIn, pageOf, textIn } from "../page.ts";
+import { machineIdFieldOf, parseJsonPage, stringFieldOf } from "../page.ts";
 import { compareText } from "../text.ts";
 import type { NodeState } from "../node/state.ts";
-import { problem } from "../problems/state.ts";
-import { askIdentity } from "./identity.ts";
-import type { Run } from "./state.ts";
+import { setProblem } from "../problems/state.ts";
+import { requestIdentity } from "./identity.ts";
+import type { PeerIncarnation } from "./state.ts";
 
 /** Two addresses that belong to the same server are compared again after this time. */
-const LASTING_MS = 600_000;
-const TOLD_MAX = 4;
+const RECHECK_INTERVAL_MS = 600_000;
+const NAMED_SERVERS_MAX = 4;
 
 /** Checks for a duplicate ID when a machine's packet arrives from a different listed address than its previous one. */
-export function machineMoved(node: NodeState, place: ListedAddress, machine: MachineId): void {
+export function handleMachineMoved(node: NodeState, entry: PeerListEntry, machine: MachineId): void {
   const { view } = node.gossip;
-  const former = view.listed.get(view.peers.get(machine)?.address ?? place.address);
-  if (former === undefined || former === place || former.lastSeenAt === null) return;
+  const former = view.listed.get(view.peers.get(machine)?.address ?? entry.address);
+  if (former === undefined || former === entry || former.lastSeenAt === null) return;
   // The previous address has gone silent.
   if (node.now.mono - former.lastSeenAt >= node.config.limits.silentAfterMs) return;
-  const [there, here] = [former, place].map(({ address }) => node.membership.incarnations.get(address));
-  const isCompared = there !== undefined && there.machine === machine && here?.id === there.id;
-  if (isCompared && node.now.mono - Math.min(there.until, here.until) < LASTING_MS) return;
-  if (view.duplicateIds.has(former.address) && view.duplicateIds.has(place.address)) return;
-  askIdentity(node, former);
-  askIdentity(node, place);
+  const [formerIncarnation, currentIncarnation] = [former, entry].map(({ address }) =>
+    node.membership.incarnations.get(address),
+  );
+  const isCompared =
+    formerIncarnation !== undefined &&
+    formerIncarnation.machine === machine &&
+    currentIncarnation?.id === formerIncarnation.id;
+  if (
+    isCompared &&
+    node.now.mono - Math.min(formerIncarnation.until, currentIncarnation.until) < RECHECK_INTERVAL_MS
+  )
+    return;
+  if (view.duplicateIds.has(former.address) && view.duplicateIds.has(entry.address)) return;
+  requestIdentity(node, former);
+  requestIdentity(node, entry);
 }
 
 /** Records the process ID on a peer's status page, and marks duplicates if another process has the same machine ID. */
-export function runRead(node: NodeState, address: Address, body: Uint8Array | null): void {
-  const { membership: peers, gossip, config } = node;
-  const place = gossip.view.listed.get(address);
-  const page = pageOf(body);
-  const machine = page === null ? null : machineIn(page);
-  if (place === undefined || page === null || machine === null) return;
-  const text = textIn(page, "run") ?? "";
-  if (text === peers.incarnationId) {
-    peers.ownAddresses.add(address);
-    return setTwin(gossip.view, place, null);
+export function recordIncarnation(node: NodeState, address: Address, body: Uint8Array | null): void {
+  const { membership, gossip, config } = node;
+  const entry = gossip.view.listed.get(address);
+  const page = parseJsonPage(body);
+  const machine = page === null ? null : machineIdFieldOf(page);
+  if (entry === undefined || page === null || machine === null) return;
+  const id = stringFieldOf(page, "run") ?? "";
+  if (id === membership.incarnationId) {
+    membership.ownAddresses.add(address);
+    return setDuplicateId(gossip.view, entry, null);
   }
   // A datagram with our ID came from an address where we see a different server, so its sender was forged.
-  if (machine === config.machine && place.currentPeer !== null) return;
-  peers.ownAddresses.delete(address);
-  place.lastMachine = machine;
-  const before = peers.incarnations.get(address);
-  const isSame = before?.machine === machine && before.id === text;
-  const run = { machine, id: text, since: isSame ? before.since : node.now.mono, until: node.now.mono };
-  peers.incarnations.set(address, run);
+  if (machine === config.machine && entry.currentPeer !== null) return;
+  membership.ownAddresses.delete(address);
+  entry.lastMachine = machine;
+  const before = membership.incarnations.get(address);
+  const isSame = before?.machine === machine && before.id === id;
+  const incarnation = { machine, id, since: isSame ? before.since : node.now.mono, until: node.now.mono };
+  membership.incarnations.set(address, incarnation);
   const isKnown = gossip.view.duplicateIds.has(address);
-  if (isKnown || machine === config.machine) setTwin(gossip.view, place, nameOf(run));
+  if (isKnown || machine === config.machine) setDuplicateId(gossip.view, entry, identityOf(incarnation));
   if (machine === config.machine) {
-    place.lastSeenAt = node.now.mono;
+    entry.lastSeenAt = node.now.mono;
     if (isKnown) return;
-    askPlace(gossip.view, place, node.now.mono, node.runtime.prng, node.effects); // so that the clone detects us too
-    return tellTwins(node);
+    sendChallenge(gossip.view, entry, node.now.mono, node.runtime.prng, node.effects); // so that the clone detects us too
+    return reportDuplicateIds(node);
   }
-  for (const [other, each] of peers.incarnations) {
-    const there = gossip.view.listed.get(other);
-    if (there === undefined || each.machine !== machine || each.id === text) continue;
-    if (areAtOneTime(each, run)) {
-      setTwin(gossip.view, there, nameOf(each));
-      setTwin(gossip.view, place, nameOf(run));
+  for (const [other, each] of membership.incarnations) {
+    const otherEntry = gossip.view.listed.get(other);
+    if (otherEntry === undefined || each.machine !== machine || each.id === id) continue;
+    if (overlapInTime(each, incarnation)) {
+      setDuplicateId(gossip.view, otherEntry, identityOf(each));
+      setDuplicateId(gossip.view, entry, identityOf(incarnation));
     } else if (!gossip.view.duplicateIds.has(other)) {
-      there.identityRequestedAt = null; // recheck now: it may have restarted since
-      askIdentity(node, there);
+      otherEntry.identityRequestedAt = null; // recheck now: it may have restarted since
+      requestIdentity(node, otherEntry);
     }
   }
 }
 
-function nameOf({ machine, id: text }: Run): string {
-  return `${machine} ${text}`;
+function identityOf({ machine, id }: PeerIncarnation): string {
+  return `${machine} ${id}`;
 }
 
-function areAtOneTime(a: Run, b: Run): boolean {
+function overlapInTime(a: PeerIncarnation, b: PeerIncarnation): boolean {
   return a.since <= b.until && b.since <= a.until;
 }
 
 /**
  * Rechecks the known duplicates once per gossip round. One may have a new ID by now, or be down and so count as silent.
  */
-export function lookAtTwins(node: NodeState): void {
-  const { incarnations: runs } = node.membership;
+export function checkDuplicateIds(node: NodeState): void {
+  const { incarnations } = node.membership;
   const { view } = node.gossip;
-  for (const address of runs.keys()) if (!view.listed.has(address)) runs.delete(address);
+  for (const address of incarnations.keys()) if (!view.listed.has(address)) incarnations.delete(address);
   for (const address of view.duplicateIds.keys()) {
-    const place = view.listed.get(address);
-    if (place === undefined) continue;
-    const machine = place.currentPeer?.machine ?? place.lastMachine;
-    if (runs.get(address)?.machine !== machine || isAlone(node, place)) setTwin(view, place, null);
-    else if (node.now.mono - (place.lastSeenAt ?? 0) >= node.config.limits.recordExpiryMs / 2)
-      askIdentity(node, place);
+    const entry = view.listed.get(address);
+    if (entry === undefined) continue;
+    const machine = entry.currentPeer?.machine ?? entry.lastMachine;
+    if (incarnations.get(address)?.machine !== machine || hasUniqueId(node, entry))
+      setDuplicateId(view, entry, null);
+    else if (node.now.mono - (entry.lastSeenAt ?? 0) >= node.config.limits.recordExpiryMs / 2)
+      requestIdentity(node, entry);
   }
-  tellTwins(node);
+  reportDuplicateIds(node);
 }
 
-function isAlone({ gossip: { view }, config }: NodeState, { address, lastMachine }: ListedAddress): boolean {
+function hasUniqueId(
+  { gossip: { view }, config }: NodeState,
+  { address, lastMachine }: PeerListEntry,
+): boolean {
   const isOther = ([at, server]: readonly [Address, string]): boolean =>
     server !== view.duplicateIds.get(address) && view.listed.get(at)?.lastMachine === lastMachine;
   return lastMachine !== config.machine && ![...view.duplicateIds].some(isOther);
 }
 
 /** Updates the `machine id` problem, which names one address for each recently seen server with a duplicate ID. */
-function tellTwins({ config, gossip: { view }, membership: peers, problems, now }: NodeState): void {
-  const [own = config.hostname] = [...peers.ownAddresses].toSorted(compareText);
+function reportDuplicateIds({ config, gossip: { view }, membership, problems, now }: NodeState): void {
+  const [own = config.hostname] = [...membership.ownAddresses].toSorted(compareText);
   const byMachine = new Map<MachineId | null, Map<string, string>>();
   for (const [address, server] of [...view.duplicateIds].toSorted(([a], [b]) => compareText(a, b))) {
-    const { lastMachine = null, lastSeenAt: heardAt = null } = view.listed.get(address) ?? {};
-    if (heardAt === null || now.mono - heardAt >= config.limits.recordExpiryMs) continue;
+    const { lastMachine = null, lastSeenAt = null } = view.listed.get(address) ?? {};
+    if (lastSeenAt === null || now.mono - lastSeenAt >= config.limits.recordExpiryMs) continue;
     const first = lastMachine === config.machine ? [["", `this server (${own})`] as const] : [];
     const servers = byMachine.get(lastMachine) ?? new Map<string, string>(first);
     if (!servers.has(server)) servers.set(server, address);
     byMachine.set(lastMachine, servers);
   }
-  const told = Array.from(byMachine.values(), (servers) => [...servers.values()]).filter(
+  const groups = Array.from(byMachine.values(), (servers) => [...servers.values()]).filter(
     ({ length }) => length > 1,
   );
-  const what = told.map((servers) => `${servers.slice(0, TOLD_MAX).join(" and ")} have the same machine ID`);
+  const messages = groups.map(
+    (servers) => `${servers.slice(0, NAMED_SERVERS_MAX).join(" and ")} have the same machine ID`,
+  );
   const remedy =
     "they ignore each other until you give each its own /etc/machine-id (run systemd-machine-id-setup) and restart it";
-  problem({ problems }, "machine id", what.length === 0 ? null : `${what.join("; ")}: ${remedy}`);
+  setProblem({ problems }, "machine id", messages.length === 0 ? null : `${messages.join("; ")}: ${remedy}`);
 }

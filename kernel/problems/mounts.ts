@@ -4,34 +4,34 @@
  *
  * The problem lasts until the volume is unmounted, even if its tree is renamed for deletion.
  */
-import type { About } from "../about.ts";
+import type { ProblemSubject } from "../about.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import type { DirectoryConfig } from "../config.ts";
-import type { Space } from "../event.ts";
-import { keptAt } from "../history/state.ts";
+import type { DiskSpace } from "../event.ts";
+import { retainedAt } from "../history/state.ts";
 import { joinVPath, nameOf, parentOf, parseVPath, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { describePath } from "../storage/call.ts";
-import { FOREIGN, stageName, TRASH } from "../storage/names.ts";
+import { FOREIGN_PREFIX, stageName, TRASH_PREFIX } from "../storage/names.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../text.ts";
-import { problem } from "./state.ts";
+import { setProblem } from "./state.ts";
 
-const ABOUT = "mount in ";
-const NAMED_MAX = 3;
+const SUBJECT_PREFIX = "mount in ";
+const NAMED_MOUNTS_MAX = 3;
 
-export function reportMounts(node: NodeState, places: readonly Space[]): void {
-  const found = new Map<About, string[]>();
+export function reportMounts(node: NodeState, volumes: readonly DiskSpace[]): void {
+  const found = new Map<ProblemSubject, string[]>();
   for (const directory of node.config.directories) {
-    for (const mount of places.find(({ root }) => root === directory.root)?.mounts ?? []) {
-      const path = imageAround(node, directory, mount);
+    for (const mount of volumes.find(({ root }) => root === directory.root)?.mounts ?? []) {
+      const path = imageContaining(node, directory, mount);
       if (path === null) continue;
-      const about: About = `${ABOUT}${path}`;
-      found.set(about, [...(found.get(about) ?? []), `${directory.root}${describePath(mount)}`]);
+      const subject: ProblemSubject = `${SUBJECT_PREFIX}${path}`;
+      found.set(subject, [...(found.get(subject) ?? []), `${directory.root}${describePath(mount)}`]);
     }
   }
-  for (const about of node.problems.list.keys())
-    if (about.startsWith(ABOUT) && !found.has(about)) problem(node, about, null);
-  for (const [about, mounts] of found) problem(node, about, describeMounts(mounts));
+  for (const subject of node.problems.list.keys())
+    if (subject.startsWith(SUBJECT_PREFIX) && !found.has(subject)) setProblem(node, subject, null);
+  for (const [subject, mounts] of found) setProblem(node, subject, describeMounts(mounts));
 }
 
 /**
@@ -39,22 +39,26 @@ export function reportMounts(node: NodeState, places: readonly Space[]): void {
  * path.
  */
 export function refreshMounts(node: NodeState, path: VPath): void {
-  if (node.problems.list.has(`${ABOUT}${path}`)) node.effects.push({ kind: "measure_space" });
+  if (node.problems.list.has(`${SUBJECT_PREFIX}${path}`)) node.effects.push({ kind: "measure_space" });
 }
 
 function describeMounts(mounts: readonly string[]): string {
-  const more = mounts.length > NAMED_MAX ? ` and ${mounts.length - NAMED_MAX} more` : "";
+  const more = mounts.length > NAMED_MOUNTS_MAX ? ` and ${mounts.length - NAMED_MOUNTS_MAX} more` : "";
   const effect =
     "the server does not touch its files, but the mount stays with the old version after the next deployment";
   const remedy = "unmount it, mount it outside the path, and deploy a symbolic link to it";
-  return `a volume is mounted at ${mounts.slice(0, NAMED_MAX).join(", ")}${more}; ${effect}: ${remedy}`;
+  return `a volume is mounted at ${mounts.slice(0, NAMED_MOUNTS_MAX).join(", ")}${more}; ${effect}: ${remedy}`;
 }
 
 /**
  * Returns the path of the image whose live or replaced tree contains a mount point. Null if the mount is at or above a
  * base directory.
  */
-function imageAround(node: NodeState, { key, numLevels }: DirectoryConfig, mount: ByteString): VPath | null {
+function imageContaining(
+  node: NodeState,
+  { key, numLevels }: DirectoryConfig,
+  mount: ByteString,
+): VPath | null {
   const names = mount.split("/").slice(1, numLevels + 1) as ByteString[];
   const text = names.length < numLevels ? null : textOfByteString(names.join("/") as ByteString);
   const path = text === null ? null : parseVPath(`/${key}/${text}`);
@@ -63,13 +67,13 @@ function imageAround(node: NodeState, { key, numLevels }: DirectoryConfig, mount
   const tree = byteStringOfText(nameOf(path));
   const isTree = (image: VPath, stage: string): boolean =>
     parentOf(image) === parentOf(path) && stageName(nameOf(image), stage) === tree;
-  const kept = [...node.history.retained.keys()].find((image) =>
-    keptAt(node.history, image).some(({ stage }) => isTree(image, stage)),
+  const retainedOwner = [...node.history.retained.keys()].find((image) =>
+    retainedAt(node.history, image).some(({ stage }) => isTree(image, stage)),
   );
-  const owner = kept ?? node.gc.oldTrees.find((old) => isTree(old.path, old.stage))?.path;
+  const owner = retainedOwner ?? node.gc.oldTrees.find((old) => isTree(old.path, old.stage))?.path;
   if (owner !== undefined) return owner;
   // `PREFIX.NAME.TAG` is either a foreign directory that an upload moved aside, or a tree that is being deleted.
-  const prefix = [FOREIGN, TRASH].find((each) => tree.startsWith(each));
+  const prefix = [FOREIGN_PREFIX, TRASH_PREFIX].find((each) => tree.startsWith(each));
   if (prefix === undefined) return null;
   const name = nameOf(path).slice(prefix.length);
   return joinVPath(parentOf(path) ?? path, name.replace(/\.[^.]*$/, ""));

@@ -2,19 +2,19 @@
  * Problems that expire unless they are observed again. No event marks their end: for example, a peer has an image that
  * we cannot store, and does not notify us when it removes that image.
  *
- *   observed -> reported -> observed again, which renews it -> not observed for `lastingMs`, or cleared explicitly
+ *   observed -> reported -> observed again, which renews it -> not observed for `problemLifetimeMs`, or cleared explicitly
  */
-import type { About } from "../about.ts";
+import type { ProblemSubject } from "../about.ts";
 import type { Limits } from "../config.ts";
 import type { MonoMs } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
-import { problem } from "./state.ts";
+import { setProblem } from "./state.ts";
 
 /**
  * Maximum number of expiring problems of one kind. A missing disk, or a peer that invents names, could otherwise create
  * thousands.
  */
-const SIGHTINGS_MAX = 100;
+const EXPIRING_PROBLEMS_MAX = 100;
 
 /**
  * Reports or renews an expiring problem. If several causes share a subject, the first message is kept until it is no
@@ -22,18 +22,26 @@ const SIGHTINGS_MAX = 100;
  *
  * @returns When the problem was first observed, or null if there are too many problems to record it.
  */
-export function tellSeen(node: NodeState, about: About, what: string): MonoMs | null {
-  if (!node.problems.expiring.hasCapacityFor(about, SIGHTINGS_MAX)) return null;
-  const before = node.problems.expiring.get(about);
-  const until = (node.now.mono + lastingMs(node.config.limits)) as MonoMs;
-  if (before !== undefined && before.messageUntil > node.now.mono && node.problems.list.get(about) !== what) {
-    node.problems.expiring.set(about, { ...before, until });
+export function reportExpiringProblem(
+  node: NodeState,
+  subject: ProblemSubject,
+  message: string,
+): MonoMs | null {
+  if (!node.problems.expiring.hasCapacityFor(subject, EXPIRING_PROBLEMS_MAX)) return null;
+  const before = node.problems.expiring.get(subject);
+  const until = (node.now.mono + problemLifetimeMs(node.config.limits)) as MonoMs;
+  if (
+    before !== undefined &&
+    before.messageUntil > node.now.mono &&
+    node.problems.list.get(subject) !== message
+  ) {
+    node.problems.expiring.set(subject, { ...before, until });
     return before.since;
   }
-  problem(node, about, what);
-  if (!node.problems.list.has(about)) return null;
+  setProblem(node, subject, message);
+  if (!node.problems.list.has(subject)) return null;
   const since = before?.since ?? node.now.mono;
-  node.problems.expiring.set(about, { since, until, messageUntil: until });
+  node.problems.expiring.set(subject, { since, until, messageUntil: until });
   return since;
 }
 
@@ -42,7 +50,7 @@ export function tellSeen(node: NodeState, about: About, what: string): MonoMs | 
  * directory is then announced again, by gossip or, if there are too many for gossip, by the periodic poll. We allow for
  * one lost poll response.
  */
-function lastingMs({ containedMs, listingIntervalMs }: Limits): number {
+function problemLifetimeMs({ containedMs, listingIntervalMs }: Limits): number {
   return containedMs + 2 * listingIntervalMs;
 }
 
@@ -50,12 +58,12 @@ function lastingMs({ containedMs, listingIntervalMs }: Limits): number {
  * Clears an expiring problem that was fixed or must be re-evaluated. A non-expiring problem with the same subject is
  * kept.
  */
-export function endSeen(node: NodeState, about: About): void {
-  if (node.problems.expiring.has(about)) problem(node, about, null);
+export function clearExpiringProblem(node: NodeState, subject: ProblemSubject): void {
+  if (node.problems.expiring.has(subject)) setProblem(node, subject, null);
 }
 
 /** Clears the problems that have not been observed recently. Called once per gossip round. */
-export function endUnseen(node: NodeState): void {
-  for (const [about, { until }] of node.problems.expiring)
-    if (until <= node.now.mono) problem(node, about, null);
+export function expireProblems(node: NodeState): void {
+  for (const [subject, { until }] of node.problems.expiring)
+    if (until <= node.now.mono) setProblem(node, subject, null);
 }

@@ -1,15 +1,15 @@
 /** The current problems that need an operator's attention, and which of them have been logged. */
 import type { MonoMs, Now } from "../ids.ts";
-import { type About, ByAbout } from "../about.ts";
+import { type ProblemSubject, ProblemMap } from "../about.ts";
 import type { StartCheck } from "../storage/start-checks.ts";
 
 export type ProblemsState = {
-  readonly list: ByAbout<string>;
-  readonly log: Telling;
+  readonly list: ProblemMap<string>;
+  readonly log: ProblemLogState;
   /** Expiry times of the problems that last only while they keep being observed. */
-  readonly expiring: ByAbout<Sighting>;
+  readonly expiring: ProblemMap<ProblemExpiry>;
   /** The findings that make up each `start:` problem. An entry is stale if its problem has been cleared. */
-  readonly startFindings: Map<About, readonly StartFinding[]>;
+  readonly startFindings: Map<ProblemSubject, readonly StartFinding[]>;
 };
 
 /**
@@ -27,18 +27,18 @@ export type StartFinding = {
  * Lifetime of an expiring problem. `messageUntil` is when its current message expires, after which another cause may
  * replace it.
  */
-export type Sighting = { readonly since: MonoMs; readonly until: MonoMs; readonly messageUntil: MonoMs };
+export type ProblemExpiry = { readonly since: MonoMs; readonly until: MonoMs; readonly messageUntil: MonoMs };
 
 /** Tracks which problems have been written to the log. */
-export type Telling = {
+export type ProblemLogState = {
   /** Problems that were raised, changed or cleared since they were last logged. */
-  readonly changed: Set<About>;
-  readonly logged: Map<About, Told>;
+  readonly changed: Set<ProblemSubject>;
+  readonly logged: Map<ProblemSubject, LoggedProblem>;
   /** Logged problems that were cleared but are not yet logged as resolved, oldest first. */
-  readonly cleared: Map<About, MonoMs>;
+  readonly cleared: Map<ProblemSubject, MonoMs>;
 };
 
-type Told = {
+type LoggedProblem = {
   readonly since: Now;
   /** Messages already logged for this problem, with their numbers masked. */
   readonly texts: string[];
@@ -47,25 +47,25 @@ type Told = {
 /** Maximum number of problems of one kind. */
 const PROBLEMS_MAX = 1_000;
 
-export function createProblems(): ProblemsState {
+export function createProblemsState(): ProblemsState {
   return {
-    list: new ByAbout(),
+    list: new ProblemMap(),
     log: { changed: new Set(), logged: new Map(), cleared: new Map() },
-    expiring: new ByAbout(),
+    expiring: new ProblemMap(),
     startFindings: new Map(),
   };
 }
 
-/** Raises or updates a problem, or clears it if `what` is null. Changes are logged by `problems/telling.ts`. */
-export function problem(
+/** Raises or updates a problem, or clears it if `message` is null. Changes are logged by `problems/telling.ts`. */
+export function setProblem(
   { problems }: { readonly problems: ProblemsState },
-  about: About,
-  what: string | null,
+  subject: ProblemSubject,
+  message: string | null,
 ): void {
-  problems.expiring.delete(about);
-  if (what === null) {
-    if (!problems.list.delete(about)) return;
-  } else if (problems.list.hasCapacityFor(about, PROBLEMS_MAX)) problems.list.set(about, what);
+  problems.expiring.delete(subject);
+  if (message === null) {
+    if (!problems.list.delete(subject)) return;
+  } else if (problems.list.hasCapacityFor(subject, PROBLEMS_MAX)) problems.list.set(subject, message);
   else return;
-  problems.log.changed.add(about);
+  problems.log.changed.add(subject);
 }

@@ -10,21 +10,21 @@
  * Each attempt is built from the current catalog. It must not start while a write is in flight that the catalog does
  * not reflect yet, or it would undo that write. Later writes queue behind it on the path's lock.
  */
-import { planOf } from "../canary/plans.ts";
+import { canaryFieldOf } from "../canary/plans.ts";
 import { getEntry } from "../catalog/catalog.ts";
-import { rareAt } from "../catalog/rare.ts";
-import { compareVersions, type Rank, stateOf } from "../catalog/version.ts";
-import { againAt } from "../chores/cleaning.ts";
+import { sparseMetadataAt } from "../catalog/rare.ts";
+import { compareVersions, type VersionRank, stateOf } from "../catalog/version.ts";
+import { nextRetryAt } from "../chores/cleaning.ts";
 import { directoryFor } from "../config.ts";
 import type { ImageId, VPath } from "../ids.ts";
-import { disk, type NodeState, trace } from "../node/state.ts";
-import type { DiskRequest, DiskResult, Place } from "../storage/request.ts";
+import { requestDisk, type NodeState, logEvent } from "../node/state.ts";
+import type { DiskRequest, DiskResult, ImageLocation } from "../storage/request.ts";
 import type { DiskFailure, PendingRevert } from "./state.ts";
 
 /** Maximum number of paths with a pending revert. Any others are reconciled with the database at the next startup. */
 const PENDING_REVERTS_MAX = 10_000;
 /** Maximum number of rejected stages, and of re-signed images, remembered per path. */
-const REFUSED_MAX = 64;
+const REJECTED_PER_PATH_MAX = 64;
 /** Error codes that a storage routine returns before writing anything, so that there is nothing to revert. */
 const CODES_WITHOUT_WRITE: readonly string[] = [
   "already_exists",
@@ -48,8 +48,8 @@ export function scheduleRevert(
   if (failure !== null && CODES_WITHOUT_WRITE.includes(failure.code)) return;
   if (before === undefined && reverts.size >= PENDING_REVERTS_MAX) return;
   const revert = before ?? createRevert(node, failure);
-  if ("stage" in write) remember(revert.refusedStages, write.stage);
-  else remember(revert.resignedImages, write.resignedImage);
+  if ("stage" in write) addBounded(revert.refusedStages, write.stage);
+  else addBounded(revert.resignedImages, write.resignedImage);
   revert.isOutdated = revert.isRunning;
   revert.retryAt = node.now.mono;
   reverts.set(path, revert);
@@ -61,9 +61,9 @@ function createRevert({ now }: NodeState, failure: DiskFailure | null): PendingR
   return { refusedStages: [], resignedImages: [], ...progress };
 }
 
-function remember<Item>(items: Item[], item: Item): void {
+function addBounded<Item>(items: Item[], item: Item): void {
   if (!items.includes(item)) items.push(item);
-  if (items.length > REFUSED_MAX) items.shift();
+  if (items.length > REJECTED_PER_PATH_MAX) items.shift();
 }
 
 /** Retries the pending reverts whose backoff has expired. Called once per gossip round. */
@@ -80,30 +80,34 @@ function startRevert(node: NodeState, path: VPath, revert: PendingRevert): void 
     return;
   }
   revert.isRunning = true;
-  disk(node, { kind: "revert_records", path }, buildRequest(node, { path, root: directory.root }, revert));
-}
-
-function isWriteInFlight({ catalog, admission: publish }: NodeState, path: VPath): boolean {
-  const { work } = getEntry(catalog, path);
-  const [ticket] = publish.queues.get(path) ?? [];
-  return (
-    work === "committing" || work === "removing" || (ticket !== undefined && publish.storing.has(ticket))
+  requestDisk(
+    node,
+    { kind: "revert_records", path },
+    buildRequest(node, { path, root: directory.root }, revert),
   );
 }
 
-function buildRequest(node: NodeState, place: Place, revert: PendingRevert): DiskRequest {
-  const { path } = place;
-  const { committed, pending: promised } = getEntry(node.catalog, path);
-  const { published, floor } = rareAt(node.catalog.sparse, path);
+function isWriteInFlight({ catalog, admission }: NodeState, path: VPath): boolean {
+  const { work } = getEntry(catalog, path);
+  const [ticket] = admission.queues.get(path) ?? [];
+  return (
+    work === "committing" || work === "removing" || (ticket !== undefined && admission.storing.has(ticket))
+  );
+}
+
+function buildRequest(node: NodeState, location: ImageLocation, revert: PendingRevert): DiskRequest {
+  const { path } = location;
+  const { committed, pending } = getEntry(node.catalog, path);
+  const { published, floor } = sparseMetadataAt(node.catalog.sparse, path);
   return {
     kind: "revert_records",
-    place,
-    committed: committed && { state: stateOf(committed), ...planOf(node, path, committed) },
-    pending: promised && {
-      state: stateOf(promised),
-      stage: promised.stage,
-      mode: promised.mode,
-      ...planOf(node, path, promised),
+    place: location,
+    committed: committed && { state: stateOf(committed), ...canaryFieldOf(node, path, committed) },
+    pending: pending && {
+      state: stateOf(pending),
+      stage: pending.stage,
+      mode: pending.mode,
+      ...canaryFieldOf(node, path, pending),
     },
     published: newestOf([committed, published, floor]),
     refusedStages: [...revert.refusedStages],
@@ -111,7 +115,7 @@ function buildRequest(node: NodeState, place: Place, revert: PendingRevert): Dis
   };
 }
 
-function newestOf(versions: readonly (Rank | null)[]): Rank | null {
+function newestOf(versions: readonly (VersionRank | null)[]): VersionRank | null {
   const newest = versions
     .filter((version) => version !== null)
     .toSorted(compareVersions)
@@ -119,7 +123,7 @@ function newestOf(versions: readonly (Rank | null)[]): Rank | null {
   return newest === undefined ? null : { timestamp: newest.timestamp, image: newest.image };
 }
 
-export function revertFinished(node: NodeState, path: VPath, result: DiskResult): void {
+export function handleRevertResult(node: NodeState, path: VPath, result: DiskResult): void {
   const revert = node.admission.reverts.get(path);
   if (revert === undefined) return;
   const { isOutdated } = revert;
@@ -127,9 +131,9 @@ export function revertFinished(node: NodeState, path: VPath, result: DiskResult)
   revert.isOutdated = false;
   if (!result.ok) {
     const { code, detail } = result;
-    if (revert.attempts === 0) trace(node, "disk_failed", { what: "revert_records", path, code, detail });
+    if (revert.attempts === 0) logEvent(node, "disk_failed", { what: "revert_records", path, code, detail });
     revert.failure = result;
-    revert.retryAt = againAt(revert.attempts++, node.now);
+    revert.retryAt = nextRetryAt(revert.attempts++, node.now);
   } else if (isOutdated) startRevert(node, path, revert);
   else node.admission.reverts.delete(path);
 }
@@ -140,7 +144,8 @@ export function revertFinished(node: NodeState, path: VPath, result: DiskResult)
  * error is retried indefinitely.
  */
 export function attributeToPendingRevert(node: NodeState, path: VPath, result: DiskResult): DiskResult {
-  const revert = result.ok || result.code !== "stage_incomplete" ? undefined : node.admission.reverts.get(path);
+  const revert =
+    result.ok || result.code !== "stage_incomplete" ? undefined : node.admission.reverts.get(path);
   if (revert === undefined) return result;
   revert.retryAt = node.now.mono;
   return revert.failure ?? result;

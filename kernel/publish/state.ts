@@ -1,6 +1,6 @@
 /** State of admission: the uploads that a server has received but not yet accepted or rejected. */
 import type { CanaryPlan } from "../canary-plan.ts";
-import type { Promised } from "../catalog/catalog.ts";
+import type { PendingUpload } from "../catalog/catalog.ts";
 import type { Version, UploadMode } from "../catalog/version.ts";
 import type { DirectoryConfig } from "../config.ts";
 import type { Address, ConnId, ImageId, MonoMs, VPath } from "../ids.ts";
@@ -8,7 +8,7 @@ import type { PublicKey } from "../signature/public-key.ts";
 import type { DiskResult } from "../storage/request.ts";
 
 /** The origin of an upload: a client's request, which needs a response, or an entry in a peer's listing. */
-export type Origin =
+export type UploadOrigin =
   | {
       readonly kind: "client";
       readonly conn: ConnId;
@@ -18,7 +18,7 @@ export type Origin =
   | { readonly kind: "peer"; readonly address: Address; readonly listing: string };
 
 export type Upload = {
-  readonly origin: Origin;
+  readonly origin: UploadOrigin;
   readonly path: VPath;
   readonly mode: UploadMode;
   readonly version: Version;
@@ -27,10 +27,10 @@ export type Upload = {
 };
 
 /** Identifies an upload during admission, so that verification and disk results can be matched to it. */
-export type Ticket = number;
+export type UploadTicket = number;
 
-export type PendingUpload = Upload & {
-  readonly ticket: Ticket;
+export type IncomingUpload = Upload & {
+  readonly ticket: UploadTicket;
   readonly directory: DirectoryConfig;
   /** Candidate signing keys, which are tried in batches. The first `tried` have been submitted for verification. */
   readonly keys: readonly PublicKey[];
@@ -42,9 +42,9 @@ export type PendingUpload = Upload & {
 };
 
 /** The change that is persisted when an upload is accepted. */
-export type Storing =
+export type AcceptedChange =
   /** A new upload record. Its download replaces the download of `superseded`, if any. */
-  | { readonly kind: "promised"; readonly promised: Promised; readonly superseded: Promised | null }
+  | { readonly kind: "promised"; readonly promised: PendingUpload; readonly superseded: PendingUpload | null }
   /** The image is already committed or downloading, so at most its signatures change. */
   | { readonly kind: "signatures"; readonly version: Version; readonly at: "committed" | "pending" };
 
@@ -65,18 +65,18 @@ export type PendingRevert = {
   isOutdated: boolean;
 };
 
-export type PublishState = {
-  readonly uploads: Map<Ticket, PendingUpload>;
+export type AdmissionState = {
+  readonly uploads: Map<UploadTicket, IncomingUpload>;
   /** Queue of verified uploads for each path. Only the upload at the head is evaluated and stored. */
-  readonly queues: Map<VPath, Ticket[]>;
-  readonly storing: Map<Ticket, Storing>;
+  readonly queues: Map<VPath, UploadTicket[]>;
+  readonly storing: Map<UploadTicket, AcceptedChange>;
   readonly reverts: Map<VPath, PendingRevert>;
   /** Keys that recently signed uploads, most recent first. */
   signers: readonly PublicKey[];
-  nextTicket: Ticket;
+  nextTicket: UploadTicket;
 };
 
-export function createPublish(): PublishState {
+export function createAdmissionState(): AdmissionState {
   return {
     uploads: new Map(),
     queues: new Map(),

@@ -6,16 +6,16 @@
  * listed.
  */
 import { unreachable } from "../assert.ts";
-import { type Entry, headOf, NOTHING } from "../catalog/catalog.ts";
-import { type OfferRules, weigh } from "../catalog/offer.ts";
+import { type CatalogEntry, headOf, EMPTY_CATALOG_ENTRY } from "../catalog/catalog.ts";
+import { type ResolutionRules, resolveConflict } from "../catalog/offer.ts";
 import { compareBytes, compareText } from "../text.ts";
 import { compareVersions, VERSION_SIGNATURES_MAX, type Version, versionOf } from "../catalog/version.ts";
 import type { Listing } from "../wire/signed-state.ts";
 
 /** Returns the comparison rules for the image `name` in the base directory. */
-export type CompareRules = (name: string) => OfferRules;
+export type CompareRules = (name: string) => ResolutionRules;
 
-export type Decision =
+export type ListingDecision =
   /**
    * Nothing needs to be fetched. `newSignatures` holds the peer's signatures of the same image, made at `theirs.timestamp`,
    * which we add once verified. `conflict` means that the servers have different images in an append-only directory,
@@ -51,59 +51,60 @@ export type Decision =
  * Returns a decision for every name that either side has, sorted newest first and then by name. An entry without a
  * signature counts as absent.
  *
- * @param here The entries of our base directory, in any order, with unique names.
+ * @param local The entries of our base directory, in any order, with unique names.
  * @param listing The peer's listing, with unique names.
  */
 export function compareListings(
-  here: readonly (readonly [name: string, entry: Entry])[],
+  local: readonly (readonly [name: string, entry: CatalogEntry])[],
   listing: Listing,
   rules: CompareRules,
-): readonly Decision[] {
-  const entries = new Map(here);
+): readonly ListingDecision[] {
+  const entries = new Map(local);
   const seen = new Set<string>();
-  const out: Decision[] = [];
+  const decisions: ListingDecision[] = [];
   for (const [name, state] of listing) {
     const theirs = versionOf(state);
     if (theirs === null) continue;
     seen.add(name);
-    out.push(decide(name, entries.get(name) ?? NOTHING, theirs, rules(name)));
+    decisions.push(decide(name, entries.get(name) ?? EMPTY_CATALOG_ENTRY, theirs, rules(name)));
   }
-  for (const [name, entry] of here) {
+  for (const [name, entry] of local) {
     const ours = headOf(entry);
-    if (ours !== null && !seen.has(name)) out.push({ kind: "yield", name, ours, theirs: null });
+    if (ours !== null && !seen.has(name)) decisions.push({ kind: "yield", name, ours, theirs: null });
   }
-  return out.toSorted(newestFirst);
+  return decisions.toSorted(newestFirst);
 }
 
-function decide(name: string, entry: Entry, theirs: Version, rules: OfferRules): Decision {
-  const weighed = weigh(entry, theirs, rules);
-  switch (weighed.kind) {
+function decide(name: string, entry: CatalogEntry, theirs: Version, rules: ResolutionRules): ListingDecision {
+  const comparison = resolveConflict(entry, theirs, rules);
+  switch (comparison.kind) {
     case "same": {
-      const { ours } = weighed;
-      const learn = ours.timestamp === theirs.timestamp ? learnOf(ours, theirs) : theirs.signatures;
-      return { kind: "keep", name, ours, theirs, newSignatures: learn, conflict: false };
+      const { ours } = comparison;
+      const newSignatures =
+        ours.timestamp === theirs.timestamp ? newSignaturesOf(ours, theirs) : theirs.signatures;
+      return { kind: "keep", name, ours, theirs, newSignatures, conflict: false };
     }
     case "conflict":
-      return { kind: "keep", name, ours: weighed.ours, theirs, newSignatures: [], conflict: true };
+      return { kind: "keep", name, ours: comparison.ours, theirs, newSignatures: [], conflict: true };
     case "older":
-      return { kind: "yield", name, ours: weighed.ours, theirs };
+      return { kind: "yield", name, ours: comparison.ours, theirs };
     case "future":
       return { kind: "future", name, theirs };
     case "newer": {
-      const { ours, isCommitted } = weighed;
+      const { ours, isCommitted } = comparison;
       return { kind: "take", name, ours, theirs, present: isCommitted, isAcceptable: true };
     }
     case "unwelcome":
       return { kind: "take", name, ours: headOf(entry), theirs, present: false, isAcceptable: false };
     default:
-      return unreachable(weighed);
+      return unreachable(comparison);
   }
 }
 
 /**
  * Returns the peer's signatures that would survive a merge into our bounded list. The others are not worth verifying.
  */
-function learnOf(ours: Version, theirs: Version): readonly Uint8Array[] {
+function newSignaturesOf(ours: Version, theirs: Version): readonly Uint8Array[] {
   const last = ours.signatures[VERSION_SIGNATURES_MAX - 1];
   return theirs.signatures.filter(
     (each) =>
@@ -112,11 +113,11 @@ function learnOf(ours: Version, theirs: Version): readonly Uint8Array[] {
   );
 }
 
-function newestFirst(a: Decision, b: Decision): number {
-  return compareVersions(greatestOf(b), greatestOf(a)) || compareText(a.name, b.name);
+function newestFirst(a: ListingDecision, b: ListingDecision): number {
+  return compareVersions(newestVersionOf(b), newestVersionOf(a)) || compareText(a.name, b.name);
 }
 
-function greatestOf(decision: Decision): Version {
+function newestVersionOf(decision: ListingDecision): Version {
   switch (decision.kind) {
     case "take":
     case "future":

@@ -12,7 +12,7 @@ import type { Limits } from "../config.ts";
 import type { Address, Digest, MonoMs, VPath } from "../ids.ts";
 
 /** The last listing request to a peer. `since` is when its digest began to differ from ours. */
-type Glance = {
+type PartialListingRequest = {
   /** The peer's digest at the time of a partial request. Null if the full listing was requested. */
   readonly digest: Digest | null;
   readonly at: MonoMs;
@@ -22,41 +22,41 @@ type Glance = {
 };
 
 /** The last listing request to each peer, keyed by base directory and peer address. */
-export type Glances = Map<VPath, Map<Address, Glance>>;
+export type PartialListings = Map<VPath, Map<Address, PartialListingRequest>>;
 
-export type Heard = { readonly base: VPath; readonly digest: Digest; readonly address: Address };
+export type PeerDigest = { readonly base: VPath; readonly digest: Digest; readonly address: Address };
 
 /** Number of gossip rounds to wait for the digests to converge after a partial listing. */
-const ROUNDS = 2;
-const DIFFERS_MS_MAX = 60_000;
+const CONVERGENCE_ROUNDS = 2;
+const DIVERGENCE_MAX_MS = 60_000;
 /**
  * Backoff per local entry before refetching a lagging peer's full listing. It is about 30 times the cost of comparing
  * one entry.
  */
-const REST_MS = 1;
+const BACKOFF_PER_ENTRY_MS = 1;
 /** Maximum number of peers tracked per base directory. */
 const PEERS_MAX = 256;
 
 /** Decides whether to request a peer's newest entries, its full listing or nothing, and records a partial request. */
-export function chooseQuestion(
-  glances: Glances,
-  { base, digest, address }: Heard,
-  givesNewest: boolean,
+export function chooseListingRequest(
+  partialListings: PartialListings,
+  { base, digest, address }: PeerDigest,
+  supportsPartial: boolean,
   now: MonoMs,
   { gossipIntervalMs }: Limits,
 ): "newest" | "whole" | "none" {
-  const ofBase = glances.get(base) ?? new Map<Address, Glance>();
-  const { since = now, backoffUntil: restUntil = 0 } = ofBase.get(address) ?? {};
-  const same = [...ofBase.values()].find((each) => each.digest === digest);
-  const isEarly = same !== undefined && now - same.at < ROUNDS * gossipIntervalMs;
-  const isDue = !givesNewest || (same !== undefined && !isEarly) || now - since >= DIFFERS_MS_MAX;
-  if (ofBase.size >= PEERS_MAX) {
-    glances.delete(base);
+  const byPeer = partialListings.get(base) ?? new Map<Address, PartialListingRequest>();
+  const { since = now, backoffUntil = 0 } = byPeer.get(address) ?? {};
+  const same = [...byPeer.values()].find((each) => each.digest === digest);
+  const isEarly = same !== undefined && now - same.at < CONVERGENCE_ROUNDS * gossipIntervalMs;
+  const isDue = !supportsPartial || (same !== undefined && !isEarly) || now - since >= DIVERGENCE_MAX_MS;
+  if (byPeer.size >= PEERS_MAX) {
+    partialListings.delete(base);
     return "whole";
   }
-  if (isDue && now >= restUntil) return "whole";
-  if (!givesNewest || same !== undefined) return "none";
-  glances.set(base, ofBase.set(address, { digest, at: now, since, backoffUntil: restUntil }));
+  if (isDue && now >= backoffUntil) return "whole";
+  if (!supportsPartial || same !== undefined) return "none";
+  partialListings.set(base, byPeer.set(address, { digest, at: now, since, backoffUntil }));
   return "newest";
 }
 
@@ -65,21 +65,35 @@ export function chooseQuestion(
  *
  * @param entries The number of our entries if the peer is far behind and had nothing new, and otherwise 0.
  */
-export function comparedWhole(glances: Glances, heard: Heard, entries: number, now: MonoMs): void {
-  settled(glances, heard.base, heard.digest, heard.address);
+export function recordFullComparison(
+  partialListings: PartialListings,
+  peerDigest: PeerDigest,
+  entries: number,
+  now: MonoMs,
+): void {
+  clearPartialListings(partialListings, peerDigest.base, peerDigest.digest, peerDigest.address);
   if (entries === 0) return;
-  const restUntil = now + Math.min(DIFFERS_MS_MAX, entries * REST_MS);
-  const ofBase = glances.get(heard.base) ?? new Map<Address, Glance>();
-  glances.set(heard.base, ofBase.set(heard.address, { digest: null, at: now, since: now, backoffUntil: restUntil }));
+  const backoffUntil = now + Math.min(DIVERGENCE_MAX_MS, entries * BACKOFF_PER_ENTRY_MS);
+  const byPeer = partialListings.get(peerDigest.base) ?? new Map<Address, PartialListingRequest>();
+  partialListings.set(
+    peerDigest.base,
+    byPeer.set(peerDigest.address, { digest: null, at: now, since: now, backoffUntil }),
+  );
 }
 
 /**
  * Forgets the partial requests for a digest, and for the peer at `address`, because there is nothing more to learn from
  * them.
  */
-export function settled(glances: Glances, base: VPath, digest: Digest, address: Address | null): void {
-  const ofBase = glances.get(base);
-  if (ofBase === undefined) return;
-  for (const [peer, glance] of ofBase) if (peer === address || glance.digest === digest) ofBase.delete(peer);
-  if (ofBase.size === 0) glances.delete(base);
+export function clearPartialListings(
+  partialListings: PartialListings,
+  base: VPath,
+  digest: Digest,
+  address: Address | null,
+): void {
+  const byPeer = partialListings.get(base);
+  if (byPeer === undefined) return;
+  for (const [peer, request] of byPeer)
+    if (peer === address || request.digest === digest) byPeer.delete(peer);
+  if (byPeer.size === 0) partialListings.delete(base);
 }

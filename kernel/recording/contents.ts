@@ -3,14 +3,14 @@
  */
 import type { NodeState } from "../node/state.ts";
 
-export function contentsOf({ downloads }: NodeState): ReadonlySet<object> {
-  const { recent, pushedIndexes: sentIndexes, running, early } = downloads;
+export function payloadBuffersOf({ downloads }: NodeState): ReadonlySet<object> {
+  const { recent, pushedIndexes, running, early } = downloads;
   const all = new Set<object>(recent.values());
-  for (const { text } of sentIndexes.values()) all.add(text);
-  for (const { text, uploadedIndex: given, early: begun } of [...running.values(), ...early.values()]) {
+  for (const { text } of pushedIndexes.values()) all.add(text);
+  for (const { text, uploadedIndex, early: earlyStart } of [...running.values(), ...early.values()]) {
     if (text !== null) all.add(text);
-    if (given !== null) all.add(given.text);
-    for (const { request } of begun?.held ?? []) if ("bytes" in request) all.add(request.bytes);
+    if (uploadedIndex !== null) all.add(uploadedIndex.text);
+    for (const { request } of earlyStart?.held ?? []) if ("bytes" in request) all.add(request.bytes);
   }
   return all;
 }

@@ -8,30 +8,39 @@
 import type { Event } from "../event.ts";
 import type { Address, ConnId, OpId } from "../ids.ts";
 import { type ByteString, byteString, bytesOf } from "../text.ts";
-import { bulkIn } from "./bulk.ts";
-import { Damaged, type Reader } from "./reader.ts";
-import { TooLarge, type Writer } from "./writer.ts";
+import { findPayloadRange } from "./bulk.ts";
+import { CorruptRecordingError, type RecordingDecoder } from "./reader.ts";
+import { ValueTooLargeError, type RecordingEncoder } from "./writer.ts";
 
-const FORM = { value: 0, wake: 1, sent: 2, done: 3, bytes: 4, datagram: 5, frame: 6, difference: 7 } as const;
+const EVENT_FORMAT = {
+  value: 0,
+  wake: 1,
+  sent: 2,
+  done: 3,
+  bytes: 4,
+  datagram: 5,
+  frame: 6,
+  difference: 7,
+} as const;
 const NO_BYTES = new Uint8Array();
 
-export function writeEvent(writer: Writer, event: Event, bytesMax: number): void {
+export function writeEvent(writer: RecordingEncoder, event: Event, bytesMax: number): void {
   switch (event.kind) {
     case "wake":
-      return writer.byte(FORM.wake);
+      return writer.byte(EVENT_FORMAT.wake);
     case "sent":
-      writer.byte(FORM.sent);
+      writer.byte(EVENT_FORMAT.sent);
       return writer.varint(event.conn);
     case "datagram":
       if (event.seal !== undefined) break;
-      writer.byte(FORM.datagram);
+      writer.byte(EVENT_FORMAT.datagram);
       writer.bytes(bytesOf(event.from as string as ByteString));
       return writer.bytes(event.bytes);
     case "frame": {
       const { conn, bytes } = event;
-      const { from, to } = bulkIn(bytes) ?? { from: bytes.length, to: bytes.length };
-      if (bytes.length - (to - from) > bytesMax) throw new TooLarge("a frame is too large");
-      writer.byte(FORM.frame);
+      const { from, to } = findPayloadRange(bytes) ?? { from: bytes.length, to: bytes.length };
+      if (bytes.length - (to - from) > bytesMax) throw new ValueTooLargeError("a frame is too large");
+      writer.byte(EVENT_FORMAT.frame);
       writer.varint(conn);
       writer.bytes(bytes, 0, from);
       writer.varint(to - from);
@@ -40,11 +49,11 @@ export function writeEvent(writer: Writer, event: Event, bytesMax: number): void
     case "disk_done": {
       const value = event.result.ok ? event.result.value : null;
       if (value?.kind === "done") {
-        writer.byte(FORM.done);
+        writer.byte(EVENT_FORMAT.done);
         return writer.varint(event.op);
       }
       if (value?.kind === "bytes" || value?.kind === "difference") {
-        writer.byte(FORM[value.kind]);
+        writer.byte(EVENT_FORMAT[value.kind]);
         writer.varint(event.op);
         return writer.varint(value.bytes.length);
       }
@@ -52,26 +61,26 @@ export function writeEvent(writer: Writer, event: Event, bytesMax: number): void
     }
     default:
   }
-  writer.byte(FORM.value);
+  writer.byte(EVENT_FORMAT.value);
   writer.value(event, bytesMax);
 }
 
-export function readEvent(reader: Reader): Event {
-  const form = reader.byte();
-  switch (form) {
-    case FORM.value:
+export function readEvent(reader: RecordingDecoder): Event {
+  const format = reader.byte();
+  switch (format) {
+    case EVENT_FORMAT.value:
       return reader.value() as Event;
-    case FORM.wake:
+    case EVENT_FORMAT.wake:
       return { kind: "wake" };
-    case FORM.sent:
+    case EVENT_FORMAT.sent:
       return { kind: "sent", conn: reader.varint() as ConnId };
-    case FORM.datagram:
+    case EVENT_FORMAT.datagram:
       return {
         kind: "datagram",
         from: byteString(reader.bytes()) as string as Address,
         bytes: reader.bytes(),
       };
-    case FORM.frame: {
+    case EVENT_FORMAT.frame: {
       const conn = reader.varint() as ConnId;
       const head = reader.bytes();
       const tailAt = head.length + reader.zeros();
@@ -82,21 +91,23 @@ export function readEvent(reader: Reader): Event {
       bytes.set(tail, tailAt);
       return { kind: "frame", conn, bytes };
     }
-    case FORM.done:
+    case EVENT_FORMAT.done:
       return {
         kind: "disk_done",
         op: reader.varint() as OpId,
         result: { ok: true, value: { kind: "done" } },
       };
-    case FORM.bytes:
-    case FORM.difference: {
+    case EVENT_FORMAT.bytes:
+    case EVENT_FORMAT.difference: {
       const op = reader.varint() as OpId;
       const length = reader.zeros();
       const bytes = length === 0 ? NO_BYTES : new Uint8Array(length);
-      const kind = form === FORM.bytes ? "bytes" : "difference";
+      const kind = format === EVENT_FORMAT.bytes ? "bytes" : "difference";
       return { kind: "disk_done", op, result: { ok: true, value: { kind, bytes } } };
     }
     default:
-      throw new Damaged(`unknown event format ${form}; the recording may be from a newer release`);
+      throw new CorruptRecordingError(
+        `unknown event format ${format}; the recording may be from a newer release`,
+      );
   }
 }

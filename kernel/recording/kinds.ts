@@ -1,5 +1,5 @@
 /** The type tag that precedes each value in a recording. Changing the meaning of a number would change the format. */
-export const KIND = {
+export const TYPE_TAG = {
   undefined: 0,
   null: 1,
   false: 2,
@@ -17,7 +17,7 @@ export const KIND = {
   textRef: 10,
   list: 11,
   map: 12,
-  /** A `ByAbout` map, which also counts its entries per kind of problem. */
+  /** A `ProblemMap` map, which also counts its entries per kind of problem. */
   byAbout: 13,
   set: 14,
   newShape: 15,
@@ -31,7 +31,7 @@ export const KIND = {
 } as const;
 
 /** The supported typed arrays, indexed by the byte that follows the `numbers` tag. */
-export const NUMBERS = [
+export const TYPED_ARRAYS = [
   Uint8Array,
   Uint16Array,
   Uint32Array,

@@ -5,69 +5,69 @@
 import type { Effect } from "../effect.ts";
 
 const FRAME_HEAD_BYTES = 16; // covers the message kind and ID, never a payload
-const STRIDE = 4; // samples every fourth byte, enough to notice a changed digest or number
-const TOLD: readonly string[] = ["path", "image", "code", "timestamp", "reason"];
+const STRIDE_BYTES = 4; // samples every fourth byte, enough to notice a changed digest or number
+const HASHED_TRACE_FIELDS: readonly string[] = ["path", "image", "code", "timestamp", "reason"];
 
 /** Returns a 32-bit hash of the effects. */
-export function sumOfEffects(effects: readonly Effect[]): number {
-  let sum = effects.length;
-  for (const effect of effects) sum = sumOfEffect(sum, effect);
-  return sum >>> 0;
+export function hashEffects(effects: readonly Effect[]): number {
+  let hash = effects.length;
+  for (const effect of effects) hash = hashEffect(hash, effect);
+  return hash >>> 0;
 }
 
-function sumOfEffect(before: number, effect: Effect): number {
-  const sum = ofText(before, effect.kind);
+function hashEffect(seed: number, effect: Effect): number {
+  const hash = hashText(seed, effect.kind);
   switch (effect.kind) {
     case "send_datagram":
-      return ofBytes(ofText(sum, effect.to), effect.bytes, effect.bytes.length);
+      return hashBytes(hashText(hash, effect.to), effect.bytes, effect.bytes.length);
     case "send_frame":
-      return ofBytes(mixed(sum, effect.conn), effect.bytes, FRAME_HEAD_BYTES);
+      return hashBytes(mix(hash, effect.conn), effect.bytes, FRAME_HEAD_BYTES);
     case "disk":
-      return ofMembers(mixed(sum, effect.op), effect.request);
+      return hashFields(mix(hash, effect.op), effect.request);
     case "verify":
-      return mixed(mixed(sum, effect.op), effect.checks.length);
+      return mix(mix(hash, effect.op), effect.checks.length);
     case "trace": {
-      let all = ofText(sum, effect.mark);
-      for (const name of TOLD) all = ofValue(all, effect.fields[name]);
+      let all = hashText(hash, effect.mark);
+      for (const name of HASHED_TRACE_FIELDS) all = hashValue(all, effect.fields[name]);
       return all;
     }
     case "report":
     case "sign":
-      return sum; // only clients emit these
+      return hash; // only clients emit these
     default:
-      return ofMembers(sum, effect);
+      return hashFields(hash, effect);
   }
 }
 
-function ofMembers(before: number, value: object): number {
-  let sum = before;
-  for (const name in value) sum = ofValue(sum, (value as Readonly<Record<string, unknown>>)[name]);
-  return sum;
+function hashFields(seed: number, value: object): number {
+  let hash = seed;
+  for (const name in value) hash = hashValue(hash, (value as Readonly<Record<string, unknown>>)[name]);
+  return hash;
 }
 
-function ofValue(sum: number, value: unknown): number {
-  if (typeof value === "string") return ofText(sum, value);
-  if (typeof value === "number") return mixed(mixed(sum, value | 0), Math.floor(value / 2 ** 32) | 0);
-  if (typeof value === "boolean") return mixed(sum, value ? 1 : 2);
-  if (value instanceof Uint8Array) return mixed(sum, value.length);
+function hashValue(hash: number, value: unknown): number {
+  if (typeof value === "string") return hashText(hash, value);
+  if (typeof value === "number") return mix(mix(hash, value | 0), Math.floor(value / 2 ** 32) | 0);
+  if (typeof value === "boolean") return mix(hash, value ? 1 : 2);
+  if (value instanceof Uint8Array) return mix(hash, value.length);
   // For an object such as an image location, hash only its path. The other fields are derived from it or are long.
-  return typeof value === "object" && value !== null && "path" in value ? ofValue(sum, value.path) : sum;
+  return typeof value === "object" && value !== null && "path" in value ? hashValue(hash, value.path) : hash;
 }
 
-function ofText(before: number, text: string): number {
-  let sum = mixed(before, text.length);
-  for (let at = 0; at < text.length; at++) sum = Math.imul(sum ^ text.charCodeAt(at), 0x01000193);
-  return sum;
+function hashText(seed: number, text: string): number {
+  let hash = mix(seed, text.length);
+  for (let at = 0; at < text.length; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193);
+  return hash;
 }
 
-function ofBytes(before: number, bytes: Uint8Array, most: number): number {
-  let sum = mixed(before, bytes.length);
-  const end = Math.min(most, bytes.length);
-  for (let at = 0; at < end; at += STRIDE) sum = Math.imul(sum ^ (bytes[at] as number), 0x01000193);
-  return sum;
+function hashBytes(seed: number, bytes: Uint8Array, bytesMax: number): number {
+  let hash = mix(seed, bytes.length);
+  const end = Math.min(bytesMax, bytes.length);
+  for (let at = 0; at < end; at += STRIDE_BYTES) hash = Math.imul(hash ^ (bytes[at] as number), 0x01000193);
+  return hash;
 }
 
-function mixed(sum: number, value: number): number {
-  const next = Math.imul(sum ^ value, 0x85ebca6b);
+function mix(hash: number, value: number): number {
+  const next = Math.imul(hash ^ value, 0x85ebca6b);
   return next ^ (next >>> 13);
 }

@@ -11,9 +11,9 @@
  * ran.
  */
 import type { MonoMs, Now, UnixMs } from "../ids.ts";
-import type { LastRun } from "../storage/request.ts";
+import type { PreviousRunState } from "../storage/request.ts";
 
-export type ClockState = {
+export type RetentionClock = {
   /** The wall and monotonic clocks at the last check. They must advance at the same rate. */
   last: Now;
   pausedUntil: MonoMs;
@@ -23,14 +23,14 @@ export type ClockState = {
 };
 
 /** A wall-clock jump larger than this makes the ages of images untrustworthy. */
-const STEP_MS_MAX = 60_000;
+const CLOCK_JUMP_MAX_MS = 60_000;
 /** How long removals pause after a clock jump, which gives the operator time to correct the clock. */
 const PAUSE_MS = 600_000;
 /** After a longer downtime than this, we cannot tell whether the server was really off or its clock is wrong. */
-const AWAY_MS_MAX = 30 * 86_400_000;
-const SAVE_MS = 60_000;
+const DOWNTIME_MAX_MS = 30 * 86_400_000;
+const SAVE_INTERVAL_MS = 60_000;
 
-export function createClock(now: Now): ClockState {
+export function createRetentionClock(now: Now): RetentionClock {
   return { last: now, pausedUntil: now.mono, behind: null, saveAt: now.mono };
 }
 
@@ -39,24 +39,28 @@ export function createClock(now: Now): ClockState {
  *
  * @returns A message for the operator, or null if the clock is plausible.
  */
-export function lastRunKnown(state: ClockState, ranUntil: LastRun["ranUntil"], now: Now): string | null {
+export function checkClockAtStartup(
+  state: RetentionClock,
+  ranUntil: PreviousRunState["ranUntil"],
+  now: Now,
+): string | null {
   state.last = now;
   if (ranUntil === null) return null;
   if (ranUntil === "unknown") {
     state.pausedUntil = (now.mono + PAUSE_MS) as MonoMs;
     return `cannot read the time of the last run: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
   }
-  if (now.wall < ranUntil - STEP_MS_MAX) {
+  if (now.wall < ranUntil - CLOCK_JUMP_MAX_MS) {
     state.behind = ranUntil;
-    return behindWords(ranUntil, now);
+    return clockBehindMessage(ranUntil, now);
   }
-  if (now.wall <= ranUntil + AWAY_MS_MAX) return null;
+  if (now.wall <= ranUntil + DOWNTIME_MAX_MS) return null;
   state.pausedUntil = (now.mono + PAUSE_MS) as MonoMs;
   const days = Math.floor((now.wall - ranUntil) / 86_400_000);
   return `this server last ran ${days} days ago: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
 }
 
-export type Judged =
+export type ClockStatus =
   | { readonly kind: "steady" }
   /** Removals are still paused. If `what` is null, the previously reported problem still applies. */
   | { readonly kind: "paused"; readonly what: string | null }
@@ -64,48 +68,48 @@ export type Judged =
   | { readonly kind: "set"; readonly what: string };
 
 /** Checks the wall clock for jumps. Called before each retention pass. */
-export function judgeClock(state: ClockState, now: Now): Judged {
-  const step = stepOf(state, now);
+export function checkClock(state: RetentionClock, now: Now): ClockStatus {
+  const jumpMs = clockJumpOf(state, now);
   state.last = now;
   if (state.behind !== null && now.wall >= state.behind) state.behind = null;
-  if (Math.abs(step) > STEP_MS_MAX) {
+  if (Math.abs(jumpMs) > CLOCK_JUMP_MAX_MS) {
     state.pausedUntil = (now.mono + PAUSE_MS) as MonoMs;
-    const seconds = Math.round(step / 1000);
+    const seconds = Math.round(jumpMs / 1000);
     const what = `the clock jumped by ${seconds} s: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
     return { kind: "set", what };
   }
   if (now.mono < state.pausedUntil) return { kind: "paused", what: null };
   return state.behind === null
     ? { kind: "steady" }
-    : { kind: "paused", what: behindWords(state.behind, now) };
+    : { kind: "paused", what: clockBehindMessage(state.behind, now) };
 }
 
 /**
  * Returns true if the time should be saved now, and schedules the next save. An untrusted clock reading is never saved.
  */
-export function isTimeToSave(state: ClockState, now: Now): boolean {
-  if (now.mono < state.saveAt || !isTrusted(state, now)) return false;
-  state.saveAt = (now.mono + SAVE_MS) as MonoMs;
+export function isTimeToSave(state: RetentionClock, now: Now): boolean {
+  if (now.mono < state.saveAt || !isClockTrusted(state, now)) return false;
+  state.saveAt = (now.mono + SAVE_INTERVAL_MS) as MonoMs;
   return true;
 }
 
 /**
  * Returns true if the wall clock is trusted. A time before 1970 is always wrong, and the file format cannot store it.
  */
-export function isTrusted(state: ClockState, now: Now): boolean {
+export function isClockTrusted(state: RetentionClock, now: Now): boolean {
   return (
     now.wall >= 0 &&
     state.behind === null &&
     now.mono >= state.pausedUntil &&
-    Math.abs(stepOf(state, now)) <= STEP_MS_MAX
+    Math.abs(clockJumpOf(state, now)) <= CLOCK_JUMP_MAX_MS
   );
 }
 
-function stepOf({ last }: ClockState, now: Now): number {
+function clockJumpOf({ last }: RetentionClock, now: Now): number {
   return now.wall - last.wall - (now.mono - last.mono);
 }
 
-function behindWords(ranUntil: UnixMs, now: Now): string {
+function clockBehindMessage(ranUntil: UnixMs, now: Now): string {
   const seconds = Math.ceil((ranUntil - now.wall) / 1000);
   return `the clock is ${seconds} s behind this server's last run: auto-clean is paused until the clock catches up; correct the clock or, if it is right, stop the server, delete the file "time" from its database directory and start it again`;
 }

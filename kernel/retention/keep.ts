@@ -8,9 +8,9 @@
 import { compareText } from "../text.ts";
 
 /** An image with the time of its oldest signature (Unix milliseconds), so that re-signing it does not reset its age. */
-export type Aged = { readonly name: string; readonly since: number };
+export type ImageAge = { readonly name: string; readonly since: number };
 
-export type KeepRules = {
+export type RetentionPolicy = {
   readonly keepMin: number;
   readonly keepMax: number;
   readonly keepRecentMs: number;
@@ -23,25 +23,25 @@ export type KeepRules = {
  * @param listed Returns true if a name is in the keep list.
  * @param nowWall Milliseconds since the Unix epoch.
  */
-export function selectKept(
-  images: readonly Aged[],
+export function selectImagesToKeep(
+  images: readonly ImageAge[],
   listed: (name: string) => boolean,
-  { keepMin, keepMax, keepRecentMs }: KeepRules,
+  { keepMin, keepMax, keepRecentMs }: RetentionPolicy,
   nowWall: number,
 ): ReadonlySet<string> {
   if (images.length <= keepMin) return new Set(images.map(({ name }) => name));
   const sorted = images.toSorted(newestFirst);
   const recent = sorted.filter(({ since }) => since >= nowWall - keepRecentMs).slice(0, keepMax);
-  const kept = new Set(recent.map(({ name }) => name));
-  for (const { name } of sorted) if (listed(name)) kept.add(name);
+  const survivors = new Set(recent.map(({ name }) => name));
+  for (const { name } of sorted) if (listed(name)) survivors.add(name);
   for (const { name } of sorted) {
-    if (kept.size >= keepMin) break;
-    kept.add(name);
+    if (survivors.size >= keepMin) break;
+    survivors.add(name);
   }
-  return kept;
+  return survivors;
 }
 
 /** Orders images newest first. Ties are broken by name, so that all servers keep the same images. */
-function newestFirst(a: Aged, b: Aged): number {
+function newestFirst(a: ImageAge, b: ImageAge): number {
   return b.since - a.since || compareText(a.name, b.name);
 }

@@ -11,21 +11,21 @@
  */
 import { type MonoMs, type VPath, nameOf, parentOf } from "../ids.ts";
 import {
-  type Images,
+  type ImageLookup,
   type KeepFile,
   type KeepLine,
   type KeepList,
-  type ListPlace,
-  cutName,
-  formOf,
-  isEmptyList,
-  meaningOf,
+  type KeepListDirectory,
+  findTruncatedName,
+  describeLineFormat,
+  isEmptyKeepList,
+  resolveKeepList,
   parseKeepList,
 } from "../keep-list.ts";
 import { isMarkdownFence, MARKDOWN_FENCE } from "../text.ts";
 
-export type Listed = {
-  location: ListPlace;
+export type KeepListState = {
+  location: KeepListDirectory;
   /** The parsed keep list, or the reason why it could not be read. */
   list: KeepList | string;
   named: ReadonlySet<VPath>;
@@ -39,11 +39,11 @@ export type Listed = {
  * How long an image stays protected after dropping off the keep list, counted from the last sign that a script is still
  * writing it.
  */
-const DROPPED_MS = 120_000;
+const DELISTED_GRACE_MS = 120_000;
 
-export function createListed(place: ListPlace): Listed {
+export function createKeepListState(location: KeepListDirectory): KeepListState {
   return {
-    location: place,
+    location,
     list: "the file has not been read yet",
     named: new Set(),
     delisted: new Map(),
@@ -51,29 +51,29 @@ export function createListed(place: ListPlace): Listed {
   };
 }
 
-export function isNamed({ named, delisted: dropped }: Listed, path: VPath): boolean {
-  return named.has(path) || dropped.has(path);
+export function isProtectedByList({ named, delisted }: KeepListState, path: VPath): boolean {
+  return named.has(path) || delisted.has(path);
 }
 
 /** Returns true if an ambiguous line of the keep list would refer to this path if its image were stored here. */
-export function mayName({ list }: Listed, path: VPath): boolean {
+export function mayReferTo({ list }: KeepListState, path: VPath): boolean {
   return typeof list !== "string" && list.ambiguous.some(({ parts }) => parts.includes(path));
 }
 
 /** Returns the names in the keep list that are direct children of a base directory. */
-export function listedIn({ named }: Listed, base: VPath): readonly string[] {
+export function listedNamesIn({ named }: KeepListState, base: VPath): readonly string[] {
   return [...named].filter((path) => parentOf(path) === base).map(nameOf);
 }
 
 /** Parses the new content of a keep list file. */
-export function listCame(listed: Listed, place: ListPlace, file: KeepFile): void {
-  listed.location = place;
-  listed.list = file.kind === "text" ? parseKeepList(file, place) : file.why;
+export function updateKeepList(listed: KeepListState, location: KeepListDirectory, file: KeepFile): void {
+  listed.location = location;
+  listed.list = file.kind === "text" ? parseKeepList(file, location) : file.why;
 }
 
 /** Returns true if the keep list was read and is not empty. */
-export function hasNames({ list }: Listed): boolean {
-  return typeof list !== "string" && !isEmptyList(list);
+export function hasListedNames({ list }: KeepListState): boolean {
+  return typeof list !== "string" && !isEmptyKeepList(list);
 }
 
 /**
@@ -81,52 +81,60 @@ export function hasNames({ list }: Listed): boolean {
  *
  * @param hadNames True if the list is non-empty or ever has been.
  */
-export function judgeList(listed: Listed, images: Images, hadNames: boolean, now: MonoMs): void {
-  const { list, named: before, delisted: dropped, location: place } = listed;
-  const until = (now + DROPPED_MS) as MonoMs;
-  const meaning = typeof list === "string" ? NOTHING : meaningOf(list, images);
-  const { paths } = meaning;
-  const named = { has: (path: VPath): boolean => before.has(path) || dropped.has(path) };
+export function evaluateKeepList(
+  listed: KeepListState,
+  images: ImageLookup,
+  hadNames: boolean,
+  now: MonoMs,
+): void {
+  const { list, named: before, delisted, location } = listed;
+  const until = (now + DELISTED_GRACE_MS) as MonoMs;
+  const resolved = typeof list === "string" ? NO_PATHS : resolveKeepList(list, images);
+  const { paths } = resolved;
+  const named = { has: (path: VPath): boolean => before.has(path) || delisted.has(path) };
   if (typeof list === "string") listed.error = list;
-  else if (isEmptyList(list) && hadNames) listed.error = EMPTY;
-  else if (meaning.unread.length > 0) listed.error = unreadWords(meaning.unread, place);
+  else if (isEmptyKeepList(list) && hadNames) listed.error = EMPTY_LIST_MESSAGE;
+  else if (resolved.unread.length > 0) listed.error = invalidLineMessage(resolved.unread, location);
   else {
-    const cut = cutName(list, meaning, images, named);
-    listed.error = cut === null ? null : cutWords(list.unterminated, cut);
+    const truncated = findTruncatedName(list, resolved, images, named);
+    listed.error = truncated === null ? null : truncatedLineMessage(list.unterminated, truncated);
   }
   const isGrowing = paths.size > before.size && [...before].every((path) => paths.has(path));
-  for (const [path, end] of dropped) {
-    if (paths.has(path) || !images.has(path)) dropped.delete(path);
-    else if (listed.error !== null || isGrowing) dropped.set(path, until);
-    else if (now >= end) dropped.delete(path);
+  for (const [path, end] of delisted) {
+    if (paths.has(path) || !images.has(path)) delisted.delete(path);
+    else if (listed.error !== null || isGrowing) delisted.set(path, until);
+    else if (now >= end) delisted.delete(path);
   }
-  for (const path of before) if (!paths.has(path) && images.has(path)) dropped.set(path, until);
+  for (const path of before) if (!paths.has(path) && images.has(path)) delisted.set(path, until);
   listed.named = paths;
 }
 
-const NOTHING = { paths: new Set<VPath>(), unread: [] };
-const EMPTY =
+const NO_PATHS = { paths: new Set<VPath>(), unread: [] };
+const EMPTY_LIST_MESSAGE =
   "the file is empty, but previously listed names: if a program is still writing it, wait; to keep nothing, list a name that does not exist, such as none";
 
-function unreadWords([first, ...more]: readonly KeepLine[], { key, numLevels }: ListPlace): string {
-  const rest = more.length === 0 ? "" : ` (and ${more.length} more)`;
+function invalidLineMessage(
+  [first, ...more]: readonly KeepLine[],
+  { key, numLevels }: KeepListDirectory,
+): string {
+  const suffix = more.length === 0 ? "" : ` (and ${more.length} more)`;
   if (first !== undefined && isMarkdownFence(first.text))
-    return `line ${first.line} is ${MARKDOWN_FENCE.what}${rest}: ${MARKDOWN_FENCE.remedy}`;
-  const what =
+    return `line ${first.line} is ${MARKDOWN_FENCE.what}${suffix}: ${MARKDOWN_FENCE.remedy}`;
+  const message =
     first === undefined
       ? ""
-      : `line ${first.line}, ${quoted(first.text)}, is not a valid path under ${key}${rest}`;
-  return `${what}: write ${formOf(numLevels)}, or comment out the line with #`;
+      : `line ${first.line}, ${quoted(first.text)}, is not a valid path under ${key}${suffix}`;
+  return `${message}: write ${describeLineFormat(numLevels)}, or comment out the line with #`;
 }
 
-function cutWords(unended: KeepLine | null, cut: VPath): string {
+function truncatedLineMessage(unended: KeepLine | null, truncated: VPath): string {
   const line = unended === null ? "the last line" : `line ${unended.line}, ${quoted(unended.text)},`;
-  return `${line} does not end with a newline, and may be a truncated form of ${cut}: add a newline if the name is complete`;
+  return `${line} does not end with a newline, and may be a truncated form of ${truncated}: add a newline if the name is complete`;
 }
 
-const SHOWN_MAX = 60; // in characters
+const QUOTE_LENGTH_MAX = 60; // in characters
 
 function quoted(text: string): string {
-  const cut = text.slice(0, SHOWN_MAX);
-  return JSON.stringify(cut) + (cut === text ? "" : "...");
+  const truncated = text.slice(0, QUOTE_LENGTH_MAX);
+  return JSON.stringify(truncated) + (truncated === text ? "" : "...");
 }

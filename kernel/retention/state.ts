@@ -1,15 +1,15 @@
 /**
  * State of retention (`auto-clean`): the keep lists and pending removals, with helpers that select the images to keep.
  */
-import { type Catalog, entriesOf, sinceOf } from "../catalog/catalog.ts";
+import { type Catalog, entriesOf, firstSignedTimeOf } from "../catalog/catalog.ts";
 import type { Version } from "../catalog/version.ts";
 import type { DirectoryConfig } from "../config.ts";
 import { joinVPath, keyOf, type MonoMs, type Now, type VPath } from "../ids.ts";
-import { type ClockState, createClock } from "./clock.ts";
-import { type Aged, selectKept } from "./keep.ts";
-import { isNamed, type Listed, listedIn, mayName } from "./listed.ts";
+import { type RetentionClock, createRetentionClock } from "./clock.ts";
+import { type ImageAge, selectImagesToKeep } from "./keep.ts";
+import { isProtectedByList, type KeepListState, listedNamesIn, mayReferTo } from "./listed.ts";
 
-export type Removal = {
+export type ImageRemoval = {
   readonly path: VPath;
   readonly directory: DirectoryConfig;
   readonly version: Version;
@@ -19,26 +19,26 @@ export type RetentionState = {
   /**
    * Keep lists by directory key. There is no entry if the directory has no keep list file, or it has not been read yet.
    */
-  readonly keepLists: Map<string, Listed>;
+  readonly keepLists: Map<string, KeepListState>;
   /** Directories whose keep list has ever been non-empty, including before a restart. */
   readonly hadNames: Set<string>;
   /** Versions that the last pass marked for removal. They are removed if the next pass agrees. */
   readonly markedForRemoval: Map<VPath, Version>;
   /** Removals in progress. Those in `waiting` have not started yet. */
-  readonly running: Map<VPath, Removal>;
+  readonly running: Map<VPath, ImageRemoval>;
   /** Running removals that a disk error interrupted partway. They are retried indefinitely. */
   readonly stuck: Set<VPath>;
-  waiting: Removal[];
+  waiting: ImageRemoval[];
   /** Base directories that the current retention cycle has not evaluated yet. */
   queue: VPath[];
   nextAt: MonoMs;
-  readonly clock: ClockState;
+  readonly clock: RetentionClock;
 };
 
 /** Interval between retention passes. 0.6.12 pauses this long between two base directories. */
-export const LOOK_MS = 10_000;
+export const RETENTION_INTERVAL_MS = 10_000;
 
-export function createRetention(now: Now): RetentionState {
+export function createRetentionState(now: Now): RetentionState {
   return {
     keepLists: new Map(),
     hadNames: new Set(),
@@ -47,34 +47,37 @@ export function createRetention(now: Now): RetentionState {
     stuck: new Set(),
     waiting: [],
     queue: [],
-    nextAt: (now.mono + LOOK_MS) as MonoMs,
-    clock: createClock(now),
+    nextAt: (now.mono + RETENTION_INTERVAL_MS) as MonoMs,
+    clock: createRetentionClock(now),
   };
 }
 
-export function isListed(state: RetentionState, path: VPath): boolean {
+export function isInKeepList(state: RetentionState, path: VPath): boolean {
   const listed = state.keepLists.get(keyOf(path));
-  return listed !== undefined && isNamed(listed, path);
+  return listed !== undefined && isProtectedByList(listed, path);
 }
 
 /** Returns the problem message if an error in the directory's keep list suspends removals, and otherwise null. */
-export function listTrouble(state: RetentionState, { key, keepListFile }: DirectoryConfig): string | null {
+export function keepListProblemOf(
+  state: RetentionState,
+  { key, keepListFile }: DirectoryConfig,
+): string | null {
   if (keepListFile === null) return null;
   const listed = state.keepLists.get(key);
-  const trouble = listed === undefined ? "the file has not been read yet" : listed.error;
-  return trouble === null
+  const error = listed === undefined ? "the file has not been read yet" : listed.error;
+  return error === null
     ? null
-    : `${keepListFile}: ${trouble}; nothing is removed from ${key} until you fix this`;
+    : `${keepListFile}: ${error}; nothing is removed from ${key} until you fix this`;
 }
 
 /** Returns the names in the keep list that are direct children of a base directory. */
 export function listedNames(state: RetentionState, base: VPath): readonly string[] {
   const listed = state.keepLists.get(keyOf(base));
-  return listed === undefined ? [] : listedIn(listed, base);
+  return listed === undefined ? [] : listedNamesIn(listed, base);
 }
 
 /** Records at startup that a directory's keep list was non-empty in an earlier run. */
-export function namesKnown({ hadNames }: RetentionState, key: string): void {
+export function markKeepListUsed({ hadNames }: RetentionState, key: string): void {
   hadNames.add(key);
 }
 
@@ -82,14 +85,15 @@ export function namesKnown({ hadNames }: RetentionState, key: string): void {
  * Discards a keep list whose file has changed or was removed from the configuration. If the whole directory was
  * removed, we remember that its list had names, so that an empty list still suspends removals when it returns.
  */
-export function forgetKeepList(state: RetentionState, key: string, isLeftOut: boolean): void {
+export function forgetKeepList(state: RetentionState, key: string, isDirectoryRemoved: boolean): void {
   state.keepLists.delete(key);
-  if (!isLeftOut) state.hadNames.delete(key);
+  if (!isDirectoryRemoved) state.hadNames.delete(key);
 }
 
 /** Cancels a directory's pending removal decisions after its rules have changed. */
-export function rulesChanged(state: RetentionState, key: string): void {
-  for (const path of state.markedForRemoval.keys()) if (keyOf(path) === key) state.markedForRemoval.delete(path);
+export function resetRetentionDecisions(state: RetentionState, key: string): void {
+  for (const path of state.markedForRemoval.keys())
+    if (keyOf(path) === key) state.markedForRemoval.delete(path);
   state.waiting = state.waiting.filter(({ path }) => keyOf(path) !== key);
 }
 
@@ -97,22 +101,22 @@ export function rulesChanged(state: RetentionState, key: string): void {
  * Returns the committed images of a base directory with their ages. Downloads in progress do not count towards the
  * limits.
  */
-export function imagesHere(catalog: Catalog, base: VPath): readonly Aged[] {
+export function committedImageAges(catalog: Catalog, base: VPath): readonly ImageAge[] {
   return entriesOf(catalog, base).flatMap(([name, { committed }]) => {
     const path = joinVPath(base, name);
-    return path === null || committed === null ? [] : [{ name, since: sinceOf(catalog, path) }];
+    return path === null || committed === null ? [] : [{ name, since: firstSignedTimeOf(catalog, path) }];
   });
 }
 
-export function selectFrom(
+export function applyRetentionPolicy(
   state: RetentionState,
   base: VPath,
-  images: readonly Aged[],
+  images: readonly ImageAge[],
   directory: DirectoryConfig,
   now: Now,
 ): ReadonlySet<string> {
   const listed = new Set(listedNames(state, base));
-  return selectKept(images, (name) => listed.has(name), directory, now.wall);
+  return selectImagesToKeep(images, (name) => listed.has(name), directory, now.wall);
 }
 
 /**
@@ -121,20 +125,21 @@ export function selectFrom(
  * ambiguous keep list line may refer to are included, since servers that have them remove nothing until the line is
  * fixed.
  */
-export function keptIn(
+export function namesKeptWithOffers(
   state: RetentionState,
   base: VPath,
   directory: DirectoryConfig,
   { catalog, now }: { readonly catalog: Catalog; readonly now: Now },
-  offered: readonly Aged[],
+  offered: readonly ImageAge[],
 ): ReadonlySet<string> {
   const images = new Map(offered.map((each) => [each.name, each]));
-  for (const each of imagesHere(catalog, base)) if (!images.has(each.name)) images.set(each.name, each);
-  const kept = selectFrom(state, base, [...images.values()], directory, now);
+  for (const each of committedImageAges(catalog, base))
+    if (!images.has(each.name)) images.set(each.name, each);
+  const survivors = applyRetentionPolicy(state, base, [...images.values()], directory, now);
   const listed = state.keepLists.get(keyOf(base));
-  const unclear = offered.filter(({ name }) => {
+  const ambiguous = offered.filter(({ name }) => {
     const path = joinVPath(base, name);
-    return listed !== undefined && path !== null && mayName(listed, path);
+    return listed !== undefined && path !== null && mayReferTo(listed, path);
   });
-  return unclear.length === 0 ? kept : new Set([...kept, ...unclear.map(({ name }) => name)]);
+  return ambiguous.length === 0 ? survivors : new Set([...survivors, ...ambiguous.map(({ name }) => name)]);
 }

@@ -15,16 +15,16 @@ import { setNewest } from "../bounded.ts";
 import type { Limits } from "../config.ts";
 import type { Effect } from "../effect.ts";
 import type { ConnSide, Event } from "../event.ts";
-import { type Feature, type Features, inCommon, speaksFeature } from "../features/feature.ts";
-import { parseOffer } from "../features/offer.ts";
+import { type Feature, type Features, commonFeatures, supportsFeature } from "../features/feature.ts";
+import { parseFeaturesHeader } from "../features/offer.ts";
 import type { Address, ConnId, MonoMs } from "../ids.ts";
 import { encodeFrame } from "../wire/frame.ts";
-import { BLOCKS_ANSWER_BYTES_MAX, LONG_ANSWER_BYTES_MAX } from "../wire/limits.ts";
-import type { Proof } from "../security.ts";
+import { BLOCKS_RESPONSE_BYTES_MAX, LONG_RESPONSE_BYTES_MAX } from "../wire/limits.ts";
+import type { AuthProof } from "../security.ts";
 import type { Message, Request, RequestId } from "../wire/message.ts";
-import { TOLD_BYTES_MIN } from "./credit.ts";
+import { TRACKED_FRAME_BYTES_MIN } from "./credit.ts";
 
-type Call<Tag> = { readonly tag: Tag; until: MonoMs };
+type OutstandingRequest<Tag> = { readonly tag: Tag; until: MonoMs };
 
 type Conn<Tag> = {
   readonly address: Address;
@@ -33,14 +33,14 @@ type Conn<Tag> = {
   readonly openedAt: MonoMs;
   open: boolean;
   /** How the remote side authenticated, or null if it did not. */
-  proof: Proof | null;
+  proof: AuthProof | null;
   /** The protocol features that both sides support. Empty until the connection is open. */
   features: Features;
   /**
    * Frames queued while dialling. Index requests stay unencoded, because their form depends on the negotiated features.
    */
   readonly waiting: (Uint8Array | Message)[];
-  readonly calls: Map<RequestId, Call<Tag>>;
+  readonly calls: Map<RequestId, OutstandingRequest<Tag>>;
   nextRequest: RequestId;
   /** Number of incoming requests that we have not responded to yet. */
   incomingRequests: number;
@@ -48,15 +48,15 @@ type Conn<Tag> = {
   malformedFrames: number;
 };
 
-type Failure = { count: number; until: MonoMs };
+type DialBackoff = { count: number; until: MonoMs };
 
-export type Links<Tag> = {
+export type ConnectionTable<Tag> = {
   readonly limits: Limits;
   /** The protocol features that we advertise. */
   readonly features: Features;
   readonly conns: Map<ConnId, Conn<Tag>>;
   readonly dialled: Map<Address, ConnId>;
-  readonly failures: Map<Address, Failure>;
+  readonly failures: Map<Address, DialBackoff>;
   nextConn: number;
   /** Total number of outstanding requests on all connections. */
   calls: number;
@@ -67,9 +67,9 @@ export type Links<Tag> = {
 /** Maximum number of addresses whose backoff we remember. The oldest is evicted first. */
 const FAILURES_MAX = 4_096;
 /** A connection is closed after this many malformed frames. */
-export const REFUSALS_MAX = 8;
+export const MALFORMED_FRAMES_MAX = 8;
 
-export function createLinks<Tag>(limits: Limits, features: Features): Links<Tag> {
+export function createConnectionTable<Tag>(limits: Limits, features: Features): ConnectionTable<Tag> {
   return {
     limits,
     features,
@@ -88,45 +88,45 @@ export function createLinks<Tag>(limits: Limits, features: Features): Links<Tag>
  * limit.
  */
 export function connectionTo<Tag>(
-  links: Links<Tag>,
+  table: ConnectionTable<Tag>,
   address: Address,
   now: MonoMs,
   out: Effect[],
 ): ConnId | null {
-  const known = links.dialled.get(address);
+  const known = table.dialled.get(address);
   if (known !== undefined) return known;
-  if (!mayDial(links, address, now)) return null;
+  if (!mayDial(table, address, now)) return null;
   const second = Math.floor(now / 1000);
-  if (second !== links.dialSecond) {
-    links.dialSecond = second;
-    links.dialsInSecond = 0;
+  if (second !== table.dialSecond) {
+    table.dialSecond = second;
+    table.dialsInSecond = 0;
   }
-  if (links.dialsInSecond >= links.limits.dialsPerSecond) return null;
-  links.dialsInSecond += 1;
-  const conn = links.nextConn as ConnId;
-  links.nextConn += 2; // outgoing connections have odd IDs
-  links.conns.set(conn, newConn(address, "dialled", false, now));
-  links.dialled.set(address, conn);
+  if (table.dialsInSecond >= table.limits.dialsPerSecond) return null;
+  table.dialsInSecond += 1;
+  const conn = table.nextConn as ConnId;
+  table.nextConn += 2; // outgoing connections have odd IDs
+  table.conns.set(conn, newConn(address, "dialled", false, now));
+  table.dialled.set(address, conn);
   out.push({ kind: "dial", conn, address });
   return conn;
 }
 
-export function mayDial<Tag>(links: Links<Tag>, address: Address, now: MonoMs): boolean {
-  return now >= (links.failures.get(address)?.until ?? 0);
+export function mayDial<Tag>(table: ConnectionTable<Tag>, address: Address, now: MonoMs): boolean {
+  return now >= (table.failures.get(address)?.until ?? 0);
 }
 
-export function opened<Tag>(
-  links: Links<Tag>,
+export function handleConnOpened<Tag>(
+  table: ConnectionTable<Tag>,
   { conn: id, address, side, offer, proof }: Extract<Event, { kind: "conn_open" }>,
   now: MonoMs,
   out: Effect[],
 ): void {
-  const features = inCommon(links.features, parseOffer(offer));
+  const features = commonFeatures(table.features, parseFeaturesHeader(offer));
   if (side === "accepted") {
-    links.conns.set(id, { ...newConn(address, side, true, now), features, proof: proof ?? null });
+    table.conns.set(id, { ...newConn(address, side, true, now), features, proof: proof ?? null });
     return;
   }
-  const conn = links.conns.get(id);
+  const conn = table.conns.get(id);
   if (conn === undefined) {
     out.push({ kind: "close", conn: id });
     return;
@@ -134,67 +134,72 @@ export function opened<Tag>(
   conn.open = true;
   conn.features = features;
   conn.proof = proof ?? null;
-  links.failures.delete(conn.address);
+  table.failures.delete(conn.address);
   for (const each of conn.waiting.splice(0))
-    out.push(frameOf(id, "kind" in each ? encodeFrame(asSpoken(conn, each)) : each));
+    out.push(frameOf(id, "kind" in each ? encodeFrame(downgradeForPeer(conn, each)) : each));
 }
 
 /** Returns the maximum bytes of block data in one response on this connection, in either direction. */
-export function answerBytesMax<Tag>(links: Links<Tag>, id: ConnId): number {
-  return speaks(links, id, "long-answers") ? LONG_ANSWER_BYTES_MAX : BLOCKS_ANSWER_BYTES_MAX;
+export function responseBytesMaxOf<Tag>(table: ConnectionTable<Tag>, id: ConnId): number {
+  return connSupports(table, id, "long-answers") ? LONG_RESPONSE_BYTES_MAX : BLOCKS_RESPONSE_BYTES_MAX;
 }
 
 /** Removes a closed connection and returns the tags of its outstanding requests, which have now failed. */
-export function closed<Tag>(links: Links<Tag>, id: ConnId, now: MonoMs): readonly Tag[] {
-  const conn = links.conns.get(id);
+export function handleConnClosed<Tag>(table: ConnectionTable<Tag>, id: ConnId, now: MonoMs): readonly Tag[] {
+  const conn = table.conns.get(id);
   if (conn === undefined) return [];
-  links.conns.delete(id);
-  links.calls -= conn.calls.size;
-  if (links.dialled.get(conn.address) === id) links.dialled.delete(conn.address);
-  if (conn.side === "dialled" && (!conn.open || conn.calls.size > 0)) countFailure(links, conn.address, now);
+  table.conns.delete(id);
+  table.calls -= conn.calls.size;
+  if (table.dialled.get(conn.address) === id) table.dialled.delete(conn.address);
+  if (conn.side === "dialled" && (!conn.open || conn.calls.size > 0)) countFailure(table, conn.address, now);
   return Array.from(conn.calls.values(), (call) => call.tag);
 }
 
 /** Sends a request. Returns false if the connection is closed or has reached its limit of outstanding requests. */
-export function ask<Tag>(
-  links: Links<Tag>,
+export function sendRpcRequest<Tag>(
+  table: ConnectionTable<Tag>,
   id: ConnId,
   request: Request,
   until: MonoMs,
   tag: Tag,
   out: Effect[],
 ): boolean {
-  const conn = links.conns.get(id);
-  if (conn === undefined || isFull(links, id)) return false;
+  const conn = table.conns.get(id);
+  if (conn === undefined || isAtRequestLimit(table, id)) return false;
   const number = conn.nextRequest;
   conn.nextRequest += 1;
   conn.calls.set(number, { tag, until });
-  links.calls += 1;
-  send(links, id, { kind: "request", id: number, request }, out);
+  table.calls += 1;
+  sendRpcMessage(table, id, { kind: "request", id: number, request }, out);
   return true;
 }
 
 /** Returns true if the connection has reached its limit of outstanding requests. */
-export function isFull<Tag>({ conns, limits }: Links<Tag>, id: ConnId): boolean {
+export function isAtRequestLimit<Tag>({ conns, limits }: ConnectionTable<Tag>, id: ConnId): boolean {
   return (conns.get(id)?.calls.size ?? 0) >= limits.requestsPerConnMax;
 }
 
 /**
  * Sends a message. Returns the bytes that flow control must track until they are sent, which is 0 for a small frame.
  */
-export function send<Tag>(links: Links<Tag>, id: ConnId, message: Message, out: Effect[]): number {
-  const conn = links.conns.get(id);
+export function sendRpcMessage<Tag>(
+  table: ConnectionTable<Tag>,
+  id: ConnId,
+  message: Message,
+  out: Effect[],
+): number {
+  const conn = table.conns.get(id);
   if (conn === undefined) return 0;
-  const bytes = encodeFrame(asSpoken(conn, message));
+  const bytes = encodeFrame(downgradeForPeer(conn, message));
   const asksIndex = message.kind === "request" && message.request.type === "GetIndex";
   if (conn.open) out.push(asksIndex ? { ...frameOf(id, bytes), asksIndex } : frameOf(id, bytes));
   else conn.waiting.push(asksIndex ? message : bytes);
-  return isTold(bytes) ? bytes.length : 0;
+  return isTracked(bytes) ? bytes.length : 0;
 }
 
 /** Turns a delta request into a request for the whole index if the remote side does not support `index-differences`. */
-function asSpoken<Tag>(conn: Conn<Tag>, message: Message): Message {
-  if (message.kind !== "request" || speaksFeature(conn, "index-differences")) return message;
+function downgradeForPeer<Tag>(conn: Conn<Tag>, message: Message): Message {
+  if (message.kind !== "request" || supportsFeature(conn, "index-differences")) return message;
   const { request } = message;
   if (request.type === "GetIndexAt")
     return { ...message, request: { type: request.type, path: request.path } };
@@ -203,32 +208,36 @@ function asSpoken<Tag>(conn: Conn<Tag>, message: Message): Message {
 }
 
 function frameOf(conn: ConnId, bytes: Uint8Array): Extract<Effect, { kind: "send_frame" }> {
-  return { kind: "send_frame", conn, bytes, told: isTold(bytes) };
+  return { kind: "send_frame", conn, bytes, told: isTracked(bytes) };
 }
 
-function isTold(bytes: Uint8Array): boolean {
-  return bytes.length >= TOLD_BYTES_MIN;
+function isTracked(bytes: Uint8Array): boolean {
+  return bytes.length >= TRACKED_FRAME_BYTES_MIN;
 }
 
 /** Completes a request and returns its tag, or null if no request with this ID is outstanding. */
-export function answered<Tag>(links: Links<Tag>, id: ConnId, request: RequestId): Tag | null {
-  const conn = links.conns.get(id);
+export function completeRpcRequest<Tag>(
+  table: ConnectionTable<Tag>,
+  id: ConnId,
+  request: RequestId,
+): Tag | null {
+  const conn = table.conns.get(id);
   const call = conn?.calls.get(request);
   if (conn === undefined || call === undefined) return null;
   conn.calls.delete(request);
-  links.calls -= 1;
+  table.calls -= 1;
   return call.tag;
 }
 
 /** Removes the requests that have timed out and returns their tags. Late responses to them are ignored. */
-export function expire<Tag>(links: Links<Tag>, now: MonoMs): readonly Tag[] {
+export function expireRpcRequests<Tag>(table: ConnectionTable<Tag>, now: MonoMs): readonly Tag[] {
   const tags: Tag[] = [];
-  if (links.calls === 0) return tags;
-  for (const conn of links.conns.values()) {
+  if (table.calls === 0) return tags;
+  for (const conn of table.conns.values()) {
     for (const [request, call] of conn.calls) {
       if (now < call.until) continue;
       conn.calls.delete(request);
-      links.calls -= 1;
+      table.calls -= 1;
       tags.push(call.tag);
     }
   }
@@ -236,68 +245,68 @@ export function expire<Tag>(links: Links<Tag>, now: MonoMs): readonly Tag[] {
 }
 
 /** Extends all deadlines on a connection while a large response is arriving, because it blocks all other responses. */
-export function prolong<Tag>(links: Links<Tag>, id: ConnId, until: MonoMs): void {
-  for (const call of links.conns.get(id)?.calls.values() ?? []) call.until = until;
+export function extendRequestDeadlines<Tag>(table: ConnectionTable<Tag>, id: ConnId, until: MonoMs): void {
+  for (const call of table.conns.get(id)?.calls.values() ?? []) call.until = until;
 }
 
-export function hasCalls<Tag>(links: Links<Tag>): boolean {
-  return links.calls > 0;
+export function hasOutstandingRequests<Tag>(table: ConnectionTable<Tag>): boolean {
+  return table.calls > 0;
 }
 
 /** Counts an incoming request. Returns false if the remote side already has too many outstanding. */
-export function beginAnswer<Tag>(links: Links<Tag>, id: ConnId): boolean {
-  const conn = links.conns.get(id);
-  if (conn === undefined || conn.incomingRequests >= links.limits.requestsPerConnMax) return false;
+export function beginIncomingRequest<Tag>(table: ConnectionTable<Tag>, id: ConnId): boolean {
+  const conn = table.conns.get(id);
+  if (conn === undefined || conn.incomingRequests >= table.limits.requestsPerConnMax) return false;
   conn.incomingRequests += 1;
   return true;
 }
 
-export function endAnswer<Tag>(links: Links<Tag>, id: ConnId): void {
-  const conn = links.conns.get(id);
+export function endIncomingRequest<Tag>(table: ConnectionTable<Tag>, id: ConnId): void {
+  const conn = table.conns.get(id);
   if (conn === undefined) return;
   assert(conn.incomingRequests > 0, "each incoming request is completed only once");
   conn.incomingRequests -= 1;
 }
 
-/** Counts a malformed frame, and closes the connection when it reaches `REFUSALS_MAX`. */
-export function countRefusal<Tag>(links: Links<Tag>, id: ConnId, out: Effect[]): void {
-  const conn = links.conns.get(id);
+/** Counts a malformed frame, and closes the connection when it reaches `MALFORMED_FRAMES_MAX`. */
+export function countMalformedFrame<Tag>(table: ConnectionTable<Tag>, id: ConnId, out: Effect[]): void {
+  const conn = table.conns.get(id);
   if (conn === undefined) return;
   conn.malformedFrames += 1;
-  if (conn.malformedFrames === REFUSALS_MAX) out.push({ kind: "close", conn: id });
+  if (conn.malformedFrames === MALFORMED_FRAMES_MAX) out.push({ kind: "close", conn: id });
 }
 
-export function isOpen<Tag>(links: Links<Tag>, id: ConnId): boolean {
-  return links.conns.get(id)?.open === true;
+export function isConnOpen<Tag>(table: ConnectionTable<Tag>, id: ConnId): boolean {
+  return table.conns.get(id)?.open === true;
 }
 
 /**
  * Returns true if both sides of the connection support `feature`. Always false while dialling, so that queued frames
  * only use the protocol of ciruela 0.6.12.
  */
-export function speaks<Tag>(links: Links<Tag>, id: ConnId, feature: Feature): boolean {
-  return speaksFeature(links.conns.get(id), feature);
+export function connSupports<Tag>(table: ConnectionTable<Tag>, id: ConnId, feature: Feature): boolean {
+  return supportsFeature(table.conns.get(id), feature);
 }
 
 /** Returns how the remote side of a connection authenticated, or null if it did not. */
-export function proofOf<Tag>(links: Links<Tag>, id: ConnId): Proof | null {
-  return links.conns.get(id)?.proof ?? null;
+export function proofOf<Tag>(table: ConnectionTable<Tag>, id: ConnId): AuthProof | null {
+  return table.conns.get(id)?.proof ?? null;
 }
 
 /** Returns true if we have outstanding requests on this connection, so that a response is expected. */
-export function awaitsAnswer<Tag>(links: Links<Tag>, id: ConnId): boolean {
-  return (links.conns.get(id)?.calls.size ?? 0) > 0;
+export function awaitsResponse<Tag>(table: ConnectionTable<Tag>, id: ConnId): boolean {
+  return (table.conns.get(id)?.calls.size ?? 0) > 0;
 }
 
-function countFailure<Tag>(links: Links<Tag>, address: Address, now: MonoMs): void {
-  const count = (links.failures.get(address)?.count ?? 0) + 1;
-  const { retryMs, retryMsMax } = links.limits;
+function countFailure<Tag>(table: ConnectionTable<Tag>, address: Address, now: MonoMs): void {
+  const count = (table.failures.get(address)?.count ?? 0) + 1;
+  const { retryMs, retryMsMax } = table.limits;
   const until = (now + Math.min(retryMsMax, retryMs * count)) as MonoMs;
-  setNewest(links.failures, address, { count, until }, FAILURES_MAX);
+  setNewest(table.failures, address, { count, until }, FAILURES_MAX);
 }
 
 function newConn<Tag>(address: Address, side: ConnSide, open: boolean, openedAt: MonoMs): Conn<Tag> {
-  const none = {
+  const initial = {
     features: [],
     proof: null,
     waiting: [],
@@ -306,5 +315,5 @@ function newConn<Tag>(address: Address, side: ConnSide, open: boolean, openedAt:
     incomingRequests: 0,
     malformedFrames: 0,
   };
-  return { address, side, openedAt, open, ...none };
+  return { address, side, openedAt, open, ...initial };
 }

@@ -3,29 +3,29 @@
  * with every version but the order of paths does not.
  */
 import { KIND_DIRECTORY, type PackedIndex } from "../index/packed.ts";
-import { firstBlockOf, kindOf, pathOf, placeOfBlock } from "../index/view.ts";
+import { firstBlockOf, kindOf, pathOf, locateBlock } from "../index/view.ts";
 
 /** A scrub position: a file's sort key and a block number within that file. */
-export type Bookmark = { readonly file: string; readonly block: number };
+export type ScrubCursor = { readonly file: string; readonly block: number };
 
-export function bookmarkAt(index: PackedIndex, block: number): Bookmark {
-  const { entry } = placeOfBlock(index, block);
-  return { file: orderOf(index, entry), block: block - firstBlockOf(index, entry) };
+export function scrubCursorAt(index: PackedIndex, block: number): ScrubCursor {
+  const { entry } = locateBlock(index, block);
+  return { file: sortKeyOf(index, entry), block: block - firstBlockOf(index, entry) };
 }
 
 /**
  * Returns the block number at a cursor. If its file no longer exists, returns the first block after it, or `blockCount`
  * at the end.
  */
-export function blockAt(index: PackedIndex, { file, block }: Bookmark): number {
+export function blockAtCursor(index: PackedIndex, { file, block }: ScrubCursor): number {
   let [low, high] = [0, index.entryCount];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if (orderOf(index, middle) < file) low = middle + 1;
+    if (sortKeyOf(index, middle) < file) low = middle + 1;
     else high = middle;
   }
-  const isThere = low < index.entryCount && orderOf(index, low) === file;
-  return isThere
+  const exists = low < index.entryCount && sortKeyOf(index, low) === file;
+  return exists
     ? Math.min(firstBlockOf(index, low) + block, firstBlockOf(index, low + 1))
     : firstBlockOf(index, low);
 }
@@ -34,7 +34,7 @@ export function blockAt(index: PackedIndex, { file, block }: Bookmark): number {
  * Returns a key that sorts in index order: a directory, its files, its subdirectories, its next sibling. Names never
  * contain NUL.
  */
-function orderOf(index: PackedIndex, entry: number): string {
+function sortKeyOf(index: PackedIndex, entry: number): string {
   const path = pathOf(index, entry).replaceAll("/", "\0");
   if (kindOf(index, entry) === KIND_DIRECTORY) return path;
   const last = path.lastIndexOf("\0");

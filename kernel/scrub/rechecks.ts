@@ -9,28 +9,28 @@ import type { RootName } from "../storage/call.ts";
 export type Recheck = { readonly path: VPath; readonly root: RootName; readonly image: ImageId };
 
 /** The range of an image's blocks that is being verified, starting at block `from`. */
-export type Blocks = { readonly index: PackedIndex; readonly from: number };
+export type RecheckBlockRange = { readonly index: PackedIndex; readonly from: number };
 
 /** A disk request that verifies a re-uploaded image. `reading` is null while the file names are compared. */
-export type RecheckWaiting = {
+export type RecheckOperation = {
   readonly kind: "recheck";
   readonly recheck: Recheck;
-  readonly reading: Blocks | null;
+  readonly reading: RecheckBlockRange | null;
 };
 
-type Rechecks = { readonly rechecks: Recheck[] };
+type RecheckQueue = { readonly rechecks: Recheck[] };
 
 /** Queues the verification of a re-uploaded image. Returns true if it should start immediately. */
-export function addRecheck({ rechecks }: Rechecks, recheck: Recheck): boolean {
+export function addRecheck({ rechecks }: RecheckQueue, recheck: Recheck): boolean {
   const { path, root, image } = recheck;
-  const ofRoot = rechecks.filter((each) => each.root === root);
-  if (ofRoot.some((each) => each.path === path && each.image === image)) return false;
+  const sameRoot = rechecks.filter((each) => each.root === root);
+  if (sameRoot.some((each) => each.path === path && each.image === image)) return false;
   rechecks.push(recheck);
-  return ofRoot.length === 0;
+  return sameRoot.length === 0;
 }
 
 /** Removes a finished verification from the queue, and returns the next for the same directory. */
-export function recheckEnded({ rechecks }: Rechecks, recheck: Recheck): Recheck | undefined {
+export function finishRecheck({ rechecks }: RecheckQueue, recheck: Recheck): Recheck | undefined {
   rechecks.splice(rechecks.indexOf(recheck), 1);
   return rechecks.find(({ root }) => root === recheck.root);
 }

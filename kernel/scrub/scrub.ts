@@ -16,17 +16,17 @@
  *
  * Scrubbing issues at most one disk request per gossip round, which leaves most of the disk bandwidth to uploads.
  */
-import { basesOf, entriesOf, getEntry, resting } from "../catalog/catalog.ts";
-import { isInheriting } from "../chores/spares.ts";
+import { basesOf, entriesOf, getEntry, idleImageAt } from "../catalog/catalog.ts";
+import { mayRecycleFiles } from "../chores/spares.ts";
 import { directoryAt } from "../config.ts";
 import { type ImageId, joinVPath, type MonoMs, parentOf, type VPath } from "../ids.ts";
 import { cachedIndex } from "../index/cache.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import type { NodeState } from "../node/state.ts";
-import { blockAt, bookmarkAt } from "./bookmark.ts";
-import { type Reading, scrubAgainAt, type ScrubState } from "./state.ts";
+import { blockAtCursor, scrubCursorAt } from "./bookmark.ts";
+import { type ScrubProgress, rescheduleScrub, type ScrubState } from "./state.ts";
 
-export type ScrubAsk =
+export type ScrubTask =
   | { readonly kind: "shape"; readonly path: VPath; readonly image: ImageId }
   | {
       readonly kind: "blocks";
@@ -36,37 +36,37 @@ export type ScrubAsk =
       readonly end: number;
     };
 
-export type ScrubAnswer =
+export type ScrubReadResult =
   | { readonly kind: "shape"; readonly wrong: string | null; readonly index: PackedIndex }
   | { readonly kind: "blocks"; readonly wrong: string | null }
   | { readonly kind: "no_index" }
   /** The read failed, so the image's condition is unknown. */
   | { readonly kind: "failed" };
 
-export type ScrubFound = {
+export type ScrubFinding = {
   readonly path: VPath;
   readonly image: ImageId;
-  readonly verdict: { readonly kind: "whole" } | Wrong | { readonly kind: "unread" };
+  readonly verdict: { readonly kind: "whole" } | ImageDamage | { readonly kind: "unread" };
 };
 /** Damage found in an image. `isNew` is true if the image was not already known to be damaged. */
-export type Wrong = { readonly kind: "wrong"; readonly what: string; readonly isNew: boolean };
+export type ImageDamage = { readonly kind: "wrong"; readonly what: string; readonly isNew: boolean };
 
 /** Maximum number of suspect images remembered. Any others are found again by the next scrub pass. */
 const SUSPECTS_MAX = 1_000;
 /** Scrub time per block, equivalent to 8 MiB/s. Verification of repeated uploads stays below this rate on average. */
-const BLOCK_MS = 4;
+const MS_PER_BLOCK = 4;
 /** Number of small-file blocks that cost as much as one full block. A 64 MiB budget thus covers about 20,000 files. */
-const SHORT_PER_BLOCK = 10;
+const SMALL_BLOCKS_PER_BLOCK = 10;
 
 /** Returns the next scrub read, or null if there is nothing to do. Called once per gossip round. */
-export function scrubNext(node: NodeState): ScrubAsk | null {
+export function nextScrubTask(node: NodeState): ScrubTask | null {
   const state = node.scrub;
   if (state.isReadInFlight) return null;
-  if (state.current !== null && restingAt(node, state.current.path) !== state.current.image) {
+  if (state.current !== null && scrubbableImageAt(node, state.current.path) !== state.current.image) {
     postpone(node, state.current);
     state.current = null;
   }
-  state.current ??= begin(node);
+  state.current ??= pickNextImage(node);
   if (state.current === null) return null;
   state.isReadInFlight = true;
   const { path, image, index, from } = state.current;
@@ -75,26 +75,26 @@ export function scrubNext(node: NodeState): ScrubAsk | null {
   return { kind: "blocks", path, index, from, end };
 }
 
-function begin(node: NodeState): Reading | null {
-  const first = node.scrub.wasSuspect ? nextOfTurn(node) : nextSuspect(node);
+function pickNextImage(node: NodeState): ScrubProgress | null {
+  const first = node.scrub.wasSuspect ? nextInPass(node) : nextSuspect(node);
   if (first !== null) {
     node.scrub.wasSuspect = !node.scrub.wasSuspect;
     return first;
   }
-  return node.scrub.wasSuspect ? nextSuspect(node) : nextOfTurn(node);
+  return node.scrub.wasSuspect ? nextSuspect(node) : nextInPass(node);
 }
 
-function nextSuspect(node: NodeState): Reading | null {
+function nextSuspect(node: NodeState): ScrubProgress | null {
   for (const [path, suspect] of node.scrub.damaged) {
     if (suspect.at > node.now.mono) continue;
-    node.scrub.damaged.set(path, { ...suspect, at: againAt(node) });
-    const reading = readingOf(node, path);
-    if (reading !== null) return reading;
+    node.scrub.damaged.set(path, { ...suspect, at: nextSuspectScrubAt(node) });
+    const progress = newProgressFor(node, path);
+    if (progress !== null) return progress;
   }
   return null;
 }
 
-function nextOfTurn(node: NodeState): Reading | null {
+function nextInPass(node: NodeState): ScrubProgress | null {
   const state = node.scrub;
   const resumed = nextPostponed(node);
   if (resumed !== null) return resumed;
@@ -112,37 +112,37 @@ function nextOfTurn(node: NodeState): Reading | null {
       continue;
     }
     if (state.damaged.has(path)) continue; // suspects have their own schedule
-    const reading = readingOf(node, path);
-    if (reading !== null) return reading;
-    if (isInheriting(node, path) && !state.postponed.has(path)) state.postponed.set(path, null);
+    const progress = newProgressFor(node, path);
+    if (progress !== null) return progress;
+    if (mayRecycleFiles(node, path) && !state.postponed.has(path)) state.postponed.set(path, null);
   }
 }
 
-function postpone(node: NodeState, { path, index, from, cursor: bookmark }: Reading): void {
-  if (!isInheriting(node, path) || node.scrub.damaged.has(path)) return;
-  node.scrub.postponed.set(path, index === null ? (bookmark ?? null) : bookmarkAt(index, from));
+function postpone(node: NodeState, { path, index, from, cursor }: ScrubProgress): void {
+  if (!mayRecycleFiles(node, path) || node.scrub.damaged.has(path)) return;
+  node.scrub.postponed.set(path, index === null ? (cursor ?? null) : scrubCursorAt(index, from));
 }
 
 /**
  * Resumes a postponed scrub whose path is idle again. File names are compared again only if the index must be reloaded.
  */
-function nextPostponed(node: NodeState): Reading | null {
-  for (const [path, bookmark] of node.scrub.postponed) {
-    const reading = readingOf(node, path);
-    if (reading !== null || getEntry(node.catalog, path).committed === null)
+function nextPostponed(node: NodeState): ScrubProgress | null {
+  for (const [path, cursor] of node.scrub.postponed) {
+    const progress = newProgressFor(node, path);
+    if (progress !== null || getEntry(node.catalog, path).committed === null)
       node.scrub.postponed.delete(path);
-    if (reading === null) continue;
-    if (bookmark === null) return reading;
-    const index = cachedIndex(node.serving.indexes, reading.image);
-    if (index === null) return { ...reading, cursor: bookmark };
-    const from = blockAt(index, bookmark);
-    if (from < index.blockCount) return { ...reading, index, from };
+    if (progress === null) continue;
+    if (cursor === null) return progress;
+    const index = cachedIndex(node.serving.indexes, progress.image);
+    if (index === null) return { ...progress, cursor };
+    const from = blockAtCursor(index, cursor);
+    if (from < index.blockCount) return { ...progress, index, from };
   }
   return null;
 }
 
-function readingOf(node: NodeState, path: VPath): Reading | null {
-  const image = restingAt(node, path);
+function newProgressFor(node: NodeState, path: VPath): ScrubProgress | null {
+  const image = scrubbableImageAt(node, path);
   return image === null ? null : { path, image, index: null, from: 0 };
 }
 
@@ -151,9 +151,9 @@ function imagesOf({ catalog }: NodeState, base: VPath): readonly VPath[] {
 }
 
 /** Returns the live image at a path if no upload or removal is about to change it, and otherwise null. */
-export function restingAt(node: NodeState, path: VPath): ImageId | null {
+export function scrubbableImageAt(node: NodeState, path: VPath): ImageId | null {
   const isServed = directoryAt(node.config, path) !== undefined;
-  return isServed && !node.admission.queues.has(path) ? resting(node.catalog, path) : null;
+  return isServed && !node.admission.queues.has(path) ? idleImageAt(node.catalog, path) : null;
 }
 
 /**
@@ -161,28 +161,28 @@ export function restingAt(node: NodeState, path: VPath): ImageId | null {
  *
  * @returns The verdict on the image, or null if its scrub is unfinished or it was replaced in the meantime.
  */
-export function scrubbed(node: NodeState, answer: ScrubAnswer): ScrubFound | null {
+export function applyScrubResult(node: NodeState, result: ScrubReadResult): ScrubFinding | null {
   const state = node.scrub;
   const { current } = state;
   state.isReadInFlight = false;
   state.current = null;
   if (current === null) return null;
   const { path, image } = current;
-  if (restingAt(node, path) !== image) {
+  if (scrubbableImageAt(node, path) !== image) {
     // The path changed during the read. A match still counts, but a mismatch may be due to the new version, so that
     // range is read again.
-    const isRight = answer.kind !== "failed" && wrongIn(answer) === null;
-    const rest = isRight ? restOf(node, current, answer) : current;
-    if (rest !== null) postpone(node, rest);
+    const isIntact = result.kind !== "failed" && damageIn(result) === null;
+    const remaining = isIntact ? advanceProgress(node, current, result) : current;
+    if (remaining !== null) postpone(node, remaining);
     return null;
   }
-  if (answer.kind === "failed") {
-    suspect(node, path, state.damaged.get(path)?.isDamaged ?? false);
+  if (result.kind === "failed") {
+    markSuspect(node, path, state.damaged.get(path)?.isDamaged ?? false);
     return { path, image, verdict: { kind: "unread" } };
   }
-  const what = wrongIn(answer);
-  if (what !== null) return { path, image, verdict: foundWrong(node, path, what) };
-  state.current = restOf(node, current, answer);
+  const what = damageIn(result);
+  if (what !== null) return { path, image, verdict: markDamaged(node, path, what) };
+  state.current = advanceProgress(node, current, result);
   if (state.current !== null) return null;
   state.damaged.delete(path);
   state.unidentified.delete(path);
@@ -190,37 +190,41 @@ export function scrubbed(node: NodeState, answer: ScrubAnswer): ScrubFound | nul
 }
 
 /** Advances the scrub position after a successful read. Returns null at the end of the image. */
-function restOf(node: NodeState, current: Reading, answer: ScrubAnswer): Reading | null {
-  const { path, image, cursor: bookmark } = current;
-  const index = answer.kind === "shape" ? answer.index : current.index;
-  const first = index === null || bookmark === undefined ? 0 : blockAt(index, bookmark);
-  const from = answer.kind === "shape" ? first : current.from + node.config.limits.scrubBlocks;
+function advanceProgress(
+  node: NodeState,
+  current: ScrubProgress,
+  result: ScrubReadResult,
+): ScrubProgress | null {
+  const { path, image, cursor } = current;
+  const index = result.kind === "shape" ? result.index : current.index;
+  const first = index === null || cursor === undefined ? 0 : blockAtCursor(index, cursor);
+  const from = result.kind === "shape" ? first : current.from + node.config.limits.scrubBlocks;
   if (index !== null && from < index.blockCount) {
     return { path, image, index, from };
   }
   return null;
 }
 
-export function wrongIn(answer: Exclude<ScrubAnswer, { kind: "failed" }>): string | null {
-  return answer.kind === "no_index" ? "its index is missing" : answer.wrong;
+export function damageIn(result: Exclude<ScrubReadResult, { kind: "failed" }>): string | null {
+  return result.kind === "no_index" ? "its index is missing" : result.wrong;
 }
 
 /** Marks an image as damaged. Called after a scrub read, and by other code that detects damage. */
-export function foundWrong(node: NodeState, path: VPath, what: string): Wrong {
-  const isNews = node.scrub.damaged.get(path)?.isDamaged !== true;
-  suspect(node, path, true);
-  if (isNews) readOthersAgain(node.scrub, path);
-  return { kind: "wrong", what, isNew: isNews };
+export function markDamaged(node: NodeState, path: VPath, what: string): ImageDamage {
+  const isNew = node.scrub.damaged.get(path)?.isDamaged !== true;
+  markSuspect(node, path, true);
+  if (isNew) rescrubSiblings(node.scrub, path);
+  return { kind: "wrong", what, isNew };
 }
 
-function suspect(node: NodeState, path: VPath, isWrong: boolean): void {
+function markSuspect(node: NodeState, path: VPath, isDamaged: boolean): void {
   if (!node.scrub.damaged.has(path) && node.scrub.damaged.size >= SUSPECTS_MAX) return;
   node.scrub.postponed.delete(path); // a suspect is scrubbed from the beginning
-  node.scrub.damaged.set(path, { at: againAt(node), isDamaged: isWrong });
+  node.scrub.damaged.set(path, { at: nextSuspectScrubAt(node), isDamaged });
 }
 
 /** Returns the time at which a suspect image is scrubbed again. */
-function againAt({ now, config }: NodeState): MonoMs {
+function nextSuspectScrubAt({ now, config }: NodeState): MonoMs {
   return (now.mono + config.limits.scrubAfterMs) as MonoMs;
 }
 
@@ -228,7 +232,7 @@ function againAt({ now, config }: NodeState): MonoMs {
  * Scrubs a damaged image's base directory again, once per pass, because images that already passed may share the
  * damaged file.
  */
-function readOthersAgain(state: ScrubState, path: VPath): void {
+function rescrubSiblings(state: ScrubState, path: VPath): void {
   const base = parentOf(path);
   if (base === null || base === state.repeatedBase) return;
   state.repeatedBase = base;
@@ -239,24 +243,27 @@ function readOthersAgain(state: ScrubState, path: VPath): void {
  * Returns true if a re-uploaded image's blocks should be verified while the uploader waits, which requires a small
  * image and an unused rate budget. Otherwise schedules a priority scrub, though not for each of many repeated uploads.
  */
-export function readsAtOnce(node: NodeState, path: VPath, index: PackedIndex): boolean {
+export function tryVerifyInline(node: NodeState, path: VPath, index: PackedIndex): boolean {
   if (index.blockCount === 0) return false;
-  const blocks = Math.ceil(Math.max(index.totalBytes / index.blockBytes, index.blockCount / SHORT_PER_BLOCK));
+  const blocks = Math.ceil(
+    Math.max(index.totalBytes / index.blockBytes, index.blockCount / SMALL_BLOCKS_PER_BLOCK),
+  );
   const { readAtOnceBlocks } = node.config.limits;
   const from = Math.max(node.scrub.inlineBusyUntil, node.now.mono);
-  if (blocks <= readAtOnceBlocks && from - node.now.mono <= readAtOnceBlocks * BLOCK_MS) {
-    node.scrub.inlineBusyUntil = (from + blocks * BLOCK_MS) as MonoMs;
+  if (blocks <= readAtOnceBlocks && from - node.now.mono <= readAtOnceBlocks * MS_PER_BLOCK) {
+    node.scrub.inlineBusyUntil = (from + blocks * MS_PER_BLOCK) as MonoMs;
     return true;
   }
-  readSoon(node, path);
+  scrubSoon(node, path);
   return false;
 }
 
-function readSoon(node: NodeState, path: VPath): void {
+function scrubSoon(node: NodeState, path: VPath): void {
   const state = node.scrub;
-  for (const [each, until] of state.priorityCooldowns) if (until <= node.now.mono) state.priorityCooldowns.delete(each);
+  for (const [each, until] of state.priorityCooldowns)
+    if (until <= node.now.mono) state.priorityCooldowns.delete(each);
   if (state.priorityCooldowns.has(path) || state.priorityCooldowns.size >= SUSPECTS_MAX) return;
-  state.priorityCooldowns.set(path, againAt(node));
-  if (!state.damaged.has(path)) suspect(node, path, false);
-  scrubAgainAt(state, path, node.now.mono);
+  state.priorityCooldowns.set(path, nextSuspectScrubAt(node));
+  if (!state.damaged.has(path)) markSuspect(node, path, false);
+  rescheduleScrub(state, path, node.now.mono);
 }

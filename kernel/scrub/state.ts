@@ -1,7 +1,7 @@
 /** State of scrubbing: the position in the current pass, and the images that are suspected of damage. */
 import type { ImageId, MonoMs, VPath } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
-import type { Bookmark } from "./bookmark.ts";
+import type { ScrubCursor } from "./bookmark.ts";
 import type { Recheck } from "./rechecks.ts";
 
 export type ScrubState = {
@@ -11,15 +11,15 @@ export type ScrubState = {
   images: VPath[];
   /** The last base directory that this pass queued for a second scrub, after finding damage in it. */
   repeatedBase: VPath | null;
-  current: Reading | null;
+  current: ScrubProgress | null;
   /** Interrupted scrubs, which resume at the cursor once the path is idle again. Null means from the beginning. */
-  readonly postponed: Map<VPath, Bookmark | null>;
+  readonly postponed: Map<VPath, ScrubCursor | null>;
   /** True while a scrub read is in flight. */
   isReadInFlight: boolean;
   /** When the next scrub pass over all images starts. */
   nextAt: MonoMs;
   /** Suspect images: those that are damaged, could not be read, or await a priority scrub. */
-  readonly damaged: Map<VPath, Suspect>;
+  readonly damaged: Map<VPath, SuspectImage>;
   /** Paths whose tree did not match the database at startup, and has not been verified since. */
   readonly unidentified: Set<VPath>;
   /** True if the last image started was a suspect. Suspects alternate with the images of the regular pass. */
@@ -41,19 +41,19 @@ export type ScrubState = {
  * Progress of scrubbing one image. `index` is set by the first result and kept in memory, to avoid loading it for every
  * read.
  */
-export type Reading = {
+export type ScrubProgress = {
   readonly path: VPath;
   readonly image: ImageId;
   readonly index: PackedIndex | null;
   readonly from: number;
   /** The position at which to resume once the index is loaded. */
-  readonly cursor?: Bookmark;
+  readonly cursor?: ScrubCursor;
 };
 
 /** An image that may be damaged, or is known to be if `isDamaged` is set. It is scrubbed again at `at`. */
-type Suspect = { readonly at: MonoMs; readonly isDamaged: boolean };
+type SuspectImage = { readonly at: MonoMs; readonly isDamaged: boolean };
 
-export function createScrub(now: MonoMs, afterMs: number): ScrubState {
+export function createScrubState(now: MonoMs, afterMs: number): ScrubState {
   return {
     bases: [],
     images: [],
@@ -72,7 +72,7 @@ export function createScrub(now: MonoMs, afterMs: number): ScrubState {
 }
 
 /** Starts the next scrub pass immediately. Used after an unclean shutdown. */
-export function scrubAtOnce(state: ScrubState, now: MonoMs): void {
+export function startScrubNow(state: ScrubState, now: MonoMs): void {
   state.nextAt = now;
 }
 
@@ -92,31 +92,31 @@ export function scrubUnidentified(state: ScrubState, paths: readonly VPath[]): v
 
 /** Scrubs these base directories before the others, because their content may have changed or disappeared. */
 export function scrubBases(state: ScrubState, bases: readonly VPath[]): void {
-  const anew = new Set(bases);
+  const prioritised = new Set(bases);
   state.repeatedBase = null;
-  state.bases = [...state.bases.filter((each) => !anew.has(each)), ...bases];
+  state.bases = [...state.bases.filter((each) => !prioritised.has(each)), ...bases];
 }
 
 /** Reschedules the next scrub of a suspect image, for example because its repair had to wait. */
-export function scrubAgainAt(state: ScrubState, path: VPath, at: MonoMs): void {
-  const known = state.damaged.get(path);
-  if (known !== undefined) state.damaged.set(path, { ...known, at });
+export function rescheduleScrub(state: ScrubState, path: VPath, at: MonoMs): void {
+  const suspect = state.damaged.get(path);
+  if (suspect !== undefined) state.damaged.set(path, { ...suspect, at });
 }
 
 /**
  * Returns true if the stored copy is damaged or is being verified for an uploader, so that it must not be confirmed to
  * clients.
  */
-export function isInDoubt(state: ScrubState, path: VPath): boolean {
-  return isKnownWrong(state, path) || state.rechecks.some((each) => each.path === path);
+export function isDamagedOrRechecking(state: ScrubState, path: VPath): boolean {
+  return isKnownDamaged(state, path) || state.rechecks.some((each) => each.path === path);
 }
 
-export function isKnownWrong(state: ScrubState, path: VPath): boolean {
+export function isKnownDamaged(state: ScrubState, path: VPath): boolean {
   return state.damaged.get(path)?.isDamaged === true;
 }
 
 /** Clears a path's scrub state after its image was downloaded again or removed. */
-export function scrubForget(state: ScrubState, path: VPath): void {
+export function clearScrubState(state: ScrubState, path: VPath): void {
   state.damaged.delete(path);
   state.unidentified.delete(path);
   state.priorityCooldowns.delete(path);

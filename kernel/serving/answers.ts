@@ -2,28 +2,37 @@
  * Sends the response to a request, and updates flow control and the upload bandwidth limit. Each request must get
  * exactly one response.
  */
-import { given } from "../rpc/credit.ts";
-import { endAnswer, send } from "../rpc/links.ts";
-import { endBytes } from "../rpc/pace.ts";
+import { markResponseQueued } from "../rpc/credit.ts";
+import { endIncomingRequest, sendRpcMessage } from "../rpc/links.ts";
+import { finishTransfer } from "../rpc/pace.ts";
 import type { Response } from "../wire/message.ts";
-import type { Asker } from "./state.ts";
+import type { Requester } from "./state.ts";
 import type { NodeState } from "../node/state.ts";
 
-export function answer(node: NodeState, { conn, request, credit }: Asker, response: Response): void {
-  endAnswer(node.connections, conn);
-  const followed = send(node.connections, conn, { kind: "response", id: request, response }, node.effects);
-  if (credit > 0) given(node.serving.credit, conn, followed, node.now.mono, credit);
+export function sendResponse(
+  node: NodeState,
+  { conn, request, credit }: Requester,
+  response: Response,
+): void {
+  endIncomingRequest(node.connections, conn);
+  const trackedBytes = sendRpcMessage(
+    node.connections,
+    conn,
+    { kind: "response", id: request, response },
+    node.effects,
+  );
+  if (credit > 0) markResponseQueued(node.serving.credit, conn, trackedBytes, node.now.mono, credit);
   const isSent = node.connections.conns.has(conn);
-  const moved = isSent ? Math.max(followed, dataIn(response)) : 0;
-  if (credit + moved > 0)
-    endBytes(node.serving.pace, node.config.settings.uploadRate, credit, moved, node.now.mono);
+  const sentBytes = isSent ? Math.max(trackedBytes, payloadBytesOf(response)) : 0;
+  if (credit + sentBytes > 0)
+    finishTransfer(node.serving.pace, node.config.settings.uploadRate, credit, sentBytes, node.now.mono);
 }
 
 /** Returns the payload size of a response that carries an index, blocks or checksums. */
-export function dataIn(response: Response): number {
+export function payloadBytesOf(response: Response): number {
   return "data" in response ? (response.data?.length ?? 0) : 0;
 }
 
-export function answerError(node: NodeState, asker: Asker, text: string): void {
-  answer(node, asker, { type: "Error", text });
+export function sendErrorResponse(node: NodeState, requester: Requester, text: string): void {
+  sendResponse(node, requester, { type: "Error", text });
 }

@@ -3,40 +3,40 @@
  * and only from that image's tree. A batch request names its image, which may be a retained version, so a client can
  * keep reading a version after it is replaced.
  */
-import { getEntry, readable } from "../catalog/catalog.ts";
+import { getEntry, readableImageOf } from "../catalog/catalog.ts";
 import { compareVersions } from "../catalog/version.ts";
 import { directoryAt } from "../config.ts";
-import { findHinted } from "../index/hint.ts";
-import { recentBytes } from "../fetch/recent.ts";
+import { findHintedBlock } from "../index/hint.ts";
+import { readCachedBlocks } from "../fetch/recent.ts";
 import { type Download, hasStored } from "../fetch/state.ts";
-import { isKept, keptAt } from "../history/state.ts";
+import { isRetainedStage, retainedAt } from "../history/state.ts";
 import { type ImageId, type VPath, levelOf } from "../ids.ts";
 import { cacheIndex, cachedIndex } from "../index/cache.ts";
 import type { PackedIndex } from "../index/packed.ts";
-import { bitsOf, placesOf, wholeBlocks } from "../index/some-blocks.ts";
-import { pathOf, placeOfBlock } from "../index/view.ts";
-import { isStrandedOn } from "../peers/legacy-downloads.ts";
-import { answerBytesMax } from "../rpc/links.ts";
+import { bitmapOf, blockLocationArrays, countWholeBlocks } from "../index/some-blocks.ts";
+import { pathOf, locateBlock } from "../index/view.ts";
+import { isLegacyPeerStuckOn } from "../peers/legacy-downloads.ts";
+import { responseBytesMaxOf } from "../rpc/links.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { BLOCK_NOT_FOUND, NO_SUCH_BLOCK, type Request } from "../wire/message.ts";
-import { answer, answerError } from "./answers.ts";
-import { countMoved } from "../chores/transfer.ts";
-import type { Asker, BlockQuestion, IndexWaiter } from "./state.ts";
-import { type NodeState, type Waiting, disk } from "../node/state.ts";
+import { sendResponse, sendErrorResponse } from "./answers.ts";
+import { countTransfer } from "../chores/transfer.ts";
+import type { Requester, BlockQuery, IndexWaiter } from "./state.ts";
+import { type NodeState, type PendingOperation, requestDisk } from "../node/state.ts";
 
 export function serveBlocks(
   node: NodeState,
-  asker: Asker,
+  requester: Requester,
   message: Extract<Request, { type: "GetBlock" | "GetBlocks" }>,
 ): void {
   if (message.type === "GetBlock" && message.hint === null)
-    return answerError(node, asker, "Hint is required for fetching blocks from server");
-  const question = questionOf(message);
-  if (question === null || levelOf(question.path) < 1) return answerError(node, asker, BLOCK_NOT_FOUND);
-  serveFromNext(node, { requester: asker, query: question }, null);
+    return sendErrorResponse(node, requester, "Hint is required for fetching blocks from server");
+  const query = blockQueryOf(message);
+  if (query === null || levelOf(query.path) < 1) return sendErrorResponse(node, requester, BLOCK_NOT_FOUND);
+  serveFromNext(node, { requester, query }, null);
 }
 
-function questionOf(message: Extract<Request, { type: "GetBlock" | "GetBlocks" }>): BlockQuestion | null {
+function blockQueryOf(message: Extract<Request, { type: "GetBlock" | "GetBlocks" }>): BlockQuery | null {
   if (message.type === "GetBlocks") {
     const { path, image, blocks } = message;
     return { kind: "many", path, image, blocks };
@@ -50,31 +50,35 @@ function questionOf(message: Extract<Request, { type: "GetBlock" | "GetBlocks" }
  * disk.
  */
 function serveFromNext(node: NodeState, waiter: IndexWaiter, last: ImageId | null): void {
-  const { requester: asker, query: question } = waiter;
-  const sources = sourcesAt(node, question);
+  const { requester, query } = waiter;
+  const sources = localTreesFor(node, query);
   const from = sources.findLastIndex(({ image }) => image === last) + 1;
   for (const source of sources.slice(from)) {
     const index = source.download?.index ?? cachedIndex(node.serving.indexes, source.image);
-    if (index === null) return loadFor(node, source.image, waiter);
+    if (index === null) return loadIndexFor(node, source.image, waiter);
     if (serveFrom(node, waiter, index, source)) return;
   }
   // The refusal is definitive only if the path is idle. During a download or commit, the block may be available
   // shortly.
-  const { pending: promised, work } = getEntry(node.catalog, question.path);
-  const isSure = promised === null && work === "none";
-  answerError(node, asker, isSure ? NO_SUCH_BLOCK : BLOCK_NOT_FOUND);
+  const { pending, work } = getEntry(node.catalog, query.path);
+  const isDefinitive = pending === null && work === "none";
+  sendErrorResponse(node, requester, isDefinitive ? NO_SUCH_BLOCK : BLOCK_NOT_FOUND);
 }
 
 /**
  * A local tree that blocks can be read from. `retainedStage` is the stage name of a retained version, and null for other trees.
  */
-type Source = { readonly image: ImageId; readonly download: Download | null; readonly retainedStage: string | null };
+type LocalTree = {
+  readonly image: ImageId;
+  readonly download: Download | null;
+  readonly retainedStage: string | null;
+};
 
 /**
  * Returns the trees that may hold the requested blocks: the running download's stage, the live version and retained
  * versions.
  */
-function sourcesAt(node: NodeState, question: BlockQuestion): readonly Source[] {
+function localTreesFor(node: NodeState, question: BlockQuery): readonly LocalTree[] {
   const { path } = question;
   const download = node.downloads.running.get(path);
   const { committed } = getEntry(node.catalog, path);
@@ -83,13 +87,15 @@ function sourcesAt(node: NodeState, question: BlockQuestion): readonly Source[] 
   return [
     ...(isStaged ? [{ image: download.pending.image, download, retainedStage: null }] : []),
     ...(committed === null ? [] : [{ image: committed.image, download: null, retainedStage: null }]),
-    ...keptAt(node.history, path).map(({ version: { image }, stage }) => ({
+    ...retainedAt(node.history, path).map(({ version: { image }, stage }) => ({
       image,
       download: null,
       retainedStage: stage,
     })),
-  ].filter(({ image, retainedStage: kept }) =>
-    question.kind === "one" ? kept === null || releasesPeer(node, path, image) : question.image === image,
+  ].filter(({ image, retainedStage }) =>
+    question.kind === "one"
+      ? retainedStage === null || mayFinishStrandedPeer(node, path, image)
+      : question.image === image,
   );
 }
 
@@ -97,31 +103,31 @@ function sourcesAt(node: NodeState, question: BlockQuestion): readonly Source[] 
  * Returns true if a 0.6.12 peer that is stuck downloading a retained version may finish it. We must have a newer
  * version to push afterwards, or the peer would keep serving a version that our `check` hook rejected.
  */
-function releasesPeer(node: NodeState, path: VPath, image: ImageId): boolean {
-  if (!isStrandedOn(node, path, image)) return false;
+function mayFinishStrandedPeer(node: NodeState, path: VPath, image: ImageId): boolean {
+  if (!isLegacyPeerStuckOn(node, path, image)) return false;
   const { committed } = getEntry(node.catalog, path);
-  const retained = keptAt(node.history, path).find(({ version }) => version.image === image);
+  const retained = retainedAt(node.history, path).find(({ version }) => version.image === image);
   return committed !== null && retained !== undefined && compareVersions(committed, retained.version) > 0;
 }
 
-function loadFor(node: NodeState, image: ImageId, waiter: IndexWaiter): void {
+function loadIndexFor(node: NodeState, image: ImageId, waiter: IndexWaiter): void {
   const waiters = node.serving.indexWaiters.get(image);
   if (waiters !== undefined) {
     waiters.push(waiter);
     return;
   }
   node.serving.indexWaiters.set(image, [waiter]);
-  disk(node, { kind: "serve_load", image }, { kind: "load_index", image });
+  requestDisk(node, { kind: "serve_load", image }, { kind: "load_index", image });
 }
 
-export function indexLoaded(node: NodeState, image: ImageId, index: PackedIndex | null): void {
+export function handleIndexLoaded(node: NodeState, image: ImageId, index: PackedIndex | null): void {
   const waiters = node.serving.indexWaiters.get(image) ?? [];
   node.serving.indexWaiters.delete(image);
   if (index !== null) cacheIndex(node.serving.indexes, index);
   for (const waiter of waiters) {
     const isServed =
       index !== null &&
-      sourcesAt(node, waiter.query).some(
+      localTreesFor(node, waiter.query).some(
         (each) => each.image === image && serveFrom(node, waiter, index, each),
       );
     if (!isServed) serveFromNext(node, waiter, image);
@@ -131,91 +137,95 @@ export function indexLoaded(node: NodeState, image: ImageId, index: PackedIndex 
 /** Serves the requested blocks from one tree. Returns false if its index lists none of them, or none is stored yet. */
 function serveFrom(
   node: NodeState,
-  { requester: asker, query: question }: IndexWaiter,
+  { requester, query }: IndexWaiter,
   index: PackedIndex,
-  { download, retainedStage: kept }: Source,
+  { download, retainedStage }: LocalTree,
 ): boolean {
-  const { path } = question;
+  const { path } = query;
   const directory = directoryAt(node.config, path);
-  const isAtName = download === null && kept === null;
-  if (directory === undefined || (isAtName && readable(getEntry(node.catalog, path)) !== index.image))
+  const isLive = download === null && retainedStage === null;
+  if (directory === undefined || (isLive && readableImageOf(getEntry(node.catalog, path)) !== index.image))
     return false;
-  const asked = numbersIn(index, question);
-  const isHere = (block: number): boolean =>
+  const requested = requestedBlockNumbers(index, query);
+  const isAvailable = (block: number): boolean =>
     block < index.blockCount && (download === null || hasStored(download, block));
   const given: number[] = [];
-  const parts: { readonly location: ReturnType<typeof placeOfBlock> }[] = [];
-  const bytesMax = answerBytesMax(node.connections, asker.conn);
+  const parts: { readonly location: ReturnType<typeof locateBlock> }[] = [];
+  const bytesMax = responseBytesMaxOf(node.connections, requester.conn);
   let bytes = 0;
-  for (const [at, block] of asked.entries()) {
-    if (!isHere(block)) continue;
-    const place = placeOfBlock(index, block);
-    if (parts.length > 0 && bytes + place.length > bytesMax) break;
-    bytes += place.length;
+  for (const [at, block] of requested.entries()) {
+    if (!isAvailable(block)) continue;
+    const location = locateBlock(index, block);
+    if (parts.length > 0 && bytes + location.length > bytesMax) break;
+    bytes += location.length;
     given.push(at);
-    parts.push({ location: place });
+    parts.push({ location });
   }
   const [first] = parts;
   if (first === undefined) return false;
-  const blocks = given.map((at) => asked[at] ?? 0);
-  const data = download === null ? null : recentBytes(node.downloads.recent, index, blocks);
+  const blocks = given.map((at) => requested[at] ?? 0);
+  const data = download === null ? null : readCachedBlocks(node.downloads.recent, index, blocks);
   if (data !== null) {
-    answerBlocks(node, asker, question.kind === "one" ? null : given, data);
+    respondWithBlocks(node, requester, query.kind === "one" ? null : given, data);
     return true;
   }
   const place = { path, root: directory.root };
   // A read issued during a commit runs after it, when the stage name already refers to the replaced tree. So read the
   // live path.
   const staged = download !== null && download.phase.kind !== "committing";
-  const stage = staged ? download.pending.stage : kept;
-  const places = placesOf(index, parts);
-  const waiting = { requester: asker, lengths: places.lengths, path, image: index.image, stage } as const;
-  if (question.kind === "one") {
+  const stage = staged ? download.pending.stage : retainedStage;
+  const ranges = blockLocationArrays(index, parts);
+  const waiting = { requester, lengths: ranges.lengths, path, image: index.image, stage } as const;
+  if (query.kind === "one") {
     const { entry, offset, length } = first.location;
     const file = pathOf(index, entry);
-    disk(
+    requestDisk(
       node,
       { kind: "serve_blocks", ...waiting, given: null },
       { kind: "read_block", place, stage, file, offset, length },
     );
   } else {
-    disk(node, { kind: "serve_blocks", ...waiting, given }, { kind: "read_blocks", place, stage, ...places });
+    requestDisk(
+      node,
+      { kind: "serve_blocks", ...waiting, given },
+      { kind: "read_blocks", place, stage, ...ranges },
+    );
   }
   return true;
 }
 
-function numbersIn(index: PackedIndex, question: BlockQuestion): readonly number[] {
+function requestedBlockNumbers(index: PackedIndex, question: BlockQuery): readonly number[] {
   if (question.kind === "many") return question.blocks;
-  const block = findHinted(index, question.file, question.offset, question.hash);
+  const block = findHintedBlock(index, question.file, question.offset, question.hash);
   return block === null ? [] : [block];
 }
 
 /** Responds with the blocks read from the disk, up to the first that could not be read. */
-export function blocksRead(
+export function handleBlocksRead(
   node: NodeState,
-  waiting: Extract<Waiting, { kind: "serve_blocks" }>,
+  waiting: Extract<PendingOperation, { kind: "serve_blocks" }>,
   result: DiskResult,
 ): void {
-  const { requester: asker, lengths, given } = waiting;
+  const { requester, lengths, given } = waiting;
   const data = result.ok && result.value.kind === "bytes" ? result.value.bytes : null;
-  const count = data === null ? 0 : wholeBlocks(lengths, data.length);
-  if (data === null || count === 0 || !isReadOf(node, waiting))
-    return answerError(node, asker, result.ok ? BLOCK_NOT_FOUND : result.code);
-  answerBlocks(node, asker, given?.slice(0, count) ?? null, data);
+  const count = data === null ? 0 : countWholeBlocks(lengths, data.length);
+  if (data === null || count === 0 || !isReadFromImage(node, waiting))
+    return sendErrorResponse(node, requester, result.ok ? BLOCK_NOT_FOUND : result.code);
+  respondWithBlocks(node, requester, given?.slice(0, count) ?? null, data);
 }
 
 /**
  * Sends blocks to the requester. `given` holds their positions in the request, and is null for a single-block request.
  */
-function answerBlocks(
+function respondWithBlocks(
   node: NodeState,
-  asker: Asker,
+  requester: Requester,
   given: readonly number[] | null,
   data: Uint8Array,
 ): void {
-  countMoved(node.gc, { served: { bytes: data.length, blocks: given?.length ?? 1 } });
-  if (given === null) return answer(node, asker, { type: "GetBlock", data });
-  answer(node, asker, { type: "GetBlocks", given: bitsOf(given), data });
+  countTransfer(node.gc, { served: { bytes: data.length, blocks: given?.length ?? 1 } });
+  if (given === null) return sendResponse(node, requester, { type: "GetBlock", data });
+  sendResponse(node, requester, { type: "GetBlocks", given: bitmapOf(given), data });
 }
 
 /**
@@ -223,12 +233,14 @@ function answerBlocks(
  * they were issued, so a read of a stage ran before that stage's commit, and a read of the live path ran before the
  * next commit. After a failed commit, a read of the live path may have come from either tree.
  */
-export function isReadOf(
+export function isReadFromImage(
   node: NodeState,
   { path, image, stage }: { readonly path: VPath; readonly image: ImageId; readonly stage: string | null },
 ): boolean {
   if (stage !== null)
-    return node.downloads.running.get(path)?.pending.stage === stage || isKept(node.history, path, stage);
+    return (
+      node.downloads.running.get(path)?.pending.stage === stage || isRetainedStage(node.history, path, stage)
+    );
   const { committed, work } = getEntry(node.catalog, path);
   return committed?.image === image && work !== "unsure";
 }

@@ -3,16 +3,16 @@
  * `/confirmation/PATH/`.
  */
 import { getEntry } from "../catalog/catalog.ts";
-import { rareAt } from "../catalog/rare.ts";
-import { isOwing } from "../hooks/owed.ts";
+import { sparseMetadataAt } from "../catalog/rare.ts";
+import { hasPendingHook } from "../hooks/owed.ts";
 import { type ImageId, levelOf, parseVPath, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { percentDecode } from "../page.ts";
-import { isInDoubt } from "../scrub/state.ts";
+import { isDamagedOrRechecking } from "../scrub/state.ts";
 
 /** Returns false while the image's `after` hook is pending, or while its copy is being verified or repaired. */
 export function mayConfirm(node: NodeState, path: VPath, image: ImageId): boolean {
-  return !isOwing(node, path, image) && !isInDoubt(node.scrub, path);
+  return !hasPendingHook(node, path, image) && !isDamagedOrRechecking(node.scrub, path);
 }
 
 export function confirmationPage(
@@ -22,6 +22,6 @@ export function confirmationPage(
   const path = parseVPath(percentDecode(encodedPath.replace(/\/$/, "")));
   if (path === null || levelOf(path) === 0) return null;
   const { committed } = getEntry(node.catalog, path);
-  const isOnDisk = committed !== null && !rareAt(node.catalog.sparse, path).isMissing;
+  const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
   return { path, image: isOnDisk && mayConfirm(node, path, committed.image) ? committed.image : null };
 }

@@ -1,5 +1,5 @@
 /** Builds the host list in a response, from which a client learns the other servers that are configured for a path. */
-import { peersFor } from "../gossip/view.ts";
+import { peersServing } from "../gossip/view.ts";
 import type { ConnId, VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import type { HostList } from "../wire/message.ts";
@@ -11,7 +11,7 @@ export function hostListFor(
   { withAddresses }: { readonly withAddresses: boolean },
 ): HostList {
   const { machine, port } = node.config;
-  const peers = peersFor(node.gossip.view, path);
+  const peers = peersServing(node.gossip.view, path);
   // A host name carries no port, so it is only useful for peers that listen on the same port as this server.
   const samePort = peers.filter(({ address }) => address.endsWith(`:${port}`));
   const hosts = new Map(samePort.map((peer) => [peer.machine, peer.name]));

@@ -3,17 +3,17 @@
  * only its ID.
  */
 import { getEntry } from "../catalog/catalog.ts";
-import { rareAt } from "../catalog/rare.ts";
+import { sparseMetadataAt } from "../catalog/rare.ts";
 import { type ConnId, type ImageId, levelOf } from "../ids.ts";
-import { disk, type NodeState } from "../node/state.ts";
+import { requestDisk, type NodeState } from "../node/state.ts";
 import { hostListFor } from "./hosts.ts";
-import { speaks } from "../rpc/links.ts";
-import { isInDoubt } from "../scrub/state.ts";
+import { connSupports } from "../rpc/links.ts";
+import { isDamagedOrRechecking } from "../scrub/state.ts";
 import type { DiskResult } from "../storage/request.ts";
-import { answer, answerError } from "./answers.ts";
-import type { Asker, BulkRequest, IndexQuestion } from "./state.ts";
-import { isOwing } from "../hooks/owed.ts";
-import { takesBytes } from "../peers/dialect.ts";
+import { sendResponse, sendErrorResponse } from "./answers.ts";
+import type { Requester, BulkRequest, IndexQuery } from "./state.ts";
+import { hasPendingHook } from "../hooks/owed.ts";
+import { peerSupportsNonUtf8 } from "../peers/dialect.ts";
 
 const FOOTER_BYTES = 65;
 
@@ -22,80 +22,93 @@ const FOOTER_BYTES = 65;
  * while queued, so an unlisted host may have them in only one request per connection. A requester without the
  * `index-differences` feature gets the full text.
  */
-export function mayWait(node: NodeState, conn: ConnId, who: string, request: BulkRequest): BulkRequest {
+export function trimQueuedRequest(
+  node: NodeState,
+  conn: ConnId,
+  requesterKind: string,
+  request: BulkRequest,
+): BulkRequest {
   if (request.type !== "GetIndex" && request.type !== "GetIndexAt") return request;
-  const isSpoken = speaks(node.connections, conn, "index-differences");
-  if (isSpoken && (who !== "stranger" || node.connections.conns.get(conn)?.incomingRequests === 1)) return request;
+  const supportsDeltas = connSupports(node.connections, conn, "index-differences");
+  if (
+    supportsDeltas &&
+    (requesterKind !== "stranger" || node.connections.conns.get(conn)?.incomingRequests === 1)
+  )
+    return request;
   if (request.type === "GetIndex") return { type: request.type, image: request.image, hint: request.hint };
   return {
     type: request.type,
     path: request.path,
-    ...(isSpoken && request.idOnly === true ? { idOnly: true } : {}),
+    ...(supportsDeltas && request.idOnly === true ? { idOnly: true } : {}),
   };
 }
 
-export function serveIndex(node: NodeState, asker: Asker, question: IndexQuestion): void {
-  if (question.type === "GetIndex") {
-    const { image, sums } = question;
-    const waiting = { kind: "serve_index", requester: asker, image, query: question } as const;
-    const text = arrivingIndex(node, image);
-    // Read the index as text first. `indexRead` falls back to raw bytes if the requester supports them.
-    if (text === null) return read(node, waiting, true);
-    if (sums === undefined) return answer(node, asker, { type: "GetIndex", data: text });
-    return disk(node, waiting, { kind: "cut_index", text, sums });
+export function serveIndex(node: NodeState, requester: Requester, query: IndexQuery): void {
+  if (query.type === "GetIndex") {
+    const { image, sums } = query;
+    const waiting = { kind: "serve_index", requester, image, query } as const;
+    const text = downloadingIndexText(node, image);
+    // Read the index as text first. `handleIndexRead` falls back to raw bytes if the requester supports them.
+    if (text === null) return readIndex(node, waiting, true);
+    if (sums === undefined) return sendResponse(node, requester, { type: "GetIndex", data: text });
+    return requestDisk(node, waiting, { kind: "cut_index", text, sums });
   }
-  const { path } = question;
+  const { path } = query;
   // Return an error while the tree is missing. An index would claim that the image is here, and null that the path is
   // empty.
-  if (rareAt(node.catalog.sparse, path).isMissing) return answerError(node, asker, "image not on the disk");
+  if (sparseMetadataAt(node.catalog.sparse, path).isMissing)
+    return sendErrorResponse(node, requester, "image not on the disk");
   const committed = levelOf(path) > 0 ? getEntry(node.catalog, path).committed : null;
   if (committed !== null)
-    return read(node, { kind: "serve_index", requester: asker, image: committed.image, query: question }, false);
-  const hosts = hostListFor(node, asker.conn, path, { withAddresses: false });
-  answer(node, asker, { type: "GetIndexAt", data: null, ...hosts });
+    return readIndex(node, { kind: "serve_index", requester, image: committed.image, query }, false);
+  const hosts = hostListFor(node, requester.conn, path, { withAddresses: false });
+  sendResponse(node, requester, { type: "GetIndexAt", data: null, ...hosts });
 }
 
-type Reading = {
+type IndexRead = {
   readonly kind: "serve_index";
-  readonly requester: Asker;
+  readonly requester: Requester;
   readonly image: ImageId;
-  readonly query: IndexQuestion;
+  readonly query: IndexQuery;
 };
 
-function read(node: NodeState, waiting: Reading, isTextOnly: boolean): void {
+function readIndex(node: NodeState, waiting: IndexRead, isTextOnly: boolean): void {
   const {
     image,
     query: { sums },
   } = waiting;
-  const more = {
+  const options = {
     ...(isTextOnly ? ({ textOnly: true } as const) : {}),
     ...(sums === undefined ? {} : { sums }),
   };
-  disk(node, waiting, { kind: "read_index", image, ...more });
+  requestDisk(node, waiting, { kind: "read_index", image, ...options });
 }
 
-export function indexRead(node: NodeState, waiting: Reading, result: DiskResult): void {
-  const { requester: asker, image, query: question } = waiting;
-  if (!result.ok && result.code === "index_not_text" && takesBytes(node, asker.conn))
-    return read(node, waiting, false);
+export function handleIndexRead(node: NodeState, waiting: IndexRead, result: DiskResult): void {
+  const { requester, image, query } = waiting;
+  if (!result.ok && result.code === "index_not_text" && peerSupportsNonUtf8(node, requester.conn))
+    return readIndex(node, waiting, false);
   const value = result.ok ? result.value : null;
   const data = value?.kind === "bytes" || value?.kind === "difference" ? value.bytes : null;
   const form = value?.kind === "difference" ? ({ isDifference: true } as const) : {};
-  if (question.type === "GetIndex") {
-    if (data === null) return answerError(node, asker, "index not found");
-    return answer(node, asker, { type: "GetIndex", data, ...form });
+  if (query.type === "GetIndex") {
+    if (data === null) return sendErrorResponse(node, requester, "index not found");
+    return sendResponse(node, requester, { type: "GetIndex", data, ...form });
   }
-  const hosts = hostListFor(node, asker.conn, question.path, { withAddresses: false });
-  const isUnready = isOwing(node, question.path, image) || isInDoubt(node.scrub, question.path);
-  const owing = isUnready ? ({ isOwing: true } as const) : {};
+  const hosts = hostListFor(node, requester.conn, query.path, { withAddresses: false });
+  const isUnready = hasPendingHook(node, query.path, image) || isDamagedOrRechecking(node.scrub, query.path);
+  const unconfirmedFlag = isUnready ? ({ isOwing: true } as const) : {};
   // The last line of an index is its ID, and a delta ends with the same line.
-  const told = question.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };
-  answer(node, asker, { type: "GetIndexAt", ...hosts, ...told, ...owing });
+  const payload = query.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };
+  sendResponse(node, requester, { type: "GetIndexAt", ...hosts, ...payload, ...unconfirmedFlag });
 }
 
 /** Returns the in-memory index text of an image that is being downloaded, since it may not be on the disk yet. */
-function arrivingIndex({ downloads: { running, early } }: NodeState, image: ImageId): Uint8Array | null {
-  for (const { pending: promised, index, text } of [...running.values(), ...early.values()])
-    if (promised.image === image && index !== null && text !== null) return text;
+function downloadingIndexText(
+  { downloads: { running, early } }: NodeState,
+  image: ImageId,
+): Uint8Array | null {
+  for (const { pending, index, text } of [...running.values(), ...early.values()])
+    if (pending.image === image && index !== null && text !== null) return text;
   return null;
 }

@@ -6,14 +6,14 @@ import { createListingCache, type ListingCache } from "../catalog/listings.ts";
 import type { Limits } from "../config.ts";
 import type { ConnId, ImageId, MonoMs, VPath } from "../ids.ts";
 import { createIndexCache, type IndexCache } from "../index/cache.ts";
-import { type Credit, createCredit } from "../rpc/credit.ts";
-import { createPace, type Pace } from "../rpc/pace.ts";
+import { type FlowControl, createFlowControl } from "../rpc/credit.ts";
+import { createRateLimiter, type RateLimiter } from "../rpc/pace.ts";
 import type { BlockHint, Request } from "../wire/message.ts";
 
 export type ServingState = {
-  readonly credit: Credit<Parked>;
+  readonly credit: FlowControl<QueuedRequest>;
   /** The upload bandwidth limiter. */
-  readonly pace: Pace;
+  readonly pace: RateLimiter;
   /** True while requests are being delayed by the upload bandwidth limit. */
   isThrottled: boolean;
   readonly indexes: IndexCache;
@@ -26,19 +26,23 @@ export type ServingState = {
  * Identifies the request to respond to. `credit` is the flow-control credit reserved for the response in bytes, or 0
  * for a small one.
  */
-export type Asker = { readonly conn: ConnId; readonly request: number; readonly credit: number };
+export type Requester = { readonly conn: ConnId; readonly request: number; readonly credit: number };
 /** A request for an image's index, by image ID or by path. */
-export type IndexQuestion = Extract<Request, { type: "GetIndex" | "GetIndexAt" }>;
+export type IndexQuery = Extract<Request, { type: "GetIndex" | "GetIndexAt" }>;
 
 /** A request whose response may be large, and which therefore waits for flow-control credit. */
 export type BulkRequest = Extract<
   Request,
   { type: "GetIndex" | "GetIndexAt" | "GetBlock" | "GetBlocks" | "GetTimes" | "GetBaseDir" }
 >;
-export type Parked = { readonly requester: Asker; readonly request: BulkRequest; readonly at: MonoMs };
+export type QueuedRequest = {
+  readonly requester: Requester;
+  readonly request: BulkRequest;
+  readonly at: MonoMs;
+};
 
 /** The blocks requested: one block by its hash and a location hint, or several by their numbers. */
-export type BlockQuestion =
+export type BlockQuery =
   | ({ readonly kind: "one"; readonly hash: string } & BlockHint)
   | {
       readonly kind: "many";
@@ -46,19 +50,19 @@ export type BlockQuestion =
       readonly image: ImageId;
       readonly blocks: readonly number[];
     };
-export type IndexWaiter = { readonly requester: Asker; readonly query: BlockQuestion };
+export type IndexWaiter = { readonly requester: Requester; readonly query: BlockQuery };
 
-export type ServingWaiting =
+export type ServingOperation =
   | {
       readonly kind: "serve_index";
-      readonly requester: Asker;
+      readonly requester: Requester;
       readonly image: ImageId;
-      readonly query: IndexQuestion;
+      readonly query: IndexQuery;
     }
   | { readonly kind: "serve_load"; readonly image: ImageId }
   | {
       readonly kind: "serve_blocks";
-      readonly requester: Asker;
+      readonly requester: Requester;
       /** The length of each block being read. */
       readonly lengths: readonly number[];
       /** The positions of these blocks in the request. Null for a single-block request. */
@@ -72,19 +76,19 @@ export type ServingWaiting =
       readonly kind: "serve_sums";
       readonly image: ImageId;
       readonly block: number;
-      readonly requesters: Asker[];
+      readonly requesters: Requester[];
     }
   | {
       readonly kind: "serve_times";
-      readonly requester: Asker;
+      readonly requester: Requester;
       readonly path: VPath;
       readonly image: ImageId;
     };
 
-export function createServing({ indexCacheBytesMax }: Limits): ServingState {
+export function createServingState({ indexCacheBytesMax }: Limits): ServingState {
   return {
-    credit: createCredit(),
-    pace: createPace(),
+    credit: createFlowControl(),
+    pace: createRateLimiter(),
     isThrottled: false,
     indexes: createIndexCache(indexCacheBytesMax),
     listings: createListingCache(),

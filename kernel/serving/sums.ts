@@ -4,52 +4,52 @@
  */
 import { getEntry } from "../catalog/catalog.ts";
 import { directoryAt } from "../config.ts";
-import { sumsFor } from "../fetch/moved.ts";
-import { isPeersHost } from "../gossip/view.ts";
-import { speaks } from "../rpc/links.ts";
+import { serveChecksums } from "../fetch/moved.ts";
+import { isPeerHost } from "../gossip/view.ts";
+import { connSupports } from "../rpc/links.ts";
 import type { DiskResult } from "../storage/request.ts";
 import type { Request } from "../wire/message.ts";
-import { answer, answerError } from "./answers.ts";
-import { fetchView } from "../downloads/downloads.ts";
-import type { Asker } from "./state.ts";
-import { type NodeState, type Waiting, disk } from "../node/state.ts";
+import { sendResponse, sendErrorResponse } from "./answers.ts";
+import { schedulerView } from "../downloads/downloads.ts";
+import type { Requester } from "./state.ts";
+import { type NodeState, type PendingOperation, requestDisk } from "../node/state.ts";
 
 /**
  * Responds to a `GetSums` request. Only servers may send it, because one response can require reading 256 MiB from the
  * disk.
  */
-export function serveSums(
+export function handleChecksumRequest(
   node: NodeState,
-  asker: Asker,
+  requester: Requester,
   { image, path, block }: Extract<Request, { type: "GetSums" }>,
 ): void {
-  const address = node.connections.conns.get(asker.conn)?.address;
-  const isServer = address !== undefined && isPeersHost(node.gossip.view, address);
-  if (!isServer || !speaks(node.connections, asker.conn, "moved-blocks"))
-    return answerError(node, asker, "not for clients");
+  const address = node.connections.conns.get(requester.conn)?.address;
+  const isServer = address !== undefined && isPeerHost(node.gossip.view, address);
+  if (!isServer || !connSupports(node.connections, requester.conn, "moved-blocks"))
+    return sendErrorResponse(node, requester, "not for clients");
   const directory = directoryAt(node.config, path);
   if (directory !== undefined && getEntry(node.catalog, path).committed?.image === image) {
     for (const waiting of node.runtime.operations.waiting.values())
       if (waiting.kind === "serve_sums" && waiting.image === image && waiting.block === block)
-        return void waiting.requesters.push(asker);
-    const place = { path, root: directory.root };
-    const request = { kind: "sum_blocks", place, image, block } as const;
-    return disk(node, { kind: "serve_sums", image, block, requesters: [asker] }, request);
+        return void waiting.requesters.push(requester);
+    const location = { path, root: directory.root };
+    const request = { kind: "sum_blocks", place: location, image, block } as const;
+    return requestDisk(node, { kind: "serve_sums", image, block, requesters: [requester] }, request);
   }
   const download = node.downloads.running.get(path);
-  if (download?.pending.image !== image) return answerError(node, asker, "image not found");
-  const sums = sumsFor(download, block, fetchView(node));
+  if (download?.pending.image !== image) return sendErrorResponse(node, requester, "image not found");
+  const sums = serveChecksums(download, block, schedulerView(node));
   const data = typeof sums === "string" ? null : sums;
-  answer(node, asker, { type: "GetSums", data, isComing: sums === "coming" });
+  sendResponse(node, requester, { type: "GetSums", data, isComing: sums === "coming" });
 }
 
-export function sumsRead(
+export function handleChecksumsRead(
   node: NodeState,
-  { requesters: askers }: Extract<Waiting, { kind: "serve_sums" }>,
+  { requesters }: Extract<PendingOperation, { kind: "serve_sums" }>,
   result: DiskResult,
 ): void {
   const data = result.ok && result.value.kind === "sums" ? result.value.sums : null;
-  for (const asker of askers)
-    if (data === null) answerError(node, asker, result.ok ? "unexpected" : result.code);
-    else answer(node, asker, { type: "GetSums", data, isComing: false });
+  for (const requester of requesters)
+    if (data === null) sendErrorResponse(node, requester, result.ok ? "unexpected" : result.code);
+    else sendResponse(node, requester, { type: "GetSums", data, isComing: false });
 }

@@ -1,31 +1,37 @@
 /** Serves the modification times that a version's files have on this server, for clients that display them. */
-import { getEntry, readable } from "../catalog/catalog.ts";
+import { getEntry, readableImageOf } from "../catalog/catalog.ts";
 import { directoryAt } from "../config.ts";
 import { levelOf } from "../ids.ts";
 import type { DiskResult } from "../storage/request.ts";
 import type { Request } from "../wire/message.ts";
-import { answer } from "./answers.ts";
-import { isReadOf } from "./blocks.ts";
-import type { Asker } from "./state.ts";
-import { type NodeState, type Waiting, disk } from "../node/state.ts";
+import { sendResponse } from "./answers.ts";
+import { isReadFromImage } from "./blocks.ts";
+import type { Requester } from "./state.ts";
+import { type NodeState, type PendingOperation, requestDisk } from "../node/state.ts";
 
 export function serveTimes(
   node: NodeState,
-  asker: Asker,
+  requester: Requester,
   { image, path, from }: Extract<Request, { type: "GetTimes" }>,
 ): void {
   const directory = directoryAt(node.config, path);
-  const isThere = levelOf(path) > 0 && readable(getEntry(node.catalog, path)) === image;
-  if (directory === undefined || !isThere) return answer(node, asker, { type: "GetTimes", data: null });
-  const place = { path, root: directory.root };
-  disk(node, { kind: "serve_times", requester: asker, path, image }, { kind: "list_times", place, image, from });
+  const isLive = levelOf(path) > 0 && readableImageOf(getEntry(node.catalog, path)) === image;
+  if (directory === undefined || !isLive)
+    return sendResponse(node, requester, { type: "GetTimes", data: null });
+  const location = { path, root: directory.root };
+  requestDisk(
+    node,
+    { kind: "serve_times", requester, path, image },
+    { kind: "list_times", place: location, image, from },
+  );
 }
 
-export function timesRead(
+export function handleTimesRead(
   node: NodeState,
-  waiting: Extract<Waiting, { kind: "serve_times" }>,
+  waiting: Extract<PendingOperation, { kind: "serve_times" }>,
   result: DiskResult,
 ): void {
-  const isRead = result.ok && result.value.kind === "bytes" && isReadOf(node, { ...waiting, stage: null });
-  answer(node, waiting.requester, { type: "GetTimes", data: isRead ? result.value.bytes : null });
+  const isRead =
+    result.ok && result.value.kind === "bytes" && isReadFromImage(node, { ...waiting, stage: null });
+  sendResponse(node, waiting.requester, { type: "GetTimes", data: isRead ? result.value.bytes : null });
 }

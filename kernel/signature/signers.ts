@@ -6,7 +6,7 @@ import type { SignatureCheck } from "./payload.ts";
 import { fromHex } from "../text.ts";
 import type { PublicKey } from "./public-key.ts";
 
-export type Signers = {
+export type TrustedSigners = {
   readonly keys: readonly PublicKey[];
   /**
    * Expiry times (Unix time in ms) of the keys that have an `expiry-time`. Signatures with later timestamps are
@@ -16,8 +16,8 @@ export type Signers = {
 };
 
 /** Returns a check for every combination of key and signature, grouped by key. */
-export function checksBy(
-  { keys }: Signers,
+export function signatureChecksFor(
+  { keys }: TrustedSigners,
   payload: Uint8Array,
   signatures: readonly Uint8Array[],
 ): readonly SignatureCheck[] {
@@ -26,16 +26,20 @@ export function checksBy(
   );
 }
 
-export type SignedBy = {
+export type SignerMatches = {
   readonly signers: readonly PublicKey[];
   /** Keys that did sign the version, but with a timestamp after their expiry. */
   readonly expired: readonly PublicKey[];
 };
 
-/** Returns the keys that signed a version, given the results (`holds`) of the checks from `checksBy`. */
-export function signedBy({ keys, ends }: Signers, timestamp: number, holds: readonly boolean[]): SignedBy {
-  const width = keys.length === 0 ? 0 : holds.length / keys.length;
-  const all = keys.filter((_, at) => holds.slice(at * width, (at + 1) * width).includes(true));
+/** Returns the keys that signed a version, given the results (`holds`) of the checks from `signatureChecksFor`. */
+export function findSigners(
+  { keys, ends }: TrustedSigners,
+  timestamp: number,
+  holds: readonly boolean[],
+): SignerMatches {
+  const checksPerKey = keys.length === 0 ? 0 : holds.length / keys.length;
+  const all = keys.filter((_, at) => holds.slice(at * checksPerKey, (at + 1) * checksPerKey).includes(true));
   const isExpired = (key: PublicKey): boolean => timestamp > (ends?.get(key) ?? Infinity);
   return { signers: all.filter((key) => !isExpired(key)), expired: all.filter(isExpired) };
 }

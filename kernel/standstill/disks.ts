@@ -5,63 +5,68 @@
  */
 import type { OpId } from "../ids.ts";
 import type { RootName } from "../storage/call.ts";
-import { rowOf } from "../storage/program.ts";
+import { requestSpecOf } from "../storage/program.ts";
 import type { DiskRequest } from "../storage/request.ts";
 
 export const DATABASE = "the database";
 /** Identifies a disk by a root directory of images, or as the database. */
 export type DiskName = RootName | typeof DATABASE;
 /** Reads and writes are tracked separately, because a frozen file system still serves reads. */
-type Use = `${"reads" | "writes"} ${DiskName}`;
+type DiskChannel = `${"reads" | "writes"} ${DiskName}`;
 
-export type Disks = {
+export type DiskActivity = {
   /** Disk requests in flight, oldest first. */
-  readonly inFlight: Map<OpId, Use>;
+  readonly inFlight: Map<OpId, DiskChannel>;
   /** The disks that have made progress since the last stall check. */
-  readonly progressed: Set<Use>;
+  readonly progressed: Set<DiskChannel>;
   /** How long each disk has had requests in flight without making progress. */
-  readonly stalledMs: Map<Use, number>;
+  readonly stalledMs: Map<DiskChannel, number>;
   /** Disks that a write probe found frozen. This works even when no requests are in flight. */
   frozen: readonly DiskName[];
 };
 
-export function createDisks(): Disks {
+export function createDiskActivity(): DiskActivity {
   return { inFlight: new Map(), progressed: new Set(), stalledMs: new Map(), frozen: [] };
 }
 
 function diskOf(request: DiskRequest): DiskName {
   if (request.kind === "adopt") return request.root;
-  return "place" in request && !rowOf(request).work.isInDatabase ? request.place.root : DATABASE;
+  return "place" in request && !requestSpecOf(request).work.isInDatabase ? request.place.root : DATABASE;
 }
 
-export function diskAsked({ inFlight: asked }: Disks, op: OpId, request: DiskRequest): void {
-  asked.set(op, `${rowOf(request).work.isWrite ? "writes" : "reads"} ${diskOf(request)}`);
+export function trackDiskRequest({ inFlight }: DiskActivity, op: OpId, request: DiskRequest): void {
+  inFlight.set(op, `${requestSpecOf(request).work.isWrite ? "writes" : "reads"} ${diskOf(request)}`);
 }
 
 /** Records progress on a disk request. `isAbandoned` is true if the request has completed. */
-export function diskMoved({ inFlight: asked, progressed: moved }: Disks, op: OpId, isOver: boolean): void {
-  const use = asked.get(op);
-  if (use !== undefined) moved.add(use);
-  if (isOver) asked.delete(op);
+export function recordDiskProgress(
+  { inFlight, progressed }: DiskActivity,
+  op: OpId,
+  isFinished: boolean,
+): void {
+  const channel = inFlight.get(op);
+  if (channel !== undefined) progressed.add(channel);
+  if (isFinished) inFlight.delete(op);
 }
 
-/** Updates how long each disk has been stalled. `ms` is the time since the last check. */
-export function lookAtDisks({ inFlight: asked, progressed: moved, stalledMs: stillMs }: Disks, ms: number): void {
-  const waited = new Set(asked.values());
-  for (const use of stillMs.keys()) if (!waited.has(use)) stillMs.delete(use);
-  for (const use of waited) {
-    const before = stillMs.get(use);
-    stillMs.set(use, before === undefined || moved.has(use) ? 0 : before + ms);
+/** Updates how long each disk has been stalled. `elapsedMs` is the time since the last check. */
+export function updateDiskStalls({ inFlight, progressed, stalledMs }: DiskActivity, elapsedMs: number): void {
+  const busy = new Set(inFlight.values());
+  for (const channel of stalledMs.keys()) if (!busy.has(channel)) stalledMs.delete(channel);
+  for (const channel of busy) {
+    const before = stalledMs.get(channel);
+    stalledMs.set(channel, before === undefined || progressed.has(channel) ? 0 : before + elapsedMs);
   }
-  moved.clear();
+  progressed.clear();
 }
 
 /**
- * Returns the disk that has made no progress for `longMs`, or null. Requests to other disks may be queued behind it, so
+ * Returns the disk that has made no progress for `thresholdMs`, or null. Requests to other disks may be queued behind it, so
  * only the disk with the oldest stalled request is blamed.
  */
-export function stillDisk({ inFlight: asked, stalledMs: stillMs }: Disks, longMs: number): DiskName | null {
-  for (const use of asked.values())
-    if ((stillMs.get(use) ?? 0) >= longMs) return use.slice(use.indexOf(" ") + 1) as DiskName;
+export function findStalledDisk({ inFlight, stalledMs }: DiskActivity, thresholdMs: number): DiskName | null {
+  for (const channel of inFlight.values())
+    if ((stalledMs.get(channel) ?? 0) >= thresholdMs)
+      return channel.slice(channel.indexOf(" ") + 1) as DiskName;
   return null;
 }

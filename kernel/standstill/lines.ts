@@ -7,77 +7,87 @@
  *
  * A peer whose datagrams do not arrive either is down, which `peers/silence.ts` reports.
  */
-import { askPlace } from "../gossip/second-address.ts";
-import { heardThere, type ListedAddress } from "../gossip/view.ts";
+import { sendChallenge } from "../gossip/second-address.ts";
+import { lastSeenAtAddress, type PeerListEntry } from "../gossip/view.ts";
 import type { Address, ConnId, MonoMs } from "../ids.ts";
-import { operation } from "../operations.ts";
-import { isOwnPlace } from "../peers/silence.ts";
+import { registerOperation } from "../operations.ts";
+import { isOwnPeerEntry } from "../peers/silence.ts";
 import type { NodeState } from "../node/state.ts";
-import { connectionTo, isOpen } from "../rpc/links.ts";
-import type { Fault, Line, Page, StandstillWaiting } from "./state.ts";
+import { connectionTo, isConnOpen } from "../rpc/links.ts";
+import type { ConnectivityFault, ConnectivityProbe, ProbeSize, ProbeOperation } from "./state.ts";
 
 /**
  * Maximum number of peers probed at once. A small sample is enough to diagnose a firewall in front of a thousand
  * servers.
  */
-const LINES_MAX = 16;
+const PROBED_PEERS_MAX = 16;
 /** Number of probes sent during `stillMs`, the time after which a fault is reported as a problem. */
-const TRIALS = 10;
+const PROBES_PER_PERIOD = 10;
 /** Minimum number of failed probes before we report a fault, however much time has passed. */
-const TRIALS_MIN = 3;
+const FAILED_PROBES_MIN = 3;
 /** A response larger than this needs more than one packet on any link. */
-const LONG_BYTES = 1_500;
+const PACKET_BYTES_MAX = 1_500;
 /**
- * The short and long pages to probe, which all releases with features serve. `PAGE_OF_OLD` is the shortest page of
+ * The short and long pages to probe, which all releases with features serve. `LEGACY_PROBE_PATH` is the shortest page of
  * 0.6.12.
  */
-const PAGES = { short: "/livez", long: "/metrics" } as const;
-const PAGE_OF_OLD = "/configs/";
+const PROBE_PATHS = { short: "/livez", long: "/metrics" } as const;
+const LEGACY_PROBE_PATH = "/configs/";
 
 /** Starts probing a peer after a TCP connection or request to it failed. */
-export function suspect(node: NodeState, address: Address): void {
-  const { probes: lines } = node.stalls;
-  const place = node.gossip.view.listed.get(address);
-  if (lines.has(address) || lines.size >= LINES_MAX || place === undefined || !isThere(node, place)) return;
-  const begin = { since: node.now.mono, probedAt: null, nextAt: node.now.mono, failures: 0, inFlight: 0 };
-  lines.set(address, { fault: null, ...begin, received: new Set() });
+export function startProbingPeer(node: NodeState, address: Address): void {
+  const { probes } = node.stalls;
+  const entry = node.gossip.view.listed.get(address);
+  if (
+    probes.has(address) ||
+    probes.size >= PROBED_PEERS_MAX ||
+    entry === undefined ||
+    !isLivePeer(node, entry)
+  )
+    return;
+  const initial = { since: node.now.mono, probedAt: null, nextAt: node.now.mono, failures: 0, inFlight: 0 };
+  probes.set(address, { fault: null, ...initial, received: new Set() });
 }
 
-function isThere(node: NodeState, place: ListedAddress): boolean {
-  const isAway = place.probes?.of === "udp" && place.probes.reported !== null;
-  return place.currentPeer !== null && !place.isDelisted && !isAway && !isOwnPlace(node, place);
+function isLivePeer(node: NodeState, entry: PeerListEntry): boolean {
+  const isDown = entry.probes?.of === "udp" && entry.probes.reported !== null;
+  return entry.currentPeer !== null && !entry.isDelisted && !isDown && !isOwnPeerEntry(node, entry);
 }
 
 /** Counts an RPC response as a successful probe. A large response proves that the link is healthy. */
-export function answerCame({ connections: links, stalls: { probes: lines } }: NodeState, conn: ConnId, bytes: number): void {
-  if (lines.size === 0) return;
-  const address = links.conns.get(conn)?.address;
-  const line = address === undefined ? undefined : lines.get(address);
-  if (address === undefined || line === undefined) return;
-  if (bytes > LONG_BYTES) lines.delete(address);
-  else line.received.add("short");
+export function recordPeerResponse(
+  { connections, stalls: { probes } }: NodeState,
+  conn: ConnId,
+  bytes: number,
+): void {
+  if (probes.size === 0) return;
+  const address = connections.conns.get(conn)?.address;
+  const probe = address === undefined ? undefined : probes.get(address);
+  if (address === undefined || probe === undefined) return;
+  if (bytes > PACKET_BYTES_MAX) probes.delete(address);
+  else probe.received.add("short");
 }
 
 /** Evaluates finished connectivity probes and starts those that are due. Called once per gossip round. */
-export function tryLines(node: NodeState): void {
-  const { probes: lines } = node.stalls;
-  for (const [address, line] of lines) {
-    const place = node.gossip.view.listed.get(address);
-    if (place === undefined || !isThere(node, place)) {
-      lines.delete(address);
+export function runConnectivityProbes(node: NodeState): void {
+  const { probes } = node.stalls;
+  for (const [address, probe] of probes) {
+    const entry = node.gossip.view.listed.get(address);
+    if (entry === undefined || !isLivePeer(node, entry)) {
+      probes.delete(address);
       continue;
     }
-    if (line.inFlight > 0 || node.now.mono < line.nextAt) continue;
-    if (line.probedAt !== null) judge(node, place, line, line.probedAt);
-    if (!lines.has(address)) continue;
-    line.probedAt = node.now.mono;
-    line.nextAt = (node.now.mono + node.config.limits.stillMs / TRIALS) as MonoMs;
-    line.received.clear();
+    if (probe.inFlight > 0 || node.now.mono < probe.nextAt) continue;
+    if (probe.probedAt !== null) evaluateProbe(node, entry, probe, probe.probedAt);
+    if (!probes.has(address)) continue;
+    probe.probedAt = node.now.mono;
+    probe.nextAt = (node.now.mono + node.config.limits.stillMs / PROBES_PER_PERIOD) as MonoMs;
+    probe.received.clear();
     connectionTo(node.connections, address, node.now.mono, node.effects);
-    const isOld = place.currentPeer?.features == null;
-    ask(node, address, line, "short", isOld ? PAGE_OF_OLD : PAGES.short);
-    if (isOld) line.received.add("long");
-    else ask(node, address, line, "long", PAGES.long);
+    const isLegacy = entry.currentPeer?.features == null;
+    sendProbe(node, address, probe, "short", isLegacy ? LEGACY_PROBE_PATH : PROBE_PATHS.short);
+    if (isLegacy) probe.received.add("long");
+    else sendProbe(node, address, probe, "long", PROBE_PATHS.long);
   }
 }
 
@@ -85,44 +95,65 @@ export function tryLines(node: NodeState): void {
  * Evaluates the last probe. It counts only if the peer has been seen since it began. Otherwise the peer is pinged, as a
  * large cluster gossips rarely.
  */
-function judge(node: NodeState, place: ListedAddress, line: Line, triedAt: MonoMs): void {
+function evaluateProbe(
+  node: NodeState,
+  entry: PeerListEntry,
+  probe: ConnectivityProbe,
+  triedAt: MonoMs,
+): void {
   const { view } = node.gossip;
-  if (forgetSound(node, place.address, line)) return;
-  if ((heardThere(view, place) ?? 0) <= triedAt)
-    return askPlace(view, place, node.now.mono, node.runtime.prng, node.effects);
-  line.failures += 1;
-  line.fault = line.received.has("long") ? "barred" : line.received.has("short") ? "narrow" : "closed";
+  if (clearIfHealthy(node, entry.address, probe)) return;
+  if ((lastSeenAtAddress(view, entry) ?? 0) <= triedAt)
+    return sendChallenge(view, entry, node.now.mono, node.runtime.prng, node.effects);
+  probe.failures += 1;
+  probe.fault = probe.received.has("long") ? "barred" : probe.received.has("short") ? "narrow" : "closed";
 }
 
 /** Stops probing a peer if both pages arrived and a connection to it is open. Returns true if it did. */
-function forgetSound({ connections: links, stalls: standstill }: NodeState, address: Address, { received: came }: Line): boolean {
-  const conn = links.dialled.get(address);
-  const isSound = came.has("short") && came.has("long") && conn !== undefined && isOpen(links, conn);
-  return isSound && standstill.probes.delete(address);
+function clearIfHealthy(
+  { connections, stalls }: NodeState,
+  address: Address,
+  { received }: ConnectivityProbe,
+): boolean {
+  const conn = connections.dialled.get(address);
+  const isHealthy =
+    received.has("short") && received.has("long") && conn !== undefined && isConnOpen(connections, conn);
+  return isHealthy && stalls.probes.delete(address);
 }
 
-function ask(node: NodeState, address: Address, line: Line, page: Page, path: string): void {
-  line.inFlight += 1;
-  const op = operation(node.runtime.operations, { kind: "trial", address, page });
+function sendProbe(
+  node: NodeState,
+  address: Address,
+  probe: ConnectivityProbe,
+  page: ProbeSize,
+  path: string,
+): void {
+  probe.inFlight += 1;
+  const op = registerOperation(node.runtime.operations, { kind: "trial", address, page });
   node.effects.push({ kind: "http_get", op, address, path });
 }
 
-export function trialAnswered(node: NodeState, { address, page }: StandstillWaiting, hasCome: boolean): void {
-  const line = node.stalls.probes.get(address);
-  if (line === undefined) return;
-  line.inFlight = Math.max(0, line.inFlight - 1);
-  if (hasCome) line.received.add(page);
-  forgetSound(node, address, line);
+export function handleProbeResult(
+  node: NodeState,
+  { address, page }: ProbeOperation,
+  succeeded: boolean,
+): void {
+  const probe = node.stalls.probes.get(address);
+  if (probe === undefined) return;
+  probe.inFlight = Math.max(0, probe.inFlight - 1);
+  if (succeeded) probe.received.add(page);
+  clearIfHealthy(node, address, probe);
 }
 
-/** Returns the connectivity fault that has affected a peer for at least `longMs`, or null if none is known. */
-export function faultOf(
-  { stalls: { probes: lines }, config }: NodeState,
+/** Returns the connectivity fault that has affected a peer for at least `thresholdMs`, or null if none is known. */
+export function connectivityFaultOf(
+  { stalls: { probes }, config }: NodeState,
   address: Address,
   now: MonoMs,
-  longMs: number = config.limits.stillMs,
-): Fault | null {
-  const line = lines.get(address);
-  const isLong = line !== undefined && now - line.since >= longMs && line.failures >= TRIALS_MIN;
-  return isLong ? line.fault : null;
+  thresholdMs: number = config.limits.stillMs,
+): ConnectivityFault | null {
+  const probe = probes.get(address);
+  const isConfirmed =
+    probe !== undefined && now - probe.since >= thresholdMs && probe.failures >= FAILED_PROBES_MIN;
+  return isConfirmed ? probe.fault : null;
 }

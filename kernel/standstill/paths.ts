@@ -4,41 +4,41 @@
  *
  *   download runs -> no new data for minutes -> stalled, with a cause -> an index or block arrives: running again
  */
-import { giversOf } from "../downloads/lost-sources.ts";
+import { remainingSourceOf } from "../downloads/lost-sources.ts";
 import { hasNoConnectedSource } from "../downloads/stalled.ts";
 import type { Download } from "../fetch/state.ts";
-import { countOf } from "../fetch/slots.ts";
+import { countSlots } from "../fetch/slots.ts";
 import type { Address, MonoMs, VPath } from "../ids.ts";
-import { type NodeState, trace } from "../node/state.ts";
-import { type DiskName, stillDisk } from "./disks.ts";
-import { faultOf } from "./lines.ts";
-import type { Fault, Lack } from "./state.ts";
+import { type NodeState, logEvent } from "../node/state.ts";
+import { type DiskName, findStalledDisk } from "./disks.ts";
+import { connectivityFaultOf } from "./lines.ts";
+import type { ConnectivityFault, DownloadStallTimers } from "./state.ts";
 
 /**
  * How long a path is tracked after its download ends. An aborted download is retried after two minutes if a peer still
  * offers it.
  */
-const AGAIN_MS = 180_000;
+const TRACKING_EXPIRY_MS = 180_000;
 
 /** Download phases in which data is expected from peers or a client. */
-const OF_OTHERS: readonly Download["phase"]["kind"][] = ["asking", "blocks", "waiting"];
+const REMOTE_PHASES: readonly Download["phase"]["kind"][] = ["asking", "blocks", "waiting"];
 
 /** The reason why a download is stalled. */
-export type Cause =
+export type StallCause =
   | { readonly kind: "disk"; readonly disk: DiskName | null }
   /** A peer has the image, but a network fault makes it unreachable. */
-  | { readonly kind: "line"; readonly fault: Fault; readonly address: Address }
+  | { readonly kind: "line"; readonly fault: ConnectivityFault; readonly address: Address }
   /** No server or client has the missing data. */
   | { readonly kind: "gone" }
   | { readonly kind: "unknown" };
 
-/** Updates each download's stall timers once per gossip round. `ms` is the time since the last check. */
-export function lookAtPaths(node: NodeState, ms: number): void {
-  const { paths, diskProgress: served } = node.stalls;
+/** Updates each download's stall timers once per gossip round. `elapsedMs` is the time since the last check. */
+export function updateDownloadStalls(node: NodeState, elapsedMs: number): void {
+  const { paths, diskProgress } = node.stalls;
   for (const download of node.downloads.running.values()) {
     const { path, arrivals, phase } = download;
     const before = paths.get(path);
-    const lack: Lack = before ?? {
+    const progress: DownloadStallTimers = before ?? {
       arrivals,
       networkStallMs: 0,
       diskStallMs: 0,
@@ -46,26 +46,31 @@ export function lookAtPaths(node: NodeState, ms: number): void {
       isStalled: false,
       ranAt: node.now.mono,
     };
-    if (before === undefined) paths.set(path, lack);
-    lack.diskStallMs = served.has(path) || !isAtDisk(download) ? 0 : lack.diskStallMs + ms;
-    const hasCome = lack.arrivals !== arrivals && arrivals > 0; // a restarted download counts from 0 again
-    if (hasCome || phase.kind === "held") lack.networkStallMs = 0;
-    else if (isAsking(node, download)) lack.networkStallMs += ms;
+    if (before === undefined) paths.set(path, progress);
+    progress.diskStallMs =
+      diskProgress.has(path) || !isAwaitingDisk(download) ? 0 : progress.diskStallMs + elapsedMs;
+    const hasNewData = progress.arrivals !== arrivals && arrivals > 0; // a restarted download counts from 0 again
+    if (hasNewData || phase.kind === "held") progress.networkStallMs = 0;
+    else if (isAwaitingRemote(node, download)) progress.networkStallMs += elapsedMs;
     const { image } = download.pending;
-    if (lack.networkStallMs > 0 && lack.seenAtPeers !== image && giversOf(node, download) === "servers")
-      lack.seenAtPeers = image;
-    lack.arrivals = arrivals;
-    lack.ranAt = node.now.mono;
-    const wasStalled = lack.isStalled;
-    lack.isStalled = isStalled(node, download);
-    if (lack.isStalled && !wasStalled) trace(node, "download_stalled", { path });
+    if (
+      progress.networkStallMs > 0 &&
+      progress.seenAtPeers !== image &&
+      remainingSourceOf(node, download) === "servers"
+    )
+      progress.seenAtPeers = image;
+    progress.arrivals = arrivals;
+    progress.ranAt = node.now.mono;
+    const wasStalled = progress.isStalled;
+    progress.isStalled = isStalled(node, download);
+    if (progress.isStalled && !wasStalled) logEvent(node, "download_stalled", { path });
   }
-  served.clear();
-  for (const [path, lack] of paths) {
+  diskProgress.clear();
+  for (const [path, progress] of paths) {
     if (node.downloads.running.has(path)) continue;
     // A stall time of zero means that all data arrived and the `check` hook rejected the version, which is not a stall.
-    if (lack.networkStallMs > 0) lack.networkStallMs += ms;
-    if (node.now.mono - lack.ranAt >= AGAIN_MS) paths.delete(path);
+    if (progress.networkStallMs > 0) progress.networkStallMs += elapsedMs;
+    if (node.now.mono - progress.ranAt >= TRACKING_EXPIRY_MS) paths.delete(path);
   }
 }
 
@@ -73,48 +78,53 @@ export function lookAtPaths(node: NodeState, ms: number): void {
  * Returns true if the download is waiting for remote data, and not for the bandwidth limit or a search of the local
  * disk.
  */
-function isAsking({ downloads: { pacing } }: NodeState, download: Download): boolean {
+function isAwaitingRemote({ downloads: { pacing } }: NodeState, download: Download): boolean {
   const { phase, slots } = download;
   if (phase.kind === "asking") return true;
   if (phase.kind !== "blocks" || isSearching(download)) return false;
   return pacing.throttledSince === null || (slots !== null && slots.inFlightBytes > 0);
 }
 
-function isAtDisk(download: Download): boolean {
+function isAwaitingDisk(download: Download): boolean {
   const { phase, slots } = download;
   if (phase.kind === "blocks")
-    return isSearching(download) || (slots !== null && countOf(slots, "writing") > 0);
-  return !OF_OTHERS.includes(phase.kind) && phase.kind !== "held" && phase.kind !== "resting";
+    return isSearching(download) || (slots !== null && countSlots(slots, "writing") > 0);
+  return !REMOTE_PHASES.includes(phase.kind) && phase.kind !== "held" && phase.kind !== "resting";
 }
 
 /** Returns true if the download is searching or copying blocks on the local disk, to avoid requesting them. */
-function isSearching({ deltaTransfer: moved, duplicates: repeats }: Download): boolean {
-  return moved.searching !== null || repeats.running.size > 0;
+function isSearching({ deltaTransfer, duplicates }: Download): boolean {
+  return deltaTransfer.searching !== null || duplicates.running.size > 0;
 }
 
 /**
  * Returns why a download is stalled. Null if it is progressing, or waiting for its client, a canary step or a `check`
  * hook.
  */
-export function causeFor(node: NodeState, download: Download, now: MonoMs): Cause | null {
+export function stallCauseOf(node: NodeState, download: Download, now: MonoMs): StallCause | null {
   const { limits } = node.config;
-  const lack = node.stalls.paths.get(download.path);
-  if (lack === undefined || download.phase.kind === "held") return null;
+  const progress = node.stalls.paths.get(download.path);
+  if (progress === undefined || download.phase.kind === "held") return null;
   // Use half the threshold to identify the disk, because its stall timer started slightly later than the download's.
-  if (lack.diskStallMs >= limits.stillMs)
-    return { kind: "disk", disk: stillDisk(node.stalls.disks, limits.stillMs / 2) };
-  if (lack.networkStallMs < limits.stillMs || !OF_OTHERS.includes(download.phase.kind)) return null;
-  const givers = lack.seenAtPeers === download.pending.image ? "servers" : giversOf(node, download);
-  if (givers === "client") return null;
-  if (givers === null) return { kind: "gone" };
-  return lineOf(node, download, now) ?? { kind: "unknown" };
+  if (progress.diskStallMs >= limits.stillMs)
+    return { kind: "disk", disk: findStalledDisk(node.stalls.disks, limits.stillMs / 2) };
+  if (progress.networkStallMs < limits.stillMs || !REMOTE_PHASES.includes(download.phase.kind)) return null;
+  const holder =
+    progress.seenAtPeers === download.pending.image ? "servers" : remainingSourceOf(node, download);
+  if (holder === "client") return null;
+  if (holder === null) return { kind: "gone" };
+  return networkCauseOf(node, download, now) ?? { kind: "unknown" };
 }
 
 /** Returns the network fault of a peer that has all or part of the image, if there is one. */
-function lineOf(node: NodeState, { path, pending: { image } }: Download, now: MonoMs): Cause | null {
+function networkCauseOf(
+  node: NodeState,
+  { path, pending: { image } }: Download,
+  now: MonoMs,
+): StallCause | null {
   for (const { address, complete, inProgress } of node.gossip.view.activePeers) {
     // Use half the threshold, because probing started after the download stalled.
-    const fault = faultOf(node, address, now, node.config.limits.stillMs / 2);
+    const fault = connectivityFaultOf(node, address, now, node.config.limits.stillMs / 2);
     if (fault === null) continue;
     if (complete.get(path) === image || inProgress.get(path)?.image === image)
       return { kind: "line", fault, address };
@@ -127,10 +137,12 @@ function lineOf(node: NodeState, { path, pending: { image } }: Download, now: Mo
  * gossip, the metric and the log event all report this same condition.
  */
 export function isStalled(node: NodeState, download: Download): boolean {
-  return hasNoConnectedSource(node, download) || causeFor(node, download, node.runtime.clock.mono) !== null;
+  return (
+    hasNoConnectedSource(node, download) || stallCauseOf(node, download, node.runtime.clock.mono) !== null
+  );
 }
 
 /** Stops tracking stalls at a path, because its image was committed or is no longer wanted. */
-export function forgetLack({ stalls: { paths } }: NodeState, path: VPath): void {
+export function clearDownloadStall({ stalls: { paths } }: NodeState, path: VPath): void {
   paths.delete(path);
 }

@@ -2,24 +2,24 @@
  * State of stall detection: disk activity, probes of peers that are unreachable over TCP, and the progress of
  * downloads.
  */
-import type { About } from "../about.ts";
+import type { ProblemSubject } from "../about.ts";
 import type { Address, ImageId, MonoMs, Now, VPath } from "../ids.ts";
-import { createDisks, type Disks } from "./disks.ts";
+import { createDiskActivity, type DiskActivity } from "./disks.ts";
 
-export type StandstillState = {
-  readonly disks: Disks;
+export type StallsState = {
+  readonly disks: DiskActivity;
   /** Connectivity probes of peers that gossip over UDP but did not respond over TCP. */
-  readonly probes: Map<Address, Line>;
+  readonly probes: Map<Address, ConnectivityProbe>;
   /** Download progress of each path that is waiting for data. */
-  readonly paths: Map<VPath, Lack>;
+  readonly paths: Map<VPath, DownloadStallTimers>;
   /** Paths for which a disk request has made progress since the last stall check. */
   readonly diskProgress: Set<VPath>;
   /** The problems that this module has reported, with their messages. */
-  readonly reported: Map<About, string>;
+  readonly reported: Map<ProblemSubject, string>;
   checkedAt: MonoMs;
 };
 
-export type Fault =
+export type ConnectivityFault =
   /** TCP connections to the peer fail entirely. */
   | "closed"
   /** Only the peer's small packets arrive, which suggests an MTU problem. */
@@ -27,9 +27,9 @@ export type Fault =
   /** HTTP requests to the peer succeed, but WebSocket connections do not open. */
   | "barred";
 
-export type Line = {
+export type ConnectivityProbe = {
   /** The fault that the last probe found. Null until the first probe has finished. */
-  fault: Fault | null;
+  fault: ConnectivityFault | null;
   /** When probing started. No probe has succeeded since then, and `failures` probes have failed. */
   readonly since: MonoMs;
   failures: number;
@@ -38,14 +38,14 @@ export type Line = {
   nextAt: MonoMs;
   /** Number of the current probe's HTTP requests that are in flight. `received` holds the pages that have arrived. */
   inFlight: number;
-  readonly received: Set<Page>;
+  readonly received: Set<ProbeSize>;
 };
 
 /** The two sizes of HTTP probe: a short page fits into one packet, and a long page does not. */
-export type Page = "short" | "long";
-export type StandstillWaiting = { readonly kind: "trial"; readonly address: Address; readonly page: Page };
+export type ProbeSize = "short" | "long";
+export type ProbeOperation = { readonly kind: "trial"; readonly address: Address; readonly page: ProbeSize };
 
-export type Lack = {
+export type DownloadStallTimers = {
   /** The download's count of received indexes and blocks at the last stall check. */
   arrivals: number;
   /** How long the download has been waiting for remote data without receiving any. */
@@ -63,9 +63,9 @@ export type Lack = {
   ranAt: MonoMs;
 };
 
-export function createStandstill({ mono }: Now): StandstillState {
+export function createStallsState({ mono }: Now): StallsState {
   return {
-    disks: createDisks(),
+    disks: createDiskActivity(),
     probes: new Map(),
     paths: new Map(),
     diskProgress: new Set(),

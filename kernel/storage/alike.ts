@@ -10,15 +10,15 @@ import { textOfByteString } from "../text.ts";
 import type { FileName } from "./call.ts";
 
 /** Returns the groups of two or more names that may collide, in the order of the input. */
-export function alikeOf(names: readonly FileName[]): readonly (readonly FileName[])[] {
-  const cases = names.map(caseOf);
-  const vague = new Set(cases.filter((text) => FORMS.test(text)).map(shapeOf));
+export function groupCollidingNames(names: readonly FileName[]): readonly (readonly FileName[])[] {
+  const folded = names.map(foldCase);
+  const ambiguousSkeletons = new Set(folded.filter((text) => NORMALISABLE.test(text)).map(skeletonOf));
   const first = new Map<string, FileName>();
   const groups = new Map<string, FileName[]>();
   for (const [at, name] of names.entries()) {
-    const text = cases[at] ?? name;
-    const shape = vague.size === 0 ? text : shapeOf(text);
-    const key = vague.has(shape) ? shape : text;
+    const text = folded[at] ?? name;
+    const skeleton = ambiguousSkeletons.size === 0 ? text : skeletonOf(text);
+    const key = ambiguousSkeletons.has(skeleton) ? skeleton : text;
     const before = first.get(key);
     if (before === undefined) {
       first.set(key, name);
@@ -35,7 +35,7 @@ export function alikeOf(names: readonly FileName[]): readonly (readonly FileName
  * Folds the case of a name. It converts in both directions, because case mappings are not one-to-one: one letter can
  * map to two, and two to one.
  */
-function caseOf(name: FileName): string {
+function foldCase(name: FileName): string {
   if (!NOT_ASCII.test(name)) return name.toLowerCase();
   return (textOfByteString(name) ?? name).toLowerCase().toUpperCase().toLowerCase();
 }
@@ -45,25 +45,27 @@ function caseOf(name: FileName): string {
  * digits to one character. The only equivalences that it misses are compatibility forms of ASCII punctuation, such as
  * U+2026 for three dots.
  */
-function shapeOf(text: string): string {
-  const plain = text.replace(UNSEEN, "").replace(SIGNS, (sign) => SIGN_OF[sign] ?? sign);
+function skeletonOf(text: string): string {
+  const plain = text
+    .replace(INVISIBLE, "")
+    .replace(PUNCTUATION_VARIANTS, (sign) => ASCII_EQUIVALENTS[sign] ?? sign);
   return plain.replace(LETTERS, "x");
 }
 
 const NOT_ASCII = /[\x80-\xff]/;
-const UNSEEN = /[\p{M}\p{Default_Ignorable_Code_Point}]/gu;
+const INVISIBLE = /[\p{M}\p{Default_Ignorable_Code_Point}]/gu;
 const LETTERS = /[0-9a-z\x80-\u{10ffff}]+/gu;
 /** All characters whose canonical decomposition is ASCII punctuation, ignoring combining marks. */
-const SIGN_OF: Readonly<Record<string, string>> = {
+const ASCII_EQUIVALENTS: Readonly<Record<string, string>> = {
   "\u037e": ";",
   "\u1fef": "`",
   "\u2260": "=",
   "\u226e": "<",
   "\u226f": ">",
 };
-const SIGNS = /[\u037e\u1fef\u2260\u226e\u226f]/g;
+const PUNCTUATION_VARIANTS = /[\u037e\u1fef\u2260\u226e\u226f]/g;
 /** Matches characters that Unicode normalisation can change or drop, other than ordinary precomposed letters. */
-const FORMS = new RegExp(
+const NORMALISABLE = new RegExp(
   `[${[
     "\\p{M}\\p{Default_Ignorable_Code_Point}",
     "\\u1100-\\u11ff", // Hangul jamo

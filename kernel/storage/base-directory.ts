@@ -6,34 +6,44 @@
  * including the open of a tree itself.
  */
 import { nameOf } from "../ids.ts";
-import type { Handle, StorageProgram } from "./call.ts";
+import type { Handle, StorageRoutine } from "./call.ts";
 import { imagesRoot, unless, usingMadePath, usingPath } from "./calls.ts";
-import { imageFolders, imageName, stageName } from "./names.ts";
-import type { Place } from "./request.ts";
+import { basePathOf, imageName, stageName } from "./names.ts";
+import type { ImageLocation } from "./request.ts";
 
-type Use<T> = (dir: Handle) => StorageProgram<T>;
+type DirectoryRoutine<T> = (dir: Handle) => StorageRoutine<T>;
 
 /** Opens the base directory of an image, runs `use` on it, and closes it. */
-export function* usingBase<T>({ root, path }: Place, use: Use<T>): StorageProgram<T> {
-  return yield* usingPath(yield* imagesRoot(root), imageFolders(path), use, "cross");
+export function* usingBase<T>({ root, path }: ImageLocation, use: DirectoryRoutine<T>): StorageRoutine<T> {
+  return yield* usingPath(yield* imagesRoot(root), basePathOf(path), use, "cross");
 }
 
 /**
  * Like `usingBase`, but returns null if the base directory, or a name that `use` needs, is missing. A missing
  * configured directory still fails: its file system may not be mounted, so nothing is known about the trees in it.
  */
-export function* usingBaseIfPresent<T>({ root, path }: Place, use: Use<T>): StorageProgram<T | null> {
+export function* usingBaseIfPresent<T>(
+  { root, path }: ImageLocation,
+  use: DirectoryRoutine<T>,
+): StorageRoutine<T | null> {
   const top = yield* imagesRoot(root);
-  return yield* unless("missing", usingPath(top, imageFolders(path), use, "cross"));
+  return yield* unless("missing", usingPath(top, basePathOf(path), use, "cross"));
 }
 
 /** Like `usingBase`, but first creates any missing directories durably. */
-export function* usingMadeBase<T>({ root, path }: Place, use: Use<T>): StorageProgram<T> {
-  return yield* usingMadePath(yield* imagesRoot(root), imageFolders(path), use, "cross");
+export function* usingCreatedBase<T>(
+  { root, path }: ImageLocation,
+  use: DirectoryRoutine<T>,
+): StorageRoutine<T> {
+  return yield* usingMadePath(yield* imagesRoot(root), basePathOf(path), use, "cross");
 }
 
 /** Runs `use` on the directory tree of a stage, or on the committed tree if `stage` is null. */
-export function usingTree<T>(place: Place, stage: string | null, use: Use<T>): StorageProgram<T> {
+export function usingTree<T>(
+  place: ImageLocation,
+  stage: string | null,
+  use: DirectoryRoutine<T>,
+): StorageRoutine<T> {
   const name = nameOf(place.path);
   const tree = stage === null ? imageName(name) : stageName(name, stage);
   return usingBase(place, (base) => usingPath(base, [tree], use));

@@ -6,7 +6,7 @@ import type { IndexBody } from "../index/builder.ts";
 import { kindOf, pathOf } from "../index/view.ts";
 import { KIND_DIRECTORY } from "../index/packed.ts";
 import { utf8Encode } from "../text.ts";
-import type { RootName, StorageProgram } from "./call.ts";
+import type { RootName, StorageRoutine } from "./call.ts";
 import { loadIndex } from "./index-file.ts";
 import { StorageRefusal } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
@@ -15,15 +15,16 @@ import type { DiskRequest } from "./request.ts";
  * Returns one line per added, changed or removed file, omitting directories. If the previous index is gone, every file
  * is reported as added.
  */
-export function* listChanges(db: RootName, request: DiskRequest<"list_changes">): StorageProgram<Uint8Array> {
+export function* listChanges(db: RootName, request: DiskRequest<"list_changes">): StorageRoutine<Uint8Array> {
   const { image, before } = request;
   const index = yield* loadIndex(db, image);
   const old = before === null ? null : yield* indexOrNull(db, before);
-  const lines = old === null ? pathsOf(index).map((path) => `added ${path}\n`) : changesBetween(old, index);
+  const lines =
+    old === null ? filePathsOf(index).map((path) => `added ${path}\n`) : changesBetween(old, index);
   return utf8Encode(lines.join(""));
 }
 
-function* indexOrNull(db: RootName, image: ImageId): StorageProgram<IndexBody | null> {
+function* indexOrNull(db: RootName, image: ImageId): StorageRoutine<IndexBody | null> {
   try {
     return yield* loadIndex(db, image);
   } catch (failure) {
@@ -32,7 +33,7 @@ function* indexOrNull(db: RootName, image: ImageId): StorageProgram<IndexBody | 
   }
 }
 
-function pathsOf(index: IndexBody): readonly string[] {
+function filePathsOf(index: IndexBody): readonly string[] {
   const out: string[] = [];
   for (let at = 0; at < index.entryCount; at++)
     if (kindOf(index, at) !== KIND_DIRECTORY) out.push(escapeBytes(pathOf(index, at)));
@@ -40,18 +41,19 @@ function pathsOf(index: IndexBody): readonly string[] {
 }
 
 function changesBetween(old: IndexBody, index: IndexBody): readonly string[] {
-  const [before, after] = [new Set(foldersOf(old)), new Set(foldersOf(index))];
-  const words = new Map<string, string>();
+  const [before, after] = [new Set(directoryPathsOf(old)), new Set(directoryPathsOf(index))];
+  const changeByPath = new Map<string, string>();
   for (const { kind, path } of differencesBetween(old, index)) {
     // A file may replace a directory, or be replaced by one.
     const wasFile = kind !== "extra" && !before.has(path);
     const isFile = kind !== "missing" && !after.has(path);
-    if (wasFile || isFile) words.set(escapeBytes(path), !isFile ? "removed" : wasFile ? "changed" : "added");
+    if (wasFile || isFile)
+      changeByPath.set(escapeBytes(path), !isFile ? "removed" : wasFile ? "changed" : "added");
   }
-  return Array.from(words, ([path, word]) => `${word} ${path}\n`);
+  return Array.from(changeByPath, ([path, change]) => `${change} ${path}\n`);
 }
 
-function* foldersOf(index: IndexBody): Iterable<string> {
+function* directoryPathsOf(index: IndexBody): Iterable<string> {
   for (let at = 0; at < index.entryCount; at++)
     if (kindOf(index, at) === KIND_DIRECTORY) yield pathOf(index, at);
 }

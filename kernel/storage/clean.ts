@@ -3,7 +3,7 @@
  * way. Startup must remove it before changing anything else.
  */
 import { replaceFile } from "./own-file.ts";
-import { type FileName, FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
+import { type FileName, FsFailure, type Handle, type RootName, type StorageRoutine } from "./call.ts";
 import { root, sync, unlink } from "./calls.ts";
 
 const FILE = "clean" as FileName;
@@ -13,7 +13,7 @@ const TAG = "end";
  * Durably removes the clean-shutdown marker, and returns true if it existed. Until it is written again, this process
  * counts as having crashed.
  */
-export function* takeClean(db: Handle): StorageProgram<boolean> {
+export function* takeCleanShutdownMarker(db: Handle): StorageRoutine<boolean> {
   try {
     yield* unlink(db, FILE);
   } catch (failure) {
@@ -24,6 +24,6 @@ export function* takeClean(db: Handle): StorageProgram<boolean> {
   return true;
 }
 
-export function* markClean(db: RootName): StorageProgram<void> {
+export function* writeCleanShutdownMarker(db: RootName): StorageRoutine<void> {
   yield* replaceFile(yield* root(db), FILE, new Uint8Array(0), TAG);
 }

@@ -11,22 +11,22 @@
  */
 import type { PackedIndex } from "../index/packed.ts";
 import { pathOf } from "../index/view.ts";
-import type { FileName, FileStat, Handle, StorageProgram } from "./call.ts";
+import type { FileName, FileStat, Handle, StorageRoutine } from "./call.ts";
 import { orElse, statName, usingPath } from "./calls.ts";
 import { partsOfPath, stageName } from "./names.ts";
-import type { Comeback } from "./request.ts";
+import type { RestoreSource } from "./request.ts";
 
 /**
  * The hidden trees of one path in the directory `base`: the retained tree being restored, and every tree that readers
  * cannot see.
  */
-export type Hidden = {
+export type HiddenTrees = {
   readonly base: Handle;
   readonly retained: FileName;
   readonly trees: readonly FileName[];
 };
 
-export function hiddenOf(base: Handle, name: string, { kept, hidden }: Comeback): Hidden {
+export function hiddenTreesOf(base: Handle, name: string, { kept, hidden }: RestoreSource): HiddenTrees {
   return { base, retained: stageName(name, kept), trees: hidden.map((stage) => stageName(name, stage)) };
 }
 
@@ -34,18 +34,20 @@ export function hiddenOf(base: Handle, name: string, { kept, hidden }: Comeback)
  * Returns true if all other hard links of a staged file are in hidden trees, so that changing its time affects no
  * reader.
  */
-export function* isHiddenFile(
-  { base, trees }: Hidden,
+export function* isLinkedOnlyFromHiddenTrees(
+  { base, trees }: HiddenTrees,
   index: PackedIndex,
   entry: number,
   { identity, links }: FileStat,
-): StorageProgram<boolean> {
-  const folders = partsOfPath(pathOf(index, entry)).slice(0, -1);
+): StorageRoutine<boolean> {
+  const directories = partsOfPath(pathOf(index, entry)).slice(0, -1);
   const [name] = partsOfPath(pathOf(index, entry)).slice(-1);
-  let known = 1;
+  let linksFound = 1;
   for (const tree of name === undefined ? [] : trees) {
-    const twin = usingPath(base, [tree, ...folders], (folder) => statName(folder, name as FileName));
-    if ((yield* orElse(null, twin))?.identity === identity) known += 1;
+    const statInTree = usingPath(base, [tree, ...directories], (directory) =>
+      statName(directory, name as FileName),
+    );
+    if ((yield* orElse(null, statInTree))?.identity === identity) linksFound += 1;
   }
-  return known === links;
+  return linksFound === links;
 }

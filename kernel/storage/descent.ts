@@ -11,33 +11,43 @@
  */
 import type { ImageId } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
-import { gapsOf } from "../index/runs.ts";
+import { uncoveredRanges } from "../index/runs.ts";
 import { entryOfDirectory, findDirectory, pathOf } from "../index/view.ts";
-import type { FileStat, Handle, StorageProgram } from "./call.ts";
+import type { FileStat, Handle, StorageRoutine } from "./call.ts";
 import { apart, openDirectory, stat, statName, using } from "./calls.ts";
-import { type Folder, foldersIn, hasFolders, isSettled, topOf } from "./layout.ts";
+import {
+  type IndexDirectory,
+  subdirectoriesIn,
+  hasSubdirectories,
+  isRecycled,
+  rootDirectoryOf,
+} from "./layout.ts";
 import { runsBetween } from "./parsed-indexes.ts";
 
 /**
  * Directory fingerprints in ascending order. A typed array is used because an image may have one directory per file,
  * and a Set would box each number.
  */
-export type Stamps = Float64Array;
+export type DirectoryFingerprints = Float64Array;
 
 /** The age of each entry of a complete tree, and the fingerprints of its directories. */
-export type Descent = { readonly ages: Uint8Array; readonly stamps: Stamps };
+export type FileGenerations = { readonly ages: Uint8Array; readonly stamps: DirectoryFingerprints };
 
 /**
  * A replaced tree kept under a stage's name for recycling. `behind` is the number of versions by which it is older than
  * the current one.
  */
-export type Spare = { readonly stage: string; readonly behind: number; readonly stamps: Stamps };
+export type SpareTree = {
+  readonly stage: string;
+  readonly behind: number;
+  readonly stamps: DirectoryFingerprints;
+};
 
 /** The current version of a path, with the ages of its entries. */
-export type Present = { readonly image: ImageId; readonly ages: Uint8Array };
+export type CurrentVersionAges = { readonly image: ImageId; readonly ages: Uint8Array };
 
 /** The trees from which a new stage can be built: the current version, and a spare tree if there is one. */
-export type Heritage = { readonly present: Present; readonly spare: Spare | null };
+export type RecyclingInput = { readonly present: CurrentVersionAges; readonly spare: SpareTree | null };
 
 /**
  * Data that the preparation of a stage passes to its commit.
@@ -46,9 +56,9 @@ export type Heritage = { readonly present: Present; readonly spare: Spare | null
  *   commit has already verified and synced these entries.
  * - `stamps`: the fingerprints of the moved directories.
  */
-export type Inherited = Descent & { readonly settled: Uint8Array };
+export type InheritedEntries = FileGenerations & { readonly settled: Uint8Array };
 
-export const NOTHING_INHERITED: Inherited = {
+export const NOTHING_INHERITED: InheritedEntries = {
   ages: new Uint8Array(0),
   settled: new Uint8Array(0),
   stamps: new Float64Array(0),
@@ -60,21 +70,21 @@ export const AGE_MAX = 255;
  * Computes the ages for a new version. An entry that equals its counterpart in the current version is one generation
  * older; all others are 0.
  */
-export function agesAfter(present: PackedIndex, presentAges: Uint8Array, index: PackedIndex): Uint8Array {
+export function agesAfter(current: PackedIndex, currentAges: Uint8Array, index: PackedIndex): Uint8Array {
   const ages = new Uint8Array(index.entryCount);
-  const runs = runsBetween(present, index);
+  const runs = runsBetween(current, index);
   for (const { before, after, count } of runs)
     for (let nth = 0; nth < count; nth++)
-      ages[after + nth] = Math.min(AGE_MAX, (presentAges[before + nth] ?? 0) + 1);
+      ages[after + nth] = Math.min(AGE_MAX, (currentAges[before + nth] ?? 0) + 1);
   // Reset the age of each directory that has gained or lost an entry.
   for (const [tree, side] of [
     [index, "after"],
-    [present, "before"],
+    [current, "before"],
   ] as const) {
     let last = -1;
-    for (const { first, end } of gapsOf(runs, side, tree.entryCount))
+    for (const { first, end } of uncoveredRanges(runs, side, tree.entryCount))
       for (let entry = first; entry < end; entry++) {
-        if (tree.directoryOf[entry] !== last) renewFolder(index, ages, folderAround(tree, entry));
+        if (tree.directoryOf[entry] !== last) resetDirectoryAge(index, ages, parentPathOf(tree, entry));
         last = tree.directoryOf[entry] ?? 0;
       }
   }
@@ -82,7 +92,7 @@ export function agesAfter(present: PackedIndex, presentAges: Uint8Array, index: 
 }
 
 /** Returns the path of an entry's parent directory, without a trailing slash. */
-function folderAround(index: PackedIndex, entry: number): string {
+function parentPathOf(index: PackedIndex, entry: number): string {
   const path = pathOf(index, entry);
   return path.slice(0, path.lastIndexOf("/"));
 }
@@ -91,86 +101,89 @@ function folderAround(index: PackedIndex, entry: number): string {
  * Resets the age of a directory and its ancestors to 0. It stops at a directory that is already 0 or was deleted, whose
  * ancestors are reset by another call.
  */
-function renewFolder(index: PackedIndex, ages: Uint8Array, path: string): void {
+function resetDirectoryAge(index: PackedIndex, ages: Uint8Array, path: string): void {
   const directory = findDirectory(index, path);
   const entry = entryOfDirectory(index, directory);
   if (directory < 0 || ages[entry] === 0) return;
   ages[entry] = 0;
-  renewFolder(index, ages, folderAround(index, entry));
+  resetDirectoryAge(index, ages, parentPathOf(index, entry));
 }
 
 /**
  * Returns the final ages and directory fingerprints of a stage that will not be modified any more.
  * @param renewed  entries whose files are not hard links to those of the current version
  */
-export function* descentOf(
+export function* computeGenerations(
   dir: Handle,
   index: PackedIndex,
-  inherited: Inherited,
+  inherited: InheritedEntries,
   renewed: Iterable<number>,
-): StorageProgram<Descent> {
-  const top = topOf(index);
+): StorageRoutine<FileGenerations> {
+  const top = rootDirectoryOf(index);
   const ages = new Uint8Array(index.entryCount);
   ages.set(inherited.ages);
   for (const entry of renewed) {
-    if (ages[entry] !== 0) renewFolder(index, ages, folderAround(index, entry));
+    if (ages[entry] !== 0) resetDirectoryAge(index, ages, parentPathOf(index, entry));
     ages[entry] = 0;
   }
-  const stamps = [stampOf(top, yield* stat(dir))];
-  yield* stampBelow(dir, top, inherited.settled, stamps);
-  return { ages, stamps: withStamps(inherited.stamps, stamps) };
+  const stamps = [directoryFingerprintOf(top, yield* stat(dir))];
+  yield* collectFingerprints(dir, top, inherited.settled, stamps);
+  return { ages, stamps: mergeFingerprints(inherited.stamps, stamps) };
 }
 
 /** Appends the fingerprints of all directories below this one, except those moved from a spare tree. */
-export function* stampBelow(
+export function* collectFingerprints(
   dir: Handle,
-  folder: Folder,
+  directory: IndexDirectory,
   settled: Uint8Array | null,
   stamps: number[],
-): StorageProgram<void> {
-  for (const inner of foldersIn(folder)) {
-    if (isSettled(settled, inner.first - 1)) continue;
-    stamps.push(stampOf(inner, yield* statName(dir, inner.name)));
-    if (hasFolders(inner))
+): StorageRoutine<void> {
+  for (const inner of subdirectoriesIn(directory)) {
+    if (isRecycled(settled, inner.first - 1)) continue;
+    stamps.push(directoryFingerprintOf(inner, yield* statName(dir, inner.name)));
+    if (hasSubdirectories(inner))
       yield* using(openDirectory(dir, inner.name), (below) =>
-        apart(stampBelow(below, inner, settled, stamps)),
+        apart(collectFingerprints(below, inner, settled, stamps)),
       );
   }
 }
 
-export function withStamps(stamps: Stamps, more: readonly number[]): Stamps {
+export function mergeFingerprints(
+  stamps: DirectoryFingerprints,
+  more: readonly number[],
+): DirectoryFingerprints {
   const all = new Float64Array(stamps.length + more.length);
   all.set(stamps);
   all.set(more, stamps.length);
   all.sort((a, b) => a - b);
-  return all.slice(all.lastIndexOf(NO_STAMP) + 1);
+  return all.slice(all.lastIndexOf(NO_FINGERPRINT) + 1);
 }
 
-export function isAmong(stamps: Stamps, stamp: number): boolean {
+export function containsFingerprint(stamps: DirectoryFingerprints, fingerprint: number): boolean {
   let [low, high] = [0, stamps.length];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if ((stamps[middle] ?? 0) < stamp) low = middle + 1;
+    if ((stamps[middle] ?? 0) < fingerprint) low = middle + 1;
     else high = middle;
   }
-  return stamps[low] === stamp;
+  return stamps[low] === fingerprint;
 }
 
 /** Placeholder for a directory without a usable fingerprint. It is never stored, so it matches nothing. */
-const NO_STAMP = -1;
+const NO_FINGERPRINT = -1;
 
 /**
  * Returns a 52-bit fingerprint of a directory. File systems with whole-second timestamps get none, because a change in
  * the same second as the commit would go unnoticed.
  */
-export function stampOf({ prefix }: Folder, found: FileStat): number {
-  if (found.kind !== "directory" || !found.own || found.changedMs % 1_000 === 0) return NO_STAMP;
-  TIME[0] = found.modifiedMs;
+export function directoryFingerprintOf({ prefix }: IndexDirectory, status: FileStat): number {
+  if (status.kind !== "directory" || !status.own || status.changedMs % 1_000 === 0) return NO_FINGERPRINT;
+  TIME[0] = status.modifiedMs;
   const sum = { low: prefix.length, high: 1 };
   for (let at = 0; at < prefix.length; at++) mix(sum, prefix.charCodeAt(at));
-  for (let at = 0; at < found.identity.length; at++) mix(sum, found.identity.charCodeAt(at));
+  for (let at = 0; at < status.identity.length; at++) mix(sum, status.identity.charCodeAt(at));
   for (let at = 0; at < TIME_PARTS.length; at++) mix(sum, TIME_PARTS[at] ?? 0);
-  mix(sum, found.mode);
+  mix(sum, status.mode);
   return (sum.high >>> 12) * 2 ** 32 + (sum.low >>> 0);
 }
 

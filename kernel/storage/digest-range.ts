@@ -1,13 +1,13 @@
 /** Hashes the blocks of an open file with the algorithm that an index specifies. */
 import type { HashName } from "../index/packed.ts";
 import { equalBytes } from "../text.ts";
-import type { Handle, StorageProgram } from "./call.ts";
+import type { Handle, StorageRoutine } from "./call.ts";
 import { checkpoint, digest, digestBlocks, read } from "./calls.ts";
 
 /**
  * Number of blocks hashed between checkpoints, at which other routines may run. That is 8 MiB, or a few milliseconds.
  */
-const BLOCKS_AT_ONCE = 256;
+const BLOCKS_PER_CHECKPOINT = 256;
 
 /** Hashes the first `length` bytes of a file, returning 32 bytes per block. Fails with `io` if the file is shorter. */
 export function digestFile(
@@ -15,7 +15,7 @@ export function digestFile(
   length: number,
   blockBytes: number,
   hashName: HashName,
-): StorageProgram<Uint8Array<ArrayBuffer>> {
+): StorageRoutine<Uint8Array<ArrayBuffer>> {
   return digestRange(handle, 0, length, blockBytes, hashName);
 }
 
@@ -26,12 +26,12 @@ export function* digestRange(
   length: number,
   blockBytes: number,
   hashName: HashName,
-): StorageProgram<Uint8Array<ArrayBuffer>> {
+): StorageRoutine<Uint8Array<ArrayBuffer>> {
   const hashes = new Uint8Array(Math.ceil(length / blockBytes) * 32);
-  const atOnce = BLOCKS_AT_ONCE * blockBytes;
-  for (let at = 0; at < length; at += atOnce) {
+  const chunkBytes = BLOCKS_PER_CHECKPOINT * blockBytes;
+  for (let at = 0; at < length; at += chunkBytes) {
     if (at > 0) yield* checkpoint();
-    const piece = Math.min(atOnce, length - at);
+    const piece = Math.min(chunkBytes, length - at);
     hashes.set(yield* digestPiece(handle, offset + at, piece, blockBytes, hashName), (at / blockBytes) * 32);
   }
   return hashes;
@@ -43,7 +43,7 @@ function* digestPiece(
   length: number,
   blockBytes: number,
   hashName: HashName,
-): StorageProgram<Uint8Array> {
+): StorageRoutine<Uint8Array> {
   if (hashName === "blake2b/256") return yield* digestBlocks(handle, offset, length, blockBytes);
   const hashes = new Uint8Array(Math.ceil(length / blockBytes) * 32);
   for (let at = 0; at < length; at += blockBytes) {

@@ -12,7 +12,7 @@
  * The image's root directory gets the latest of these times, and `NAME.floor` records it. A file or image that is
  * removed and later returns therefore gets a later time. A file shared with other images is never modified.
  */
-import { type FileName, type FileStat, FsFailure, type Handle, type StorageProgram } from "./call.ts";
+import { type FileName, type FileStat, FsFailure, type Handle, type StorageRoutine } from "./call.ts";
 import {
   checkpoint,
   close,
@@ -80,52 +80,55 @@ export function timeBoundsOf(wallMs: number, seen: number): TimeBounds {
  * @param signedMs  when the image was signed, in milliseconds since 1970
  * @param wallMs  the current wall-clock time
  */
-export function timesOf(signedMs: number, wallMs: number, seen: number): FileTimes {
-  const near = timeBoundsOf(wallMs, seen).limit;
-  const later = Math.max(Math.min(Math.floor(signedMs / 1_000), near), seen + 1);
-  const ahead = later - near;
+export function computeFileTimes(signedMs: number, wallMs: number, seen: number): FileTimes {
+  const clockLimit = timeBoundsOf(wallMs, seen).limit;
+  const later = Math.max(Math.min(Math.floor(signedMs / 1_000), clockLimit), seen + 1);
+  const ahead = later - clockLimit;
   if (ahead > 0 && ahead <= WAIT_SECONDS_MAX)
     refuse("clock_behind", `${ahead} s until new files can have later times than the previous version`);
-  const fresh = ahead > SET_BACK_SECONDS_MAX ? near : later;
-  return { signedMs, seen, fresh, limit: Math.max(fresh, near), latest: fresh, linkedMs: 0 };
+  const fresh = ahead > SET_BACK_SECONDS_MAX ? clockLimit : later;
+  return { signedMs, seen, fresh, limit: Math.max(fresh, clockLimit), latest: fresh, linkedMs: 0 };
 }
 
 /**
  * Returns the status of the regular file with this name in an older tree, or null if there is none. `folder` is null if
  * that tree has no such directory.
  */
-export function* fileBefore(folder: Handle | null, name: FileName): StorageProgram<FileStat | null> {
-  const found = folder === null ? null : yield* unless("missing", statName(folder, name));
+export function* statPreviousFile(directory: Handle | null, name: FileName): StorageRoutine<FileStat | null> {
+  const found = directory === null ? null : yield* unless("missing", statName(directory, name));
   return found?.kind === "file" ? found : null;
 }
 
 /**
  * Opens a subdirectory of an older tree. Returns null if the name is missing, is not a directory, or is a mount point.
  */
-export function* folderBefore(folder: Handle | null, name: FileName): StorageProgram<Handle | null> {
-  if (folder === null) return null;
+export function* openPreviousDirectory(
+  directory: Handle | null,
+  name: FileName,
+): StorageRoutine<Handle | null> {
+  if (directory === null) return null;
   try {
-    return yield* unlessMounted(openDirectory(folder, name));
+    return yield* unlessMounted(openDirectory(directory, name));
   } catch (failure) {
-    if (failure instanceof FsFailure && NO_FOLDER.includes(failure.code)) return null;
+    if (failure instanceof FsFailure && NOT_A_DIRECTORY_CODES.includes(failure.code)) return null;
     throw failure;
   }
 }
-const NO_FOLDER: readonly string[] = ["missing", "not_a_directory", "is_a_link", "is_special"];
+const NOT_A_DIRECTORY_CODES: readonly string[] = ["missing", "not_a_directory", "is_a_link", "is_special"];
 
 /**
  * Assigns and returns the modification time, in milliseconds, for a file with new content. `before` is the file that it
  * replaces.
  */
-export function takeFresh(times: FileTimes, before: FileStat | null): number {
-  return msOf(times, noted(times, Math.max(times.fresh, (before?.modified ?? 0) + 1)));
+export function assignNewFileTime(times: FileTimes, before: FileStat | null): number {
+  return msOf(times, recordTime(times, Math.max(times.fresh, (before?.modified ?? 0) + 1)));
 }
 
 /**
  * Returns the modification time for the image's root directory, which is at least as late as that of any file in this
  * commit.
  */
-export function latestOf(times: FileTimes): number {
+export function rootDirectoryTimeOf(times: FileTimes): number {
   return Math.max(msOf(times, times.latest), times.linkedMs);
 }
 
@@ -143,21 +146,26 @@ export function canStayLinked(times: TimeBounds, file: FileStat, before: FileSta
 }
 
 /** Like `canStayLinked`, but also records the time of a file that remains linked. */
-export function takeShared(times: FileTimes, file: FileStat, before: FileStat | null): boolean {
+export function acceptSharedFile(times: FileTimes, file: FileStat, before: FileStat | null): boolean {
   if (!canStayLinked(times, file, before)) return false;
-  if (noted(times, file.modified) === file.modified)
+  if (recordTime(times, file.modified) === file.modified)
     times.linkedMs = Math.max(times.linkedMs, Math.floor(file.modifiedMs));
   return true;
 }
 
-function noted(times: FileTimes, wanted: number): number {
+function recordTime(times: FileTimes, wanted: number): number {
   const seconds = Math.min(wanted, times.limit);
   times.latest = Math.max(times.latest, seconds);
   return seconds;
 }
 
 /** Atomically replaces a hard link with a private copy of the file. After a failure, the link is still in place. */
-export function* copyAlone(file: Handle, size: number, dir: Handle, name: FileName): StorageProgram<void> {
+export function* replaceLinkWithCopy(
+  file: Handle,
+  size: number,
+  dir: Handle,
+  name: FileName,
+): StorageRoutine<void> {
   const { temporary, copy } = yield* createTemporary(dir);
   try {
     try {
@@ -175,7 +183,7 @@ export function* copyAlone(file: Handle, size: number, dir: Handle, name: FileNa
 /**
  * Creates a temporary file under the first unused name. No fixed name is safe, because an image may contain any name.
  */
-function* createTemporary(dir: Handle): StorageProgram<{ temporary: FileName; copy: Handle }> {
+function* createTemporary(dir: Handle): StorageRoutine<{ temporary: FileName; copy: Handle }> {
   for (let attempt = 0; ; attempt++) {
     const temporary = `.tmp.copy.${attempt}` as FileName;
     const copy = yield* unless("exists", createFile(dir, temporary));
@@ -183,7 +191,7 @@ function* createTemporary(dir: Handle): StorageProgram<{ temporary: FileName; co
   }
 }
 
-function* copyBytes(from: Handle, size: number, to: Handle): StorageProgram<void> {
+function* copyBytes(from: Handle, size: number, to: Handle): StorageRoutine<void> {
   for (let offset = 0; offset < size; offset += COPY_BYTES) {
     yield* write(to, offset, yield* read(from, offset, Math.min(COPY_BYTES, size - offset)));
     yield* checkpoint();

@@ -15,32 +15,32 @@ import { compareVersions } from "../catalog/version.ts";
 import {
   decodeFloor,
   encodeFloor,
-  type Floor,
+  type VersionRef,
   type FloorFile,
-  type RemovedFloor,
+  type Tombstone,
 } from "../wire/floor-file.ts";
-import { putFile, readOwn, replaceFile } from "./own-file.ts";
-import type { Handle, StorageProgram } from "./call.ts";
+import { putFile, readBoundedFile, replaceFile } from "./own-file.ts";
+import type { Handle, StorageRoutine } from "./call.ts";
 import { floorFile } from "./names.ts";
 
 const FLOOR_BYTES_MAX = 4_096; // Two versions and a checksum take fewer than 250 bytes.
 const TAG = "floor";
-const NOTHING: FloorFile = { removed: null, published: null, treeTime: null };
+const EMPTY_FLOOR: FloorFile = { removed: null, published: null, treeTime: null };
 
 /** Reads the floor file of a path. A missing or corrupt file is treated as empty. */
-export function* readFloor(states: Handle, name: string): StorageProgram<FloorFile> {
-  const own = yield* readOwn(states, floorFile(name), FLOOR_BYTES_MAX);
-  const floor = own.kind === "bytes" ? decodeFloor(own.bytes) : null;
-  return floor?.ok === true ? floor.value : NOTHING;
+export function* readFloor(states: Handle, name: string): StorageRoutine<FloorFile> {
+  const file = yield* readBoundedFile(states, floorFile(name), FLOOR_BYTES_MAX);
+  const floor = file.kind === "bytes" ? decodeFloor(file.bytes) : null;
+  return floor?.ok === true ? floor.value : EMPTY_FLOOR;
 }
 
 /** Durably writes the tombstone and preserves the high-water mark. */
-export function* putRemoved(states: Handle, name: string, removed: RemovedFloor): StorageProgram<void> {
+export function* writeTombstone(states: Handle, name: string, removed: Tombstone): StorageRoutine<void> {
   yield* putFloor(states, name, { ...(yield* readFloor(states, name)), removed });
 }
 
 /** Durably replaces the floor file of a path. */
-export function* putFloor(states: Handle, name: string, floor: FloorFile): StorageProgram<void> {
+export function* putFloor(states: Handle, name: string, floor: FloorFile): StorageRoutine<void> {
   yield* replaceFile(states, floorFile(name), encodeFloor(floor), TAG);
 }
 
@@ -57,9 +57,9 @@ export function* putFloor(states: Handle, name: string, floor: FloorFile): Stora
 export function* raiseFloor(
   states: Handle,
   name: string,
-  version: Floor,
+  version: VersionRef,
   treeTime: number | null,
-): StorageProgram<Floor> {
+): StorageRoutine<VersionRef> {
   const before = yield* readFloor(states, name);
   const isRaised = before.published === null || compareVersions(version, before.published) > 0;
   const published = isRaised ? { timestamp: version.timestamp, image: version.image } : before.published;

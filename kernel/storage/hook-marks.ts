@@ -3,8 +3,14 @@
  * path with such state has one file under `hooks` in the database.
  */
 import { nameOf, type VPath } from "../ids.ts";
-import { decodeMark, encodeMark, type HookMark, type MarkAt, saysNothing } from "../wire/hook-file.ts";
-import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
+import {
+  decodeHookState,
+  encodeHookState,
+  type PersistedHookState,
+  type PathHookState,
+  isEmptyHookState,
+} from "../wire/hook-file.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "./call.ts";
 import {
   checkpoint,
   list,
@@ -18,59 +24,68 @@ import {
   usingMadePath,
   usingPath,
 } from "./calls.ts";
-import { hookFile, hookFolders, HOOK_SUFFIX } from "./names.ts";
-import { below } from "./other-levels.ts";
-import { readOwn, replaceFile } from "./own-file.ts";
+import { hookFile, hookPathOf, HOOK_SUFFIX } from "./names.ts";
+import { childPathOf } from "./other-levels.ts";
+import { readBoundedFile, replaceFile } from "./own-file.ts";
 import type { DiskRequest } from "./request.ts";
 
-const MARK_BYTES_MAX = 4_096; // A hook state file describes only a few versions.
+const HOOK_STATE_BYTES_MAX = 4_096; // A hook state file describes only a few versions.
 const TAG = "hook";
 
 /** Durably writes the hook state of a path, or deletes its file if the state is empty. */
-export function* putMark(db: RootName, path: VPath, mark: HookMark): StorageProgram<void> {
+export function* writeHookState(
+  db: RootName,
+  path: VPath,
+  hookState: PersistedHookState,
+): StorageRoutine<void> {
   const file = hookFile(nameOf(path));
-  const folders = hookFolders(path);
-  if (!saysNothing(mark)) {
-    yield* usingMadePath(yield* root(db), folders, (dir) => replaceFile(dir, file, encodeMark(mark), TAG));
+  const directories = hookPathOf(path);
+  if (!isEmptyHookState(hookState)) {
+    yield* usingMadePath(yield* root(db), directories, (dir) =>
+      replaceFile(dir, file, encodeHookState(hookState), TAG),
+    );
     return;
   }
   yield* unless(
     "missing",
-    usingPath(yield* root(db), folders, (dir) => remove(dir, file)),
+    usingPath(yield* root(db), directories, (dir) => removeDurably(dir, file)),
   );
 }
 
-function* remove(dir: Handle, file: FileName): StorageProgram<void> {
+function* removeDurably(dir: Handle, file: FileName): StorageRoutine<void> {
   yield* unlink(dir, file);
   yield* sync(dir);
 }
 
 /** Reads the hook state of every path under one configured directory (`key`). */
-export function* readMarks(
+export function* readHookStates(
   db: RootName,
   { key }: DiskRequest<"read_marks">,
-): StorageProgram<readonly MarkAt[]> {
-  const found: MarkAt[] = [];
+): StorageRoutine<readonly PathHookState[]> {
+  const found: PathHookState[] = [];
   const top = `/${key}` as VPath;
-  const folders = hookFolders(`${top}/-` as VPath);
+  const directories = hookPathOf(`${top}/-` as VPath);
   yield* unless(
     "missing",
-    usingPath(yield* root(db), folders, (dir) => readFolder(dir, top, found)),
+    usingPath(yield* root(db), directories, (dir) => readDirectory(dir, top, found)),
   );
   return found;
 }
 
-function* readFolder(dir: Handle, path: VPath, found: MarkAt[]): StorageProgram<void> {
+function* readDirectory(dir: Handle, path: VPath, found: PathHookState[]): StorageRoutine<void> {
   for (const file of yield* list(dir)) {
     yield* checkpoint();
     const { kind } = yield* statName(dir, file);
-    const isMark = kind === "file" && file.endsWith(HOOK_SUFFIX) && !file.startsWith(".");
-    const inner = below(path, (isMark ? file.slice(0, -HOOK_SUFFIX.length) : file) as FileName);
+    const isHookStateFile = kind === "file" && file.endsWith(HOOK_SUFFIX) && !file.startsWith(".");
+    const inner = childPathOf(
+      path,
+      (isHookStateFile ? file.slice(0, -HOOK_SUFFIX.length) : file) as FileName,
+    );
     if (inner === null) continue;
     if (kind === "directory")
-      yield* using(openDirectory(dir, file), (handle) => readFolder(handle, inner, found));
-    if (!isMark) continue;
-    const own = yield* readOwn(dir, file, MARK_BYTES_MAX);
-    if (own.kind === "bytes") found.push({ path: inner, mark: decodeMark(own.bytes) });
+      yield* using(openDirectory(dir, file), (handle) => readDirectory(handle, inner, found));
+    if (!isHookStateFile) continue;
+    const contents = yield* readBoundedFile(dir, file, HOOK_STATE_BYTES_MAX);
+    if (contents.kind === "bytes") found.push({ path: inner, mark: decodeHookState(contents.bytes) });
   }
 }

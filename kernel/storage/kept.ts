@@ -13,13 +13,13 @@
 import { compareVPath, keyOf, nameOf, type VPath } from "../ids.ts";
 import { decodeStateFile, encodeState } from "../wire/state-file.ts";
 import { usingBase, usingBaseIfPresent } from "./base-directory.ts";
-import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "./call.ts";
 import { checkpoint, list, root, statName, unless, sync, unlink, usingMadePath, usingPath } from "./calls.ts";
-import { removeEach, type Undeleted } from "./leftovers.ts";
-import { imageName, parseTag, recordFile, recordFolders, stageName } from "./names.ts";
-import { readOwn, replaceFile } from "./own-file.ts";
+import { removeEach, type UndeletedEntry } from "./leftovers.ts";
+import { imageName, parseTag, retainedRecordFile, retainedRecordsPathOf, stageName } from "./names.ts";
+import { readBoundedFile, replaceFile } from "./own-file.ts";
 import { refuse } from "./refusal.ts";
-import type { DiskRequest, KeptTree, Place } from "./request.ts";
+import type { DiskRequest, RetainedTree, ImageLocation } from "./request.ts";
 
 /**
  * Tag for the temporary file used to write a record. A fixed tag is safe because the path's lock excludes other
@@ -30,24 +30,24 @@ const TAG = "kept";
  * Markers stored in the `mode` field of a retained version's record: it was rolled back, or its `after` hook failed.
  * Older releases ignore them.
  */
-const [TAKEN_BACK, AFTER_FAILED] = ["taken_back", "after_failed"] as const;
+const [ROLLED_BACK, AFTER_FAILED] = ["taken_back", "after_failed"] as const;
 const RECORD_BYTES_MAX = 64 * 1024; // Sixteen signatures and the longest path take less than 8 KiB.
-const FILES_AT_ONCE = 64;
+const FILES_PER_CHECKPOINT = 64;
 
 /**
  * Durably records a replaced tree as a retained version. Fails with `stage_incomplete` if no tree has the stage's name.
  */
-export function* keepVersion(db: RootName, request: DiskRequest<"keep_version">): StorageProgram<void> {
+export function* retainVersion(db: RootName, request: DiskRequest<"keep_version">): StorageRoutine<void> {
   const { place, state, stage, isTakenBack, hasFailed } = request;
   const { path } = place;
   if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
     refuse("stage_incomplete", `${path} has no replaced version with the stage ID ${stage}`);
   // A tree that was rolled back before its commit has never had its directory entry synced.
   if (isTakenBack) yield* usingBase(place, sync);
-  const mode = isTakenBack ? TAKEN_BACK : hasFailed === true ? AFTER_FAILED : "replace";
+  const mode = isTakenBack ? ROLLED_BACK : hasFailed === true ? AFTER_FAILED : "replace";
   const bytes = encodeState(path, state, { stage, mode });
-  yield* usingMadePath(yield* root(db), recordFolders(keyOf(path)), (records) =>
-    replaceFile(records, recordFile(path, stage), bytes, TAG),
+  yield* usingMadePath(yield* root(db), retainedRecordsPathOf(keyOf(path)), (records) =>
+    replaceFile(records, retainedRecordFile(path, stage), bytes, TAG),
   );
 }
 
@@ -55,11 +55,11 @@ export function* keepVersion(db: RootName, request: DiskRequest<"keep_version">)
  * Durably deletes the record of a retained version. The tree may remain for a while, and without the sync a restart
  * could treat it as still retained.
  */
-export function* dropRecord(db: RootName, path: VPath, stage: string): StorageProgram<void> {
+export function* deleteRetainedRecord(db: RootName, path: VPath, stage: string): StorageRoutine<void> {
   yield* unless(
     "missing",
-    usingPath(yield* root(db), recordFolders(keyOf(path)), function* (records) {
-      yield* unlink(records, recordFile(path, stage));
+    usingPath(yield* root(db), retainedRecordsPathOf(keyOf(path)), function* (records) {
+      yield* unlink(records, retainedRecordFile(path, stage));
       yield* sync(records);
     }),
   );
@@ -69,61 +69,61 @@ export function* dropRecord(db: RootName, path: VPath, stage: string): StoragePr
  * Reads the records of a configured directory's retained versions, sorted by path. Invalid files are deleted, or added
  * to `undeleted` if that fails.
  */
-export function* readKept(
+export function* readRetainedRecords(
   db: Handle,
   key: string,
-  undeleted: Undeleted[],
-): StorageProgram<readonly KeptTree[]> {
+  undeleted: UndeletedEntry[],
+): StorageRoutine<readonly RetainedTree[]> {
   const found = yield* unless(
     "missing",
-    usingPath(db, recordFolders(key), (records) => readAll(records, undeleted)),
+    usingPath(db, retainedRecordsPathOf(key), (records) => readAll(records, undeleted)),
   );
   return (found ?? []).toSorted((a, b) => compareVPath(a.path, b.path));
 }
 
-function* readAll(records: Handle, undeleted: Undeleted[]): StorageProgram<readonly KeptTree[]> {
-  const found: KeptTree[] = [];
+function* readAll(records: Handle, undeleted: UndeletedEntry[]): StorageRoutine<readonly RetainedTree[]> {
+  const found: RetainedTree[] = [];
   for (const [at, file] of (yield* list(records)).entries()) {
-    if (at % FILES_AT_ONCE === FILES_AT_ONCE - 1) yield* checkpoint();
-    const own = yield* readOwn(records, file, RECORD_BYTES_MAX);
-    const record = own.kind === "bytes" ? decodeRecord(own.bytes) : null;
-    if (record !== null && recordFile(record.path, record.stage) === file) found.push(record);
+    if (at % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
+    const contents = yield* readBoundedFile(records, file, RECORD_BYTES_MAX);
+    const record = contents.kind === "bytes" ? decodeRecord(contents.bytes) : null;
+    if (record !== null && retainedRecordFile(record.path, record.stage) === file) found.push(record);
     else undeleted.push(...(yield* removeEach(records, [file])));
   }
   return found;
 }
 
-function decodeRecord(bytes: Uint8Array): KeptTree | null {
+function decodeRecord(bytes: Uint8Array): RetainedTree | null {
   const file = decodeStateFile(bytes);
   if (!file.ok) return null;
-  const { path, state, pending: promise } = file.value;
-  const stage = parseTag(promise?.stage);
+  const { path, state, pending } = file.value;
+  const stage = parseTag(pending?.stage);
   if (path === null || stage === null) return null;
-  const record = { path, state, stage, isTakenBack: promise?.mode === TAKEN_BACK };
-  return promise?.mode === AFTER_FAILED ? { ...record, hasFailed: true } : record;
+  const record = { path, state, stage, isTakenBack: pending?.mode === ROLLED_BACK };
+  return pending?.mode === AFTER_FAILED ? { ...record, hasFailed: true } : record;
 }
 
 /**
  * Returns the records whose trees exist. A record without a tree is deleted, unless the path's current image is missing
  * too, because then the file system may not be mounted.
  */
-export function* withTrees(
+export function* filterRecordsWithTrees(
   db: RootName,
   images: RootName,
-  records: readonly KeptTree[],
-): StorageProgram<readonly KeptTree[]> {
-  const found: KeptTree[] = [];
+  records: readonly RetainedTree[],
+): StorageRoutine<readonly RetainedTree[]> {
+  const found: RetainedTree[] = [];
   for (const record of records) {
     const { path, stage } = record;
-    const place: Place = { path, root: images };
+    const place: ImageLocation = { path, root: images };
     if (yield* hasTree(place, stageName(nameOf(path), stage))) found.push(record);
-    else if (yield* hasTree(place, imageName(nameOf(path)))) yield* dropRecord(db, path, stage);
+    else if (yield* hasTree(place, imageName(nameOf(path)))) yield* deleteRetainedRecord(db, path, stage);
     yield* checkpoint();
   }
   return found;
 }
 
-function* hasTree(place: Place, name: FileName): StorageProgram<boolean> {
-  const there = yield* usingBaseIfPresent(place, (base) => statName(base, name));
-  return there?.kind === "directory";
+function* hasTree(place: ImageLocation, name: FileName): StorageRoutine<boolean> {
+  const status = yield* usingBaseIfPresent(place, (base) => statName(base, name));
+  return status?.kind === "directory";
 }

@@ -6,24 +6,24 @@
  */
 import { assert } from "../assert.ts";
 import { KIND_DIRECTORY, KIND_EXECUTABLE, type PackedIndex } from "../index/packed.ts";
-import { endBelow, kindOf, ownNameOf } from "../index/view.ts";
+import { subtreeEnd, kindOf, baseNameOf } from "../index/view.ts";
 import { type ByteString, byteString } from "../text.ts";
 import { type FileName, parseFileName } from "./call.ts";
 
-export type Folder = {
+export type IndexDirectory = {
   readonly index: PackedIndex;
   /** The directory's absolute path within the image, with a trailing slash. */
   readonly prefix: ByteString;
   /** The directory's files and symbolic links are the entries [`first`, `end`). Its own entry is `first - 1`. */
   readonly first: number;
   readonly end: number;
-  /** The subdirectories and all of their contents are the entries [`end`, `endBelow`). */
+  /** The subdirectories and all of their contents are the entries [`end`, `subtreeEnd`). */
   readonly endBelow: number;
 };
 
-export type InnerFolder = Folder & { readonly name: FileName };
+export type IndexSubdirectory = IndexDirectory & { readonly name: FileName };
 
-export function topOf(index: PackedIndex): Folder {
+export function rootDirectoryOf(index: PackedIndex): IndexDirectory {
   return {
     index,
     prefix: "/" as ByteString,
@@ -34,24 +34,26 @@ export function topOf(index: PackedIndex): Folder {
 }
 
 /** Returns the immediate subdirectories of a directory. The list is rebuilt on every call. */
-export function foldersIn(folder: Folder): readonly InnerFolder[] {
-  const { index } = folder;
-  const folders: InnerFolder[] = [];
-  for (let entry = folder.end; entry < folder.endBelow; ) {
-    const own = index.directoryOf[entry] ?? 0;
-    const start = (index.directoryStarts[own] ?? 0) + folder.prefix.length;
-    const name = checked(byteString(index.directories.subarray(start, index.directoryStarts[own + 1])));
-    const prefix = `${folder.prefix}${name}/` as ByteString;
+export function subdirectoriesIn(directory: IndexDirectory): readonly IndexSubdirectory[] {
+  const { index } = directory;
+  const subdirectories: IndexSubdirectory[] = [];
+  for (let entry = directory.end; entry < directory.endBelow; ) {
+    const directoryNumber = index.directoryOf[entry] ?? 0;
+    const start = (index.directoryStarts[directoryNumber] ?? 0) + directory.prefix.length;
+    const name = toFileName(
+      byteString(index.directories.subarray(start, index.directoryStarts[directoryNumber + 1])),
+    );
+    const prefix = `${directory.prefix}${name}/` as ByteString;
     const end = endOfFiles(index, entry);
-    const below = endBelow(index, own, end);
-    folders.push({ index, prefix, name, first: entry + 1, end, endBelow: below });
+    const below = subtreeEnd(index, directoryNumber, end);
+    subdirectories.push({ index, prefix, name, first: entry + 1, end, endBelow: below });
     entry = below;
   }
-  return folders;
+  return subdirectories;
 }
 
-export function hasFolders(folder: Folder): boolean {
-  return folder.endBelow > folder.end;
+export function hasSubdirectories(directory: IndexDirectory): boolean {
+  return directory.endBelow > directory.end;
 }
 
 function endOfFiles({ kinds, entryCount }: PackedIndex, entry: number): number {
@@ -63,28 +65,28 @@ function endOfFiles({ kinds, entryCount }: PackedIndex, entry: number): number {
  * Returns true if an entry of a stage was moved from a spare tree. For a directory, pass the entry before its first
  * file.
  */
-export function isSettled(settled: Uint8Array | null, entry: number): boolean {
+export function isRecycled(settled: Uint8Array | null, entry: number): boolean {
   return settled?.[entry] === 1;
 }
 
 /** Returns the base name of a file or symbolic link. */
 export function entryName(index: PackedIndex, entry: number): FileName {
-  return checked(ownNameOf(index, entry));
+  return toFileName(baseNameOf(index, entry));
 }
 
 /**
  * Returns the names of all files and symbolic links in a directory. Slicing one decoded string is four times as fast as
  * decoding each name.
  */
-export function entryNames({ index: { names, nameStarts }, first, end }: Folder): FileName[] {
+export function entryNames({ index: { names, nameStarts }, first, end }: IndexDirectory): FileName[] {
   const start = nameStarts[first] ?? 0;
   const all = byteString(names.subarray(start, nameStarts[end]));
-  const own: FileName[] = [];
+  const result: FileName[] = [];
   for (let at = first; at < end; at++)
-    own.push(
-      checked(all.slice((nameStarts[at] ?? 0) - start, (nameStarts[at + 1] ?? 0) - start) as ByteString),
+    result.push(
+      toFileName(all.slice((nameStarts[at] ?? 0) - start, (nameStarts[at + 1] ?? 0) - start) as ByteString),
     );
-  return own;
+  return result;
 }
 
 /** Returns the permission bits that a file of the image must have. */
@@ -92,8 +94,8 @@ export function modeOf(index: PackedIndex, entry: number): number {
   return kindOf(index, entry) === KIND_EXECUTABLE ? 0o755 : 0o644;
 }
 
-function checked(own: ByteString): FileName {
-  const name = parseFileName(own);
+function toFileName(bytes: ByteString): FileName {
+  const name = parseFileName(bytes);
   assert(name !== null, "the index parser accepts only valid file names");
   return name;
 }

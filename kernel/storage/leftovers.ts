@@ -7,41 +7,48 @@
  */
 import { nameOf, type VPath } from "../ids.ts";
 import type { ByteString } from "../text.ts";
-import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
+import { type FileName, FsFailure, type Handle, type StorageRoutine } from "./call.ts";
 import { list, openDirectory, orElse, sync, using } from "./calls.ts";
-import { FOREIGN, parseTag, stageName, TEMPORARY, TRASH, trashName } from "./names.ts";
-import { below } from "./other-levels.ts";
+import { FOREIGN_PREFIX, parseTag, stageName, TEMPORARY_PREFIX, TRASH_PREFIX, trashName } from "./names.ts";
+import { childPathOf } from "./other-levels.ts";
 import { removeTree } from "./remove-tree.ts";
-import type { LeftTree } from "./request.ts";
+import type { LeftoverTree } from "./request.ts";
 
 /**
  * Options for deferring deletion in a base directory. Large trees, such as spare trees, are added to `left` and deleted
  * in the background after startup.
  */
-export type Postponing = { readonly base: VPath; readonly entriesMin: number; readonly left: LeftTree[] };
+export type DeferredDeletion = {
+  readonly base: VPath;
+  readonly entriesMin: number;
+  readonly left: LeftoverTree[];
+};
 
-export type Undeleted = { readonly name: FileName; readonly failure: FsFailure };
+export type UndeletedEntry = { readonly name: FileName; readonly failure: FsFailure };
 
 /** Deletes the temporary names in `dir` that are not in `live`, and returns the names that it could not delete. */
-export function* sweep(
+export function* deleteLeftovers(
   dir: Handle,
   live: ReadonlySet<FileName>,
-  later?: Postponing,
-): StorageProgram<readonly Undeleted[]> {
-  const isLeft = (name: FileName): boolean =>
-    name.startsWith(TEMPORARY) && !name.startsWith(FOREIGN) && !live.has(name);
-  const left = (yield* list(dir)).filter(isLeft);
+  deferral?: DeferredDeletion,
+): StorageRoutine<readonly UndeletedEntry[]> {
+  const isLeftover = (name: FileName): boolean =>
+    name.startsWith(TEMPORARY_PREFIX) && !name.startsWith(FOREIGN_PREFIX) && !live.has(name);
+  const leftovers = (yield* list(dir)).filter(isLeftover);
   // Sync any recent rename first. Otherwise a power failure could bring the tree back under its previous name, without
   // its files.
-  if (left.length > 0) yield* sync(dir);
-  const now: FileName[] = [];
-  for (const name of left)
-    if (later === undefined || !(yield* isPostponed(dir, name, live, later))) now.push(name);
-  return yield* removeEach(dir, now);
+  if (leftovers.length > 0) yield* sync(dir);
+  const immediate: FileName[] = [];
+  for (const name of leftovers)
+    if (deferral === undefined || !(yield* tryDeferDeletion(dir, name, live, deferral))) immediate.push(name);
+  return yield* removeEach(dir, immediate);
 }
 
-export function* removeEach(dir: Handle, names: readonly FileName[]): StorageProgram<readonly Undeleted[]> {
-  const undeleted: Undeleted[] = [];
+export function* removeEach(
+  dir: Handle,
+  names: readonly FileName[],
+): StorageRoutine<readonly UndeletedEntry[]> {
+  const undeleted: UndeletedEntry[] = [];
   for (const name of names) {
     try {
       yield* removeTree(dir, name);
@@ -53,15 +60,16 @@ export function* removeEach(dir: Handle, names: readonly FileName[]): StoragePro
   return undeleted;
 }
 
-function* isPostponed(
+function* tryDeferDeletion(
   dir: Handle,
   name: FileName,
   live: ReadonlySet<FileName>,
-  { base, entriesMin, left }: Postponing,
-): StorageProgram<boolean> {
+  { base, entriesMin, left }: DeferredDeletion,
+): StorageRoutine<boolean> {
   // The name `.tmp.old.a.1` could also be a stage of `old.a`. Cleaning up `a` deletes it in either case, without
   // renaming it again.
-  const tree = parseTree(base, name, TRASH, trashName) ?? parseTree(base, name, TEMPORARY, stageName);
+  const tree =
+    parseTree(base, name, TRASH_PREFIX, trashName) ?? parseTree(base, name, TEMPORARY_PREFIX, stageName);
   if (tree === null || live.has(stageName(nameOf(tree.path), tree.stage))) return false;
   if ((yield* countEntries(dir, name, entriesMin)) < entriesMin) return false;
   left.push(tree);
@@ -73,24 +81,24 @@ function parseTree(
   name: FileName,
   prefix: string,
   format: (image: string, stage: string) => FileName,
-): LeftTree | null {
+): LeftoverTree | null {
   const dot = name.lastIndexOf(".");
-  const path = below(base, name.slice(prefix.length, dot) as ByteString);
+  const path = childPathOf(base, name.slice(prefix.length, dot) as ByteString);
   const stage = parseTag(name.slice(dot + 1));
   return path !== null && stage !== null && format(nameOf(path), stage) === name ? { path, stage } : null;
 }
 
 /**
- * Counts the entries below a name recursively, stopping at `enough`. Returns 0 if the name is not a directory or cannot
+ * Counts the entries below a name recursively, stopping at `limit`. Returns 0 if the name is not a directory or cannot
  * be listed.
  */
-function countEntries(dir: Handle, name: FileName, enough: number): StorageProgram<number> {
+function countEntries(dir: Handle, name: FileName, limit: number): StorageRoutine<number> {
   return orElse(
     0,
     using(openDirectory(dir, name), function* (inner) {
       const names = yield* list(inner);
       let count = names.length;
-      for (const each of names) if (count < enough) count += yield* countEntries(inner, each, enough - count);
+      for (const each of names) if (count < limit) count += yield* countEntries(inner, each, limit - count);
       return count;
     }),
   );

@@ -5,22 +5,22 @@
  * individually.
  */
 import type { PackedIndex } from "../index/packed.ts";
-import { compareOwnNames, kindOf, sameContent } from "../index/view.ts";
-import { openMade } from "./block.ts";
-import type { FileName, Handle, StorageProgram } from "./call.ts";
+import { compareBaseNames, kindOf, sameContent } from "../index/view.ts";
+import { openOrCreateDirectory } from "./block.ts";
+import type { FileName, Handle, StorageRoutine } from "./call.ts";
 import { apart, checkpoint, openFile, orElse, using, usingPath } from "./calls.ts";
-import { entryName, type Folder, foldersIn, isSettled, topOf } from "./layout.ts";
-import { isLinkable, linkAt } from "./link-file.ts";
+import { entryName, type IndexDirectory, subdirectoriesIn, isRecycled, rootDirectoryOf } from "./layout.ts";
+import { isLinkable, linkOpenFile } from "./link-file.ts";
 import { LINKED_NOW } from "./pending-copies.ts";
-import { isWhole, type Prepared, setAbsent, setLinked } from "./prepared.ts";
+import { isFileComplete, type PreparedStage, markFileMissing, markFileLinked } from "./prepared.ts";
 
 /** Number of files linked between checkpoints, at which other routines may run. */
-const FILES_AT_ONCE = 64;
+const FILES_PER_CHECKPOINT = 64;
 
-type Trees = {
+type LinkContext = {
   readonly index: PackedIndex;
   readonly source: PackedIndex;
-  readonly prepared: Prepared;
+  readonly prepared: PreparedStage;
   /**
    * If true, files are linked without being verified. This is used for a large retained version, which is scrubbed soon
    * after it is restored.
@@ -31,30 +31,32 @@ type Trees = {
 };
 
 /** Links the unchanged files of the source tree `from` into the stage `to`. Files that cannot be linked are skipped. */
-export function linkAlike(from: Handle, to: Handle, trees: Trees): StorageProgram<void> {
-  return linkFolder(from, to, trees, topOf(trees.source), topOf(trees.index));
+export function linkUnchangedFiles(from: Handle, to: Handle, context: LinkContext): StorageRoutine<void> {
+  return linkDirectory(from, to, context, rootDirectoryOf(context.source), rootDirectoryOf(context.index));
 }
 
-function* linkFolder(
+function* linkDirectory(
   from: Handle,
   to: Handle,
-  trees: Trees,
-  theirs: Folder,
-  own: Folder,
-): StorageProgram<void> {
-  for (const [count, entry] of alikeIn(trees, theirs, own).entries()) {
-    if (count % FILES_AT_ONCE === FILES_AT_ONCE - 1) yield* checkpoint();
-    yield* orElse(undefined, linkOne(from, to, trees, entry));
+  context: LinkContext,
+  sourceDirectory: IndexDirectory,
+  stageDirectory: IndexDirectory,
+): StorageRoutine<void> {
+  for (const [count, entry] of unchangedEntriesIn(context, sourceDirectory, stageDirectory).entries()) {
+    if (count % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
+    yield* orElse(undefined, linkOne(from, to, context, entry));
   }
   yield* checkpoint();
-  const settled = trees.prepared.inherited?.settled ?? null;
-  const folders = new Map(foldersIn(theirs).map((each) => [each.name, each]));
-  for (const inner of foldersIn(own)) {
+  const settled = context.prepared.inherited?.settled ?? null;
+  const directories = new Map(subdirectoriesIn(sourceDirectory).map((each) => [each.name, each]));
+  for (const inner of subdirectoriesIn(stageDirectory)) {
     const { name } = inner;
-    const other = folders.get(name);
-    if (other === undefined || isSettled(settled, inner.first - 1)) continue;
+    const other = directories.get(name);
+    if (other === undefined || isRecycled(settled, inner.first - 1)) continue;
     const both = usingPath(from, [name], (source) =>
-      using(openMade(to, name), (made) => apart(linkFolder(source, made, trees, other, inner))),
+      using(openOrCreateDirectory(to, name), (created) =>
+        apart(linkDirectory(source, created, context, other, inner)),
+      ),
     );
     yield* orElse(undefined, both);
   }
@@ -64,34 +66,38 @@ function* linkFolder(
  * Returns the incomplete files of a directory that have the same name, kind and content in the source. Both directories
  * are sorted, so one merge pass suffices.
  */
-function alikeIn({ index, source, prepared }: Trees, theirs: Folder, own: Folder): readonly number[] {
-  const alike: number[] = [];
-  let other = theirs.first;
-  for (let at = own.first; at < own.end; at++) {
-    if (isWhole(index, prepared.stored, at)) continue; // A file without blocks also counts as complete.
+function unchangedEntriesIn(
+  { index, source, prepared }: LinkContext,
+  sourceDirectory: IndexDirectory,
+  stageDirectory: IndexDirectory,
+): readonly number[] {
+  const unchanged: number[] = [];
+  let other = sourceDirectory.first;
+  for (let at = stageDirectory.first; at < stageDirectory.end; at++) {
+    if (isFileComplete(index, prepared.stored, at)) continue; // A file without blocks also counts as complete.
     let order = -1;
-    while (other < theirs.end && (order = compareOwnNames(source, other, index, at)) < 0) other++;
-    if (other === theirs.end) break;
+    while (other < sourceDirectory.end && (order = compareBaseNames(source, other, index, at)) < 0) other++;
+    if (other === sourceDirectory.end) break;
     if (order !== 0 || kindOf(source, other) !== kindOf(index, at)) continue;
-    if (sameContent(index, at, source, other)) alike.push(at);
+    if (sameContent(index, at, source, other)) unchanged.push(at);
   }
-  return alike;
+  return unchanged;
 }
 
-function* linkOne(from: Handle, to: Handle, trees: Trees, entry: number): StorageProgram<void> {
-  const name = entryName(trees.index, entry);
-  yield* using(openFile(from, name), (file) => linkSame(file, to, name, trees, entry));
+function* linkOne(from: Handle, to: Handle, context: LinkContext, entry: number): StorageRoutine<void> {
+  const name = entryName(context.index, entry);
+  yield* using(openFile(from, name), (file) => linkIfValid(file, to, name, context, entry));
 }
 
-function* linkSame(
+function* linkIfValid(
   file: Handle,
   to: Handle,
   name: FileName,
-  { index, prepared, isTrusted, copyCandidates }: Trees,
+  { index, prepared, isTrusted, copyCandidates }: LinkContext,
   entry: number,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   if (!(yield* isLinkable(file, index, entry, isTrusted))) return;
-  yield* linkAt(file, to, name, () => setAbsent(index, entry, prepared.stored));
-  setLinked(index, entry, prepared);
+  yield* linkOpenFile(file, to, name, () => markFileMissing(index, entry, prepared.stored));
+  markFileLinked(index, entry, prepared);
   if (copyCandidates !== null) copyCandidates[entry] = LINKED_NOW;
 }

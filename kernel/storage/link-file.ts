@@ -2,7 +2,7 @@
 import type { PackedIndex } from "../index/packed.ts";
 import { hashesOf, sizeOf } from "../index/view.ts";
 import { equalBytes } from "../text.ts";
-import type { FileName, FileStat, Handle, StorageProgram } from "./call.ts";
+import type { FileName, FileStat, Handle, StorageRoutine } from "./call.ts";
 import { link, stat, unless, unlink } from "./calls.ts";
 import { digestFile } from "./digest-range.ts";
 import { modeOf } from "./layout.ts";
@@ -23,7 +23,7 @@ export function* isLinkable(
   index: PackedIndex,
   entry: number,
   isTrusted = false,
-): StorageProgram<boolean> {
+): StorageRoutine<boolean> {
   const before = yield* stat(file);
   if (before.kind !== "file" || !before.own || before.links >= LINKS_MAX) return false;
   if (before.size !== sizeOf(index, entry) || before.mode !== modeOf(index, entry)) return false;
@@ -43,21 +43,21 @@ function isSameExceptCtime(a: FileStat, b: FileStat): boolean {
 
 /**
  * Links through the handle that was verified, so that the file cannot be swapped in between. A partial file from an
- * earlier attempt is deleted first, and `removed` is called before anything else can fail.
+ * earlier attempt is deleted first, and `onRemoved` is called before anything else can fail.
  */
-export function* linkAt(
+export function* linkOpenFile(
   file: Handle,
   dir: Handle,
   name: FileName,
-  removed: () => void,
-): StorageProgram<void> {
-  if ((yield* unless("exists", linked(file, dir, name))) !== null) return;
+  onRemoved: () => void,
+): StorageRoutine<void> {
+  if ((yield* unless("exists", linkReturningTrue(file, dir, name))) !== null) return;
   yield* unlink(dir, name);
-  removed();
+  onRemoved();
   yield* link(file, dir, name);
 }
 
-function* linked(file: Handle, dir: Handle, name: FileName): StorageProgram<true> {
+function* linkReturningTrue(file: Handle, dir: Handle, name: FileName): StorageRoutine<true> {
   yield* link(file, dir, name);
   return true;
 }

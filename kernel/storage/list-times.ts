@@ -4,75 +4,81 @@
  * Each directory is opened once, and its files are examined in batches. The root directory carries the latest time of
  * all files (`file-times.ts`); the times of other directories are meaningless.
  */
-import { KIND_LINK, type PackedIndex, TIME_BYTES } from "../index/packed.ts";
+import { KIND_LINK, type PackedIndex, MTIME_BYTES } from "../index/packed.ts";
 import { kindOf, sizeOf } from "../index/view.ts";
-import { TIMES_ENTRIES } from "../wire/limits.ts";
+import { MTIMES_PER_RESPONSE } from "../wire/limits.ts";
 import { usingTree } from "./base-directory.ts";
-import { FILES_AT_ONCE, FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
+import { BATCH_FILES_MAX, FsFailure, type Handle, type RootName, type StorageRoutine } from "./call.ts";
 import { checkpoint, listMounts, stat, statName, unless, unlessMounted, usingPath } from "./calls.ts";
 import { loadIndex } from "./index-file.ts";
-import { entryName, type Folder, foldersIn, modeOf, topOf } from "./layout.ts";
-import { findNames, type NameFound, nthOf } from "./many-files.ts";
+import { entryName, type IndexDirectory, subdirectoriesIn, modeOf, rootDirectoryOf } from "./layout.ts";
+import { tryStatNames, type EntryStat, entryStatAt } from "./many-files.ts";
 import type { DiskRequest } from "./request.ts";
 
 /** Output buffer for the modification times of the entries [`from`, `to`). */
-type Times = { readonly from: number; readonly to: number; readonly view: DataView };
+type TimesBuffer = { readonly from: number; readonly to: number; readonly view: DataView };
 
 export function* listTimes(
   db: RootName,
   { place, image, from }: DiskRequest<"list_times">,
-): StorageProgram<Uint8Array> {
+): StorageRoutine<Uint8Array> {
   const index = yield* loadIndex(db, image);
-  const to = Math.min(index.entryCount, from + TIMES_ENTRIES);
-  const bytes = new Uint8Array(Math.max(0, to - from) * TIME_BYTES);
+  const to = Math.min(index.entryCount, from + MTIMES_PER_RESPONSE);
+  const bytes = new Uint8Array(Math.max(0, to - from) * MTIME_BYTES);
   const times = { from, to, view: new DataView(bytes.buffer) };
-  yield* usingTree(place, null, (tree) => lookAtAll(tree, index, times));
+  yield* usingTree(place, null, (tree) => collectTreeTimes(tree, index, times));
   return bytes;
 }
 
-function* lookAtAll(tree: Handle, index: PackedIndex, times: Times): StorageProgram<void> {
-  if (times.from === 0) put(times, 0, (yield* stat(tree)).modifiedMs);
-  yield* lookIn(tree, index, topOf(index), times);
+function* collectTreeTimes(tree: Handle, index: PackedIndex, times: TimesBuffer): StorageRoutine<void> {
+  if (times.from === 0) writeTime(times, 0, (yield* stat(tree)).modifiedMs);
+  yield* collectDirectoryTimes(tree, index, rootDirectoryOf(index), times);
 }
 
-function* lookIn(dir: Handle, index: PackedIndex, folder: Folder, times: Times): StorageProgram<void> {
-  const last = Math.min(folder.end, times.to);
-  for (let at = Math.max(folder.first, times.from); at < last; at += FILES_AT_ONCE)
-    yield* lookAt(dir, index, at, Math.min(at + FILES_AT_ONCE, last), times);
-  for (const inner of foldersIn(folder)) {
+function* collectDirectoryTimes(
+  dir: Handle,
+  index: PackedIndex,
+  directory: IndexDirectory,
+  times: TimesBuffer,
+): StorageRoutine<void> {
+  const last = Math.min(directory.end, times.to);
+  for (let at = Math.max(directory.first, times.from); at < last; at += BATCH_FILES_MAX)
+    yield* collectBatchTimes(dir, index, at, Math.min(at + BATCH_FILES_MAX, last), times);
+  for (const inner of subdirectoriesIn(directory)) {
     if (inner.endBelow <= times.from || inner.first >= times.to) continue;
-    const look = (handle: Handle): StorageProgram<void> => lookIn(handle, index, inner, times);
-    yield* unlessMounted(unless("missing", usingPath(dir, [inner.name], look)));
+    const collect = (handle: Handle): StorageRoutine<void> =>
+      collectDirectoryTimes(handle, index, inner, times);
+    yield* unlessMounted(unless("missing", usingPath(dir, [inner.name], collect)));
   }
 }
 
-/** Records the times of a batch of at most `FILES_AT_ONCE` files and symbolic links in one directory. */
-function* lookAt(
+/** Records the times of a batch of at most `BATCH_FILES_MAX` files and symbolic links in one directory. */
+function* collectBatchTimes(
   dir: Handle,
   index: PackedIndex,
   from: number,
   to: number,
-  times: Times,
-): StorageProgram<void> {
+  times: TimesBuffer,
+): StorageRoutine<void> {
   const names = Array.from({ length: to - from }, (_, nth) => entryName(index, from + nth));
-  const many = yield* findNames(dir, names);
+  const batch = yield* tryStatNames(dir, names);
   for (const [nth, name] of names.entries()) {
-    const found = many === null ? yield* unless("missing", statName(dir, name)) : nthOf(many, nth);
+    const found = batch === null ? yield* unless("missing", statName(dir, name)) : entryStatAt(batch, nth);
     if (found === null) continue;
-    if (!isOther(found, index, from + nth)) put(times, from + nth, found.modifiedMs);
+    if (!differsFromIndex(found, index, from + nth)) writeTime(times, from + nth, found.modifiedMs);
     else if (!(yield* listMounts(dir)).some((path) => path === `/${name}`))
       throw new FsFailure("io", "stat_names", `${name} differs`);
   }
   yield* checkpoint();
 }
 
-function isOther({ kind, size, mode }: NameFound, index: PackedIndex, at: number): boolean {
+function differsFromIndex({ kind, size, mode }: EntryStat, index: PackedIndex, at: number): boolean {
   if (kindOf(index, at) === KIND_LINK) return kind !== "link";
   return kind !== "file" || size !== sizeOf(index, at) || mode !== modeOf(index, at);
 }
 
-function put({ from, view }: Times, entry: number, ms: number): void {
-  const at = (entry - from) * TIME_BYTES;
+function writeTime({ from, view }: TimesBuffer, entry: number, ms: number): void {
+  const at = (entry - from) * MTIME_BYTES;
   const whole = Math.max(0, Math.floor(ms));
   view.setUint32(at, whole % TWO_TO_32, true);
   view.setUint32(at + 4, Math.floor(whole / TWO_TO_32), true);

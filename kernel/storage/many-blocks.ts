@@ -3,11 +3,11 @@ import type { BlockHash } from "../ids.ts";
 import { type ByteString, toHex } from "../text.ts";
 import { usingTree } from "./base-directory.ts";
 import { readBlock } from "./block.ts";
-import { FsFailure, type Handle, type StorageProgram } from "./call.ts";
+import { FsFailure, type Handle, type StorageRoutine } from "./call.ts";
 import { orElse, root } from "./calls.ts";
-import { inOneFolder, joined, readSmall } from "./many-files.ts";
+import { takeDirectoryBatch, concatChunks, readSmallFiles } from "./many-files.ts";
 import { StorageRefusal } from "./refusal.ts";
-import type { Blocks, DiskRequest } from "./request.ts";
+import type { BlockRanges, DiskRequest } from "./request.ts";
 import { readSource } from "./source-tree.ts";
 
 type BlockToRead = {
@@ -18,55 +18,55 @@ type BlockToRead = {
   readonly bytes: Uint8Array;
 };
 
-export function* readBlocks(asked: DiskRequest<"read_blocks">): StorageProgram<Uint8Array> {
-  const { place, stage } = asked;
+export function* readBlocks(request: DiskRequest<"read_blocks">): StorageRoutine<Uint8Array> {
+  const { place, stage } = request;
   const readOne = (part: BlockToRead) => readBlock(place, stage, part);
   const read = usingTree(place, stage, (tree) =>
-    readByFolders(tree, { ...asked, hashes: NO_BYTES }, false, readOne),
+    readByDirectories(tree, { ...request, hashes: NO_BYTES }, false, readOne),
   );
   return yield* orElse(NO_BYTES, read);
 }
 
-export function* readSources(asked: DiskRequest<"read_sources">): StorageProgram<Uint8Array> {
-  return yield* readByFolders(yield* root(asked.root), asked, !asked.unchecked, (part) =>
-    readSource({ kind: "read_source", root: asked.root, ...part }),
+export function* readSources(request: DiskRequest<"read_sources">): StorageRoutine<Uint8Array> {
+  return yield* readByDirectories(yield* root(request.root), request, !request.unchecked, (part) =>
+    readSource({ kind: "read_source", root: request.root, ...part }),
   );
 }
 
 /** Reads the blocks of each directory in one batched call, and falls back to reading them one by one if that fails. */
-function* readByFolders(
+function* readByDirectories(
   top: Handle,
-  asked: Blocks & { readonly hashes: Uint8Array },
+  request: BlockRanges & { readonly hashes: Uint8Array },
   isChecked: boolean,
-  readOne: (part: BlockToRead) => StorageProgram<Uint8Array>,
-): StorageProgram<Uint8Array> {
+  readOne: (part: BlockToRead) => StorageRoutine<Uint8Array>,
+): StorageRoutine<Uint8Array> {
   const parts: Uint8Array[] = [];
-  for (let at = 0; at < asked.files.length; ) {
-    const some = inOneFolder(asked, at);
+  for (let at = 0; at < request.files.length; ) {
+    const batch = takeDirectoryBatch(request, at);
     const read =
-      (yield* readSmall(top, isChecked ? some : { ...some, hashes: NO_BYTES })) ??
-      (yield* readUntilLost(some, readOne, some.hashes));
+      (yield* readSmallFiles(top, isChecked ? batch : { ...batch, hashes: NO_BYTES })) ??
+      (yield* readUntilFailure(batch, readOne, batch.hashes));
     parts.push(read);
-    if (read.length < sum(some.lengths)) break;
-    at += some.files.length;
+    if (read.length < sum(batch.lengths)) break;
+    at += batch.files.length;
   }
   const [only = NO_BYTES] = parts;
-  return parts.length > 1 ? joined(parts) : only;
+  return parts.length > 1 ? concatChunks(parts) : only;
 }
 
 /**
  * Reads blocks one by one, stopping at the first failure. The error is dropped, because it surfaces when that block is
  * requested on its own.
  */
-function* readUntilLost(
-  blocks: Blocks,
-  read: (part: BlockToRead) => StorageProgram<Uint8Array>,
+function* readUntilFailure(
+  blocks: BlockRanges,
+  read: (part: BlockToRead) => StorageRoutine<Uint8Array>,
   hashes: Uint8Array,
-): StorageProgram<Uint8Array> {
+): StorageRoutine<Uint8Array> {
   const all = new Uint8Array(sum(blocks.lengths));
   let end = 0;
   try {
-    for (const part of partsOf(blocks, hashes, NO_BYTES)) {
+    for (const part of splitBlocks(blocks, hashes, NO_BYTES)) {
       all.set(yield* read(part), end);
       end += part.length;
     }
@@ -82,8 +82,8 @@ function sum(lengths: readonly number[]): number {
   return lengths.reduce((all, length) => all + length, 0);
 }
 
-function partsOf(
-  { files, offsets, lengths }: Blocks,
+function splitBlocks(
+  { files, offsets, lengths }: BlockRanges,
   hashes: Uint8Array,
   bytes: Uint8Array,
 ): readonly BlockToRead[] {

@@ -7,40 +7,40 @@
 import { assert } from "../assert.ts";
 import type { IndexBody } from "../index/builder.ts";
 import { KIND_DIRECTORY, KIND_EXECUTABLE, KIND_LINK } from "../index/packed.ts";
-import { kindOf, ownNameOf, pathOf, sizeOf } from "../index/view.ts";
+import { kindOf, baseNameOf, pathOf, sizeOf } from "../index/view.ts";
 import type { ByteString } from "../text.ts";
 import {
   type FileName,
   type FileStat,
-  FILES_AT_ONCE,
+  BATCH_FILES_MAX,
   type FsValue,
   type Handle,
-  type ManyCall,
-  type NamesFound,
-  SMALL_BYTES_MAX,
-  type StorageProgram,
+  type BatchCall,
+  type BatchStat,
+  SMALL_FILE_BYTES_MAX,
+  type StorageRoutine,
 } from "./call.ts";
 import { orElse, usingPath } from "./calls.ts";
 import { partsOfPath } from "./names.ts";
-import type { Blocks } from "./request.ts";
+import type { BlockRanges } from "./request.ts";
 
 /** Maximum total size of the files hashed in one batch. That blocks the storage thread for a few milliseconds. */
-const BYTES_AT_ONCE = 4 * 1024 * 1024;
+const BATCH_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Stats up to `FILES_AT_ONCE` names in a directory. With no names, it stats the open file or directory itself. */
-export function* statNames(dir: Handle, names: readonly FileName[]): StorageProgram<NamesFound> {
+/** Stats up to `BATCH_FILES_MAX` names in a directory. With no names, it stats the open file or directory itself. */
+export function* statNames(dir: Handle, names: readonly FileName[]): StorageRoutine<BatchStat> {
   const found = yield { call: "stat_names", dir, names };
-  assert(isFound(found), "stat_names returns a batch of stat results");
+  assert(isBatchStat(found), "stat_names returns a batch of stat results");
   return found;
 }
 
-export function findNames(dir: Handle, names: readonly FileName[]): StorageProgram<NamesFound | null> {
+export function tryStatNames(dir: Handle, names: readonly FileName[]): StorageRoutine<BatchStat | null> {
   return orElse(null, statNames(dir, names));
 }
 
-export type NameFound = Pick<FileStat, "kind" | "mode" | "size" | "modifiedMs">;
+export type EntryStat = Pick<FileStat, "kind" | "mode" | "size" | "modifiedMs">;
 
-export function nthOf({ kinds, modes, sizes, modifiedMs }: NamesFound, nth: number): NameFound {
+export function entryStatAt({ kinds, modes, sizes, modifiedMs }: BatchStat, nth: number): EntryStat {
   return {
     kind: kinds[nth] ?? "other",
     mode: modes[nth] ?? 0,
@@ -53,14 +53,19 @@ export function nthOf({ kinds, modes, sizes, modifiedMs }: NamesFound, nth: numb
  * Returns the entry numbers in [`from`, `to`) of small files that can be hashed in one batch, skipping entries that are
  * set to 1 in `known`.
  */
-export function smallFiles(tree: IndexBody, from: number, to: number, known?: Uint8Array): readonly number[] {
+export function selectSmallFiles(
+  tree: IndexBody,
+  from: number,
+  to: number,
+  known?: Uint8Array,
+): readonly number[] {
   const files: number[] = [];
   if (tree.hashName !== "blake2b/256") return files;
-  for (let at = from, bytes = 0; at < to && files.length < FILES_AT_ONCE; at++) {
+  for (let at = from, bytes = 0; at < to && files.length < BATCH_FILES_MAX; at++) {
     if (tree.directoryOf[at] !== tree.directoryOf[from]) break;
     if (known?.[at] === 1) continue;
     bytes += sizeOf(tree, at);
-    if (bytes > BYTES_AT_ONCE || sizeOf(tree, at) > SMALL_BYTES_MAX) break;
+    if (bytes > BATCH_BYTES_MAX || sizeOf(tree, at) > SMALL_FILE_BYTES_MAX) break;
     const kind = kindOf(tree, at);
     if (kind !== KIND_DIRECTORY && kind !== KIND_LINK) files.push(at);
   }
@@ -71,17 +76,17 @@ export function smallFiles(tree: IndexBody, from: number, to: number, known?: Ui
  * Hashes a batch of small files, returning 32 bytes per block in file order. `stamps` holds the expected fingerprints
  * of all entries in the tree.
  */
-export function* digestSmall(
+export function* digestSmallFiles(
   top: Handle,
   tree: IndexBody,
   files: readonly number[],
   stamps?: Uint32Array,
-): StorageProgram<Uint8Array | null> {
-  return yield* inFolder(top, folderOf(pathOf(tree, files[0] ?? 0)), (dir) =>
+): StorageRoutine<Uint8Array | null> {
+  return yield* tryInDirectory(top, parentPrefixOf(pathOf(tree, files[0] ?? 0)), (dir) =>
     perform({
       call: "digest_names",
       dir,
-      names: files.map((at) => ownNameOf(tree, at) as string as FileName),
+      names: files.map((at) => baseNameOf(tree, at) as string as FileName),
       sizes: files.map((at) => sizeOf(tree, at)),
       executable: files.map((at) => kindOf(tree, at) === KIND_EXECUTABLE),
       blockBytes: tree.blockBytes,
@@ -90,15 +95,18 @@ export function* digestSmall(
   );
 }
 
-type Ranges = Blocks & {
+type HashedRanges = BlockRanges & {
   /** The expected 32-byte hash of each range, or empty to skip verification. */ readonly hashes: Uint8Array;
 };
 
 /** Returns the consecutive blocks, starting at `from`, whose files are in the same directory. */
-export function inOneFolder({ files, offsets, lengths, hashes }: Ranges, from: number): Ranges {
-  const folder = folderOf(files[from]);
+export function takeDirectoryBatch(
+  { files, offsets, lengths, hashes }: HashedRanges,
+  from: number,
+): HashedRanges {
+  const directory = parentPrefixOf(files[from]);
   let to = from + 1;
-  while (to < files.length && to - from < FILES_AT_ONCE && folderOf(files[to]) === folder) to += 1;
+  while (to < files.length && to - from < BATCH_FILES_MAX && parentPrefixOf(files[to]) === directory) to += 1;
   return {
     files: files.slice(from, to),
     offsets: offsets.slice(from, to),
@@ -108,7 +116,7 @@ export function inOneFolder({ files, offsets, lengths, hashes }: Ranges, from: n
 }
 
 /** Merges blocks that are adjacent in a file into single ranges, preserving the order of the bytes. */
-export function sideBySide(blocks: Blocks): Blocks {
+export function mergeAdjacentRanges(blocks: BlockRanges): BlockRanges {
   const files: ByteString[] = [];
   const offsets: number[] = [];
   const lengths: number[] = [];
@@ -128,17 +136,17 @@ export function sideBySide(blocks: Blocks): Blocks {
 }
 
 /** Reads a batch of ranges from the files of one directory, and returns them concatenated. */
-export function* readSmall(top: Handle, asked: Ranges): StorageProgram<Uint8Array | null> {
-  const { hashes } = asked;
-  const { files, offsets, lengths } = hashes.length === 0 ? sideBySide(asked) : asked;
-  const folder = folderOf(files[0]);
-  const names = files.map((file) => file.slice(folder.length) as FileName);
-  return yield* inFolder(top, folder, (dir) =>
+export function* readSmallFiles(top: Handle, ranges: HashedRanges): StorageRoutine<Uint8Array | null> {
+  const { hashes } = ranges;
+  const { files, offsets, lengths } = hashes.length === 0 ? mergeAdjacentRanges(ranges) : ranges;
+  const directory = parentPrefixOf(files[0]);
+  const names = files.map((file) => file.slice(directory.length) as FileName);
+  return yield* tryInDirectory(top, directory, (dir) =>
     perform({ call: "read_names", dir, names, offsets, lengths, hashes }),
   );
 }
 
-export function joined(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
+export function concatChunks(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
   const all = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
   let end = 0;
   for (const part of parts) {
@@ -148,24 +156,24 @@ export function joined(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
   return all;
 }
 
-function folderOf(file: ByteString | undefined): ByteString {
+function parentPrefixOf(file: ByteString | undefined): ByteString {
   return (file ?? "").slice(0, (file ?? "").lastIndexOf("/") + 1) as ByteString;
 }
 
-function* inFolder(
+function* tryInDirectory(
   top: Handle,
-  folder: ByteString,
-  use: (dir: Handle) => StorageProgram<FsValue>,
-): StorageProgram<Uint8Array | null> {
-  const made = yield* orElse(null, usingPath(top, partsOfPath(folder), use));
-  assert(made === null || made instanceof Uint8Array, "a batched hash or read call returns bytes");
-  return made;
+  directory: ByteString,
+  use: (dir: Handle) => StorageRoutine<FsValue>,
+): StorageRoutine<Uint8Array | null> {
+  const result = yield* orElse(null, usingPath(top, partsOfPath(directory), use));
+  assert(result === null || result instanceof Uint8Array, "a batched hash or read call returns bytes");
+  return result;
 }
 
-function* perform(call: ManyCall): StorageProgram<FsValue> {
+function* perform(call: BatchCall): StorageRoutine<FsValue> {
   return yield call;
 }
 
-function isFound(value: FsValue): value is NamesFound {
+function isBatchStat(value: FsValue): value is BatchStat {
   return typeof value === "object" && "kinds" in value;
 }

@@ -3,16 +3,16 @@
  * count as corruption.
  */
 import type { ByteString } from "../text.ts";
-import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
+import { type FileName, FsFailure, type Handle, type StorageRoutine } from "./call.ts";
 import { listMounts } from "./calls.ts";
-import type { Folder } from "./layout.ts";
+import type { IndexDirectory } from "./layout.ts";
 
 /** The mount points inside a tree, as paths like `/a/b` relative to its root. */
 export type MountPoints = readonly ByteString[];
 
 export const NO_MOUNTS: MountPoints = [];
 
-export function isMounted(mounts: MountPoints, { prefix }: Folder, name: FileName): boolean {
+export function isMounted(mounts: MountPoints, { prefix }: IndexDirectory, name: FileName): boolean {
   return mounts.length > 0 && mounts.includes(`${prefix}${name}` as ByteString);
 }
 
@@ -20,7 +20,7 @@ export function isMounted(mounts: MountPoints, { prefix }: Folder, name: FileNam
  * Returns true if the name is a mount point or an ancestor of one. An operator has to create these directories if the
  * image does not contain them.
  */
-export function leadsToMount(mounts: MountPoints, { prefix }: Folder, name: FileName): boolean {
+export function leadsToMount(mounts: MountPoints, { prefix }: IndexDirectory, name: FileName): boolean {
   return mounts.some((path) => `${path}/`.startsWith(`${prefix}${name}/`));
 }
 
@@ -28,16 +28,16 @@ export function leadsToMount(mounts: MountPoints, { prefix }: Folder, name: File
  * Runs a comparison that returns the first difference or null. If it finds a difference or fails, and the tree contains
  * mount points, it runs again and skips them. The mount table is therefore never read for a healthy tree.
  */
-export function* outsideMounts(
+export function* compareOutsideMounts(
   tree: Handle,
-  compare: (mounts: MountPoints) => StorageProgram<string | null>,
-): StorageProgram<string | null> {
+  compare: (mounts: MountPoints) => StorageRoutine<string | null>,
+): StorageRoutine<string | null> {
   let outcome: string | FsFailure | null;
   try {
     outcome = yield* compare(NO_MOUNTS);
   } catch (failure) {
     // Only retry failed lookups. A failed sync reports its data loss only once, so a second run would hide it.
-    if (!(failure instanceof FsFailure) || !LOOKUPS.includes(failure.call)) throw failure;
+    if (!(failure instanceof FsFailure) || !LOOKUP_CALLS.includes(failure.call)) throw failure;
     outcome = failure;
   }
   if (outcome === null) return null;
@@ -48,4 +48,4 @@ export function* outsideMounts(
 }
 
 /** The calls that can be the first to encounter a mount point. */
-const LOOKUPS: readonly FsFailure["call"][] = ["open_directory", "open_file", "stat_name"];
+const LOOKUP_CALLS: readonly FsFailure["call"][] = ["open_directory", "open_file", "stat_name"];

@@ -7,13 +7,13 @@
  * match we search only samples, until one of them matches, so that an entirely new file costs little.
  */
 import { nameOf } from "../ids.ts";
-import { BLOCK_BYTES, type PackedIndex, SUM_BYTES } from "../index/packed.ts";
-import { findFile, firstBlockOf, pathOf, placeOfBlock, sizeOf } from "../index/view.ts";
+import { BLOCK_BYTES, type PackedIndex, WEAK_CHECKSUM_BYTES } from "../index/packed.ts";
+import { findFile, firstBlockOf, pathOf, locateBlock, sizeOf } from "../index/view.ts";
 import type { ByteString } from "../text.ts";
-import { SUMS_BLOCKS } from "../wire/limits.ts";
+import { CHECKSUMS_PER_RESPONSE } from "../wire/limits.ts";
 import { usingBase, usingTree } from "./base-directory.ts";
-import { inFolder, openOrCreate, usingFileAt, writeAll } from "./block.ts";
-import { FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
+import { usingParentDirectory, openOrCreate, usingFileAt, writeVerifiedRanges } from "./block.ts";
+import { FsFailure, type Handle, type RootName, type StorageRoutine } from "./call.ts";
 import {
   checkpoint,
   digest,
@@ -30,7 +30,7 @@ import { sameHash } from "./digest-range.ts";
 import { loadIndex } from "./index-file.ts";
 import { partsOfPath, stageName } from "./names.ts";
 import { isStored, setStored } from "./prepared.ts";
-import type { DiskRequest, Movable, OlderFile } from "./request.ts";
+import type { DiskRequest, DeltaCandidate, OlderFile } from "./request.ts";
 import { loadSources, openCandidate, type ReusedImage, type SourceImage } from "./reuse.ts";
 
 /** Maximum number of files per image that are searched for shifted blocks. The first ones in index order are chosen. */
@@ -41,8 +41,8 @@ const FILE_BLOCKS_MAX = 262_144;
  * Work between checkpoints, at which other routines may run: offsets scanned in one call (a few milliseconds), and
  * blocks copied.
  */
-const OFFSETS_AT_ONCE = 1024 * 1024;
-const BLOCKS_AT_ONCE = 64;
+const OFFSETS_PER_CALL = 1024 * 1024;
+const BLOCKS_PER_CHECKPOINT = 64;
 /**
  * Number of samples per `sampledAfterBytes` of the old file. A shifted region shorter than the gap between two samples
  * may be missed.
@@ -52,35 +52,35 @@ const SAMPLES = 4;
  * The gap between samples grows to the distance since the last match divided by this, so a miss adds little to the data
  * that is fetched anyway.
  */
-const IDLE_PARTS = 16;
+const SAMPLE_GAP_DIVISOR = 16;
 /**
- * The search gives up after this many bytes without a match, or after `MISTAKES_MAX` checksum matches whose hash was
+ * The search gives up after this many bytes without a match, or after `FALSE_MATCHES_MAX` checksum matches whose hash was
  * wrong.
  */
-const IDLE_BYTES_MAX = 256 * 1024 * 1024;
-const MISTAKES_MAX = 1_000;
+const UNMATCHED_BYTES_MAX = 256 * 1024 * 1024;
+const FALSE_MATCHES_MAX = 1_000;
 
 /** Returns the large incomplete files of a stage that have an older version to search for shifted blocks. */
-export function* findMovable(
+export function* findDeltaCandidates(
   db: RootName,
   index: PackedIndex,
   images: readonly SourceImage[],
   stored: Uint8Array,
   bytesMin: number,
-): StorageProgram<readonly Movable[]> {
-  const lacking: number[] = [];
-  for (let entry = 0; entry < index.entryCount && lacking.length < FILES_MAX; entry++) {
+): StorageRoutine<readonly DeltaCandidate[]> {
+  const incomplete: number[] = [];
+  for (let entry = 0; entry < index.entryCount && incomplete.length < FILES_MAX; entry++) {
     const [first, end] = [firstBlockOf(index, entry), firstBlockOf(index, entry + 1)];
     if (sizeOf(index, entry) < bytesMin || end === first || end - first > FILE_BLOCKS_MAX) continue;
     let bytes = 0;
     for (let block = first; block < end && bytes < bytesMin; block++)
       if (!isStored(stored, block)) bytes += index.blockBytes;
-    if (bytes >= bytesMin) lacking.push(entry);
+    if (bytes >= bytesMin) incomplete.push(entry);
   }
-  if (lacking.length === 0) return [];
+  if (incomplete.length === 0) return [];
   const sources = yield* loadSources(db, index, images);
-  return lacking.flatMap((entry) => {
-    const older = olderOf(index, entry, sources, bytesMin);
+  return incomplete.flatMap((entry) => {
+    const older = chooseOlderFile(index, entry, sources, bytesMin);
     return older === null ? [] : [{ block: firstBlockOf(index, entry), older }];
   });
 }
@@ -89,7 +89,7 @@ export function* findMovable(
  * Chooses the older version of a file: the file at the same path, or else a similarly named file that the newest source
  * image had in the same directory and the new image does not.
  */
-function olderOf(
+function chooseOlderFile(
   index: PackedIndex,
   entry: number,
   sources: readonly ReusedImage[],
@@ -107,16 +107,16 @@ function olderOf(
     if (sizeOf(newest.index, at) < bytesMin) continue;
     const other = pathOf(newest.index, at);
     if (other.lastIndexOf("/") + 1 !== start || !other.startsWith(path.slice(0, start))) continue;
-    const alike = alikeLength(path.slice(start), other.slice(start));
-    if (alike < most || findFile(index, other) >= 0) continue;
+    const similarity = commonAffixLength(path.slice(start), other.slice(start));
+    if (similarity < most || findFile(index, other) >= 0) continue;
     file = other;
-    most = alike;
+    most = similarity;
   }
   return file === null ? null : { path: newest.path, image: newest.index.image, file };
 }
 
 /** Returns the combined length of the common prefix and the common suffix of two names. */
-function alikeLength(name: string, other: string): number {
+function commonAffixLength(name: string, other: string): number {
   const most = Math.min(name.length, other.length);
   let first = 0;
   while (first < most && name[first] === other[first]) first++;
@@ -125,7 +125,7 @@ function alikeLength(name: string, other: string): number {
   return first + last;
 }
 
-type Search = {
+type BlockSearch = {
   readonly index: PackedIndex;
   readonly entry: number;
   readonly sums: Uint8Array;
@@ -139,13 +139,16 @@ type Search = {
  * Searches the older file and copies the matching blocks into the stage. Returns a bitmap of them, which is empty if
  * the older file cannot be read.
  */
-export function* findMoved(db: RootName, asked: DiskRequest<"find_moved">): StorageProgram<Uint8Array> {
-  const { place, stage, older, sums, sampledAfterBytes } = asked;
-  const index = yield* loadIndex(db, asked.image);
-  const { entry } = placeOfBlock(index, asked.block);
-  const wanted = asked.wanted.slice();
+export function* findShiftedBlocks(
+  db: RootName,
+  request: DiskRequest<"find_moved">,
+): StorageRoutine<Uint8Array> {
+  const { place, stage, older, sums, sampledAfterBytes } = request;
+  const index = yield* loadIndex(db, request.image);
+  const { entry } = locateBlock(index, request.block);
+  const wanted = request.wanted.slice();
   const found = new Uint8Array(wanted.length);
-  const search: Search = { index, entry, sums, wanted, found, sampledAfterBytes };
+  const search: BlockSearch = { index, entry, sums, wanted, found, sampledAfterBytes };
   const path = pathOf(index, entry);
   const [source] = yield* loadSources(db, index, [older]);
   const from = source === undefined ? -1 : findFile(source.index, older.file);
@@ -155,8 +158,8 @@ export function* findMoved(db: RootName, asked: DiskRequest<"find_moved">): Stor
     if (old === null) return;
     yield* using(opened(old), (file) =>
       usingPath(base, [stageName(nameOf(place.path), stage)], (dir) =>
-        inFolder(dir, partsOfPath(path), (folder, name) =>
-          using(openOrCreate(folder, name, false), (into) => searchFile(file, into, search)),
+        usingParentDirectory(dir, partsOfPath(path), (directory, name) =>
+          using(openOrCreate(directory, name, false), (into) => searchFile(file, into, search)),
         ),
       ),
     );
@@ -165,11 +168,11 @@ export function* findMoved(db: RootName, asked: DiskRequest<"find_moved">): Stor
 }
 
 // oxlint-disable-next-line require-yield -- a program that has its answer already
-function* opened(handle: Handle): StorageProgram<Handle> {
+function* opened(handle: Handle): StorageRoutine<Handle> {
   return handle;
 }
 
-function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<void> {
+function* searchFile(old: Handle, into: Handle, search: BlockSearch): StorageRoutine<void> {
   const { index, entry, sums, wanted, sampledAfterBytes } = search;
   const { blockBytes } = index;
   const { size } = yield* stat(old);
@@ -182,20 +185,20 @@ function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<
   let sampledFrom = at + sampledAfterBytes;
   const strideMin = Math.max(2 * blockBytes, Math.floor(sampledAfterBytes / SAMPLES));
   let searchedTo = at;
-  let mistakes = 0;
-  while (at + blockBytes <= size && at - foundAt < IDLE_BYTES_MAX && mistakes < MISTAKES_MAX) {
+  let falseMatches = 0;
+  while (at + blockBytes <= size && at - foundAt < UNMATCHED_BYTES_MAX && falseMatches < FALSE_MATCHES_MAX) {
     yield* checkpoint();
     const isSample = at >= sampledFrom;
     // Within a shifted region, a block starts every `blockBytes` bytes, so a sample of that many offsets is enough to
     // hit one.
-    const most = isSample ? blockBytes : Math.min(OFFSETS_AT_ONCE, sampledFrom - at);
+    const most = isSample ? blockBytes : Math.min(OFFSETS_PER_CALL, sampledFrom - at);
     const length = Math.min(most, size - blockBytes - at + 1);
     const call = { handle: old, offset: at, length, blockBytes, sums, wanted };
-    const seen = yield* orElse(undefined, findBlock(call));
-    if (seen === undefined) return; // The old file cannot be read.
-    if (seen === null) {
+    const match = yield* orElse(undefined, findBlock(call));
+    if (match === undefined) return; // The old file cannot be read.
+    if (match === null) {
       searchedTo = at + length;
-      const stride = Math.max(strideMin, Math.floor((at - foundAt) / IDLE_PARTS));
+      const stride = Math.max(strideMin, Math.floor((at - foundAt) / SAMPLE_GAP_DIVISOR));
       // Always take a sample at the end of the file, because the region after a long insertion or deletion may be
       // short.
       at = isSample ? Math.max(searchedTo, Math.min(at + stride, size - 2 * blockBytes + 1)) : searchedTo;
@@ -204,17 +207,17 @@ function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<
     if (isSample) {
       // A sample matched, so go back: the shifted region may start in the stretch that we skipped.
       at = Math.max(sampledFrom, searchedTo);
-      sampledFrom = seen.offset + 1;
+      sampledFrom = match.offset + 1;
       continue;
     }
-    const end = yield* copyFrom(old, into, search, seen.block, seen.offset);
-    const isFound = end > seen.offset;
-    at = isFound ? end : seen.offset + 1;
+    const end = yield* copyFrom(old, into, search, match.block, match.offset);
+    const isFound = end > match.offset;
+    at = isFound ? end : match.offset + 1;
     if (isFound) [foundAt, sampledFrom] = [end, end + sampledAfterBytes];
-    else mistakes += 1;
+    else falseMatches += 1;
   }
   // The last block is usually too short for the rolling search, so compare it directly with the end of the old file.
-  const { length } = placeOfBlock(index, firstBlockOf(index, entry) + count - 1);
+  const { length } = locateBlock(index, firstBlockOf(index, entry) + count - 1);
   if (size >= length) yield* copyFrom(old, into, search, count - 1, size - length);
 }
 
@@ -225,27 +228,27 @@ function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<
 function* copyFrom(
   old: Handle,
   into: Handle,
-  { index, entry, wanted, found }: Search,
+  { index, entry, wanted, found }: BlockSearch,
   from: number,
   start: number,
-): StorageProgram<number> {
+): StorageRoutine<number> {
   const first = firstBlockOf(index, entry);
   const end = firstBlockOf(index, entry + 1);
   let offset = start;
   let last = start;
   for (let block = first + from; block < end; block++) {
-    const { offset: to, length } = placeOfBlock(index, block);
+    const { offset: to, length } = locateBlock(index, block);
     if (isStored(wanted, block - first)) {
       const bytes = yield* orElse(null, read(old, offset, length));
       if (bytes === null || bytes.length < length) break;
       if (!sameHash(yield* digest(index.hashName, bytes), 0, index.hashes, block)) break;
-      yield* writeAll(into, [{ offset: to, bytes }]);
+      yield* writeVerifiedRanges(into, [{ offset: to, bytes }]);
       setStored(found, block - first);
       clear(wanted, block - first);
       last = offset + length;
     }
     offset += length;
-    if (block % BLOCKS_AT_ONCE === 0) yield* checkpoint();
+    if (block % BLOCKS_PER_CHECKPOINT === 0) yield* checkpoint();
   }
   return last;
 }
@@ -254,43 +257,43 @@ function clear(bits: Uint8Array, at: number): void {
   bits[at >> 3] = (bits[at >> 3] ?? 0) & ~(1 << (at & 7));
 }
 
-export function* sumCommitted(
+export function* checksumCommittedFile(
   db: RootName,
   { place, image, block }: DiskRequest<"sum_blocks">,
-): StorageProgram<Uint8Array> {
+): StorageRoutine<Uint8Array> {
   const index = yield* loadIndex(db, image);
   if (block >= index.blockCount) throw new FsFailure("io", "sum_blocks", "no such block");
-  const { entry, offset } = placeOfBlock(index, block);
-  const length = Math.min(SUMS_BLOCKS * index.blockBytes, sizeOf(index, entry) - offset);
+  const { entry, offset } = locateBlock(index, block);
+  const length = Math.min(CHECKSUMS_PER_RESPONSE * index.blockBytes, sizeOf(index, entry) - offset);
   const parts = partsOfPath(pathOf(index, entry));
   return yield* usingTree(place, null, (tree) =>
-    usingFileAt(tree, parts, (file) => sumRange(file, offset, length, index.blockBytes)),
+    usingFileAt(tree, parts, (file) => checksumRange(file, offset, length, index.blockBytes)),
   );
 }
 
-export function* sumSource({
+export function* checksumSourceFile({
   root: name,
   file,
   offset,
   length,
-}: DiskRequest<"sum_source">): StorageProgram<Uint8Array> {
+}: DiskRequest<"sum_source">): StorageRoutine<Uint8Array> {
   return yield* usingFileAt(yield* root(name), partsOfPath(file), (handle) =>
-    sumRange(handle, offset, length, BLOCK_BYTES),
+    checksumRange(handle, offset, length, BLOCK_BYTES),
   );
 }
 
-function* sumRange(
+function* checksumRange(
   file: Handle,
   offset: number,
   length: number,
   blockBytes: number,
-): StorageProgram<Uint8Array> {
-  const sums = new Uint8Array(Math.ceil(length / blockBytes) * SUM_BYTES);
-  const atOnce = BLOCKS_AT_ONCE * blockBytes;
-  for (let at = 0; at < length; at += atOnce) {
+): StorageRoutine<Uint8Array> {
+  const sums = new Uint8Array(Math.ceil(length / blockBytes) * WEAK_CHECKSUM_BYTES);
+  const chunkBytes = BLOCKS_PER_CHECKPOINT * blockBytes;
+  for (let at = 0; at < length; at += chunkBytes) {
     if (at > 0) yield* checkpoint();
-    const piece = Math.min(atOnce, length - at);
-    sums.set(yield* sumBlocks(file, offset + at, piece, blockBytes), (at / blockBytes) * SUM_BYTES);
+    const piece = Math.min(chunkBytes, length - at);
+    sums.set(yield* sumBlocks(file, offset + at, piece, blockBytes), (at / blockBytes) * WEAK_CHECKSUM_BYTES);
   }
   return sums;
 }

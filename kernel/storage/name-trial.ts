@@ -11,8 +11,8 @@ import { nameOf } from "../ids.ts";
 import { escapeBytes } from "../index/escape.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import type { ByteString } from "../text.ts";
-import { alikeOf } from "./alike.ts";
-import { type FileName, type FileStat, FsFailure, type Handle, type StorageProgram } from "./call.ts";
+import { groupCollidingNames } from "./alike.ts";
+import { type FileName, type FileStat, FsFailure, type Handle, type StorageRoutine } from "./call.ts";
 import {
   checkpoint,
   close,
@@ -25,19 +25,19 @@ import {
   unlink,
   using,
 } from "./calls.ts";
-import { entryNames, type Folder, foldersIn } from "./layout.ts";
+import { entryNames, type IndexDirectory, subdirectoriesIn } from "./layout.ts";
 import { foreignName, probeName } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import { removeTree } from "./remove-tree.ts";
-import type { Place } from "./request.ts";
+import type { ImageLocation } from "./request.ts";
 
 /** Name length that every supported file system accepts. eCryptfs has the lowest limit. */
 const SHORT_NAME_BYTES = 143;
 /** Number of names tested between checkpoints, at which other routines may run. */
-const NAMES_AT_ONCE = 64;
+const NAMES_PER_CHECKPOINT = 64;
 
 /** Names in one directory of the image that may collide with each other. */
-type Group = { readonly prefix: ByteString; readonly names: readonly FileName[] };
+type CollisionGroup = { readonly prefix: ByteString; readonly names: readonly FileName[] };
 
 /**
  * Fails with `index_conflict` or `index_name_too_long` if the file system cannot store a name in the image, and with
@@ -46,36 +46,36 @@ type Group = { readonly prefix: ByteString; readonly names: readonly FileName[] 
  * @param base  the directory in which the stage will be created
  * @param ages  the age of each entry; directories that are unchanged from the current version are skipped
  */
-export function* tryNames(
+export function* probeFileNames(
   base: Handle,
-  { path }: Place,
+  { path }: ImageLocation,
   stage: string,
   index: PackedIndex,
-  top: Folder,
+  top: IndexDirectory,
   ages: Uint8Array | null,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   // This is the longest temporary name that is derived from the image's name.
-  const around = foreignName(nameOf(path), stage);
-  const { longest: long, collisions: alike } = doubtsOf(index, top, ages);
-  if (around.length > SHORT_NAME_BYTES && !(yield* isTaken(base, around)))
+  const longestTemporary = foreignName(nameOf(path), stage);
+  const { longest, collisions } = findSuspectNames(index, top, ages);
+  if (longestTemporary.length > SHORT_NAME_BYTES && !(yield* acceptsNameLength(base, longestTemporary)))
     throw new FsFailure(
       "name_too_long",
       "stat_name",
-      `cannot create a name of ${around.length} bytes, such as ${around}`,
+      `cannot create a name of ${longestTemporary.length} bytes, such as ${longestTemporary}`,
     );
-  if (long !== null && !(yield* isTaken(base, long.name)))
+  if (longest !== null && !(yield* acceptsNameLength(base, longest.name)))
     refuse(
       "index_name_too_long",
-      `cannot create a name of ${long.name.length} bytes, such as ${shown(long.prefix, long.name)}`,
+      `cannot create a name of ${longest.name.length} bytes, such as ${formatPath(longest.prefix, longest.name)}`,
     );
-  if (alike.size === 0) return;
-  const trial = probeName(stage, "names");
-  yield* removeTree(base, trial); // An earlier attempt may have left its probe directory behind.
-  yield* makeDirectory(base, trial);
+  if (collisions.size === 0) return;
+  const probe = probeName(stage, "names");
+  yield* removeTree(base, probe); // An earlier attempt may have left its probe directory behind.
+  yield* makeDirectory(base, probe);
   try {
-    yield* using(openDirectory(base, trial), (dir) => tryGroups(dir, alike.values()));
+    yield* using(openDirectory(base, probe), (dir) => probeGroups(dir, collisions.values()));
   } finally {
-    yield* orElse(undefined, removeTree(base, trial));
+    yield* orElse(undefined, removeTree(base, probe));
   }
 }
 
@@ -83,72 +83,77 @@ export function* tryNames(
  * Returns true if the file system accepts a name of this length. A stat call suffices, because it fails with
  * ENAMETOOLONG otherwise.
  */
-function* isTaken(base: Handle, name: FileName): StorageProgram<boolean> {
+function* acceptsNameLength(base: Handle, name: FileName): StorageRoutine<boolean> {
   return (yield* unless("name_too_long", orMissing(statName(base, name)))) !== null;
 }
 
-function* orMissing(program: StorageProgram<FileStat>): StorageProgram<FileStat | "missing"> {
+function* orMissing(program: StorageRoutine<FileStat>): StorageRoutine<FileStat | "missing"> {
   return (yield* unless("missing", program)) ?? "missing";
 }
 
-function* make(dir: Handle, name: FileName): StorageProgram<void> {
+function* createEmptyFile(dir: Handle, name: FileName): StorageRoutine<void> {
   yield* close(yield* createFile(dir, name));
 }
 
-function* tryGroups(dir: Handle, groups: Iterable<Group>): StorageProgram<void> {
-  for (const group of groups) yield* tryGroup(dir, group);
+function* probeGroups(dir: Handle, groups: Iterable<CollisionGroup>): StorageRoutine<void> {
+  for (const group of groups) yield* probeGroup(dir, group);
 }
 
 /** Creates all names of a group in the same directory, and fails if any of them already exists. */
-function* tryGroup(dir: Handle, { prefix, names }: Group): StorageProgram<void> {
+function* probeGroup(dir: Handle, { prefix, names }: CollisionGroup): StorageRoutine<void> {
   yield* checkpoint();
   for (const [at, name] of names.entries()) {
-    if (at % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
-    if ((yield* unless("exists", make(dir, name))) !== null) continue;
-    const other = yield* otherOf(dir, name, names.slice(0, at));
-    refuse("index_conflict", `${shown(prefix, other)} and ${shown(prefix, name)} collide`);
+    if (at % NAMES_PER_CHECKPOINT === NAMES_PER_CHECKPOINT - 1) yield* checkpoint();
+    if ((yield* unless("exists", createEmptyFile(dir, name))) !== null) continue;
+    const other = yield* findCollidingName(dir, name, names.slice(0, at));
+    refuse("index_conflict", `${formatPath(prefix, other)} and ${formatPath(prefix, name)} collide`);
   }
   for (const [at, name] of names.entries()) {
-    if (at % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
+    if (at % NAMES_PER_CHECKPOINT === NAMES_PER_CHECKPOINT - 1) yield* checkpoint();
     yield* unlink(dir, name);
   }
 }
 
 /** Returns the earlier name that collides with `name`, by deleting `name` and checking which other name disappears. */
-function* otherOf(dir: Handle, name: FileName, before: readonly FileName[]): StorageProgram<FileName> {
+function* findCollidingName(
+  dir: Handle,
+  name: FileName,
+  before: readonly FileName[],
+): StorageRoutine<FileName> {
   yield* unlink(dir, name);
   for (const each of before) if ((yield* unless("missing", statName(dir, each))) === null) return each;
   return name; // No earlier name collides, so another process must have created the file.
 }
 
 /** Escapes a path as in an index, because names in different Unicode normal forms would otherwise look identical. */
-function shown(prefix: ByteString, name: FileName): string {
+function formatPath(prefix: ByteString, name: FileName): string {
   return escapeBytes(`${prefix}${name}` as ByteString);
 }
 
-type Doubts = {
+type SuspectNames = {
   /** The longest name, if it exceeds `SHORT_NAME_BYTES`. A file system that accepts it accepts all the others. */
   longest: { readonly prefix: ByteString; readonly name: FileName } | null;
   /** The groups of names that may collide. A group that occurs in several directories is listed once. */
-  readonly collisions: Map<string, Group>;
+  readonly collisions: Map<string, CollisionGroup>;
 };
 
-function doubtsOf(index: PackedIndex, top: Folder, ages: Uint8Array | null): Doubts {
-  const doubts: Doubts = { longest: null, collisions: new Map() };
-  function look(folder: Folder): void {
-    if ((ages?.[folder.first - 1] ?? 0) > 0) return;
-    const names = isPlain(index, folder) ? [] : namesIn(folder);
+function findSuspectNames(index: PackedIndex, top: IndexDirectory, ages: Uint8Array | null): SuspectNames {
+  const suspects: SuspectNames = { longest: null, collisions: new Map() };
+  function visit(directory: IndexDirectory): void {
+    if ((ages?.[directory.first - 1] ?? 0) > 0) return;
+    const names = hasOnlySafeNames(index, directory) ? [] : namesIn(directory);
     for (const name of names)
-      if (name.length > (doubts.longest?.name.length ?? SHORT_NAME_BYTES))
-        doubts.longest = { prefix: folder.prefix, name };
-    for (const group of alikeOf(names)) {
+      if (name.length > (suspects.longest?.name.length ?? SHORT_NAME_BYTES))
+        suspects.longest = { prefix: directory.prefix, name };
+    for (const group of groupCollidingNames(names)) {
       const key = group.join("/");
-      if (!doubts.collisions.has(key)) doubts.collisions.set(key, { prefix: folder.prefix, names: group });
+      if (!suspects.collisions.has(key))
+        suspects.collisions.set(key, { prefix: directory.prefix, names: group });
     }
-    for (const inner of foldersIn(folder)) look(inner);
+    for (const inner of subdirectoriesIn(directory)) visit(inner);
   }
-  look(top);
-  return doubts;
+  visit(top);
+  return suspects;
 }
 
 /**
@@ -156,38 +161,40 @@ function doubtsOf(index: PackedIndex, top: Folder, ages: Uint8Array | null): Dou
  * hashes, because most directories pass and an index may have a million entries. A hash collision only causes the full
  * check to run.
  */
-function isPlain(index: PackedIndex, folder: Folder): boolean {
-  const { first, end } = folder;
+function hasOnlySafeNames(index: PackedIndex, directory: IndexDirectory): boolean {
+  const { first, end } = directory;
   const seen = new Set<number>();
   for (let at = first; at < end; at++) {
     const start = index.nameStarts[at] ?? 0;
     const length = (index.nameStarts[at + 1] ?? 0) - start;
-    if (!isPlainName(length, (nth) => index.names[start + nth] ?? 0, seen)) return false;
+    if (!isSafeName(length, (nth) => index.names[start + nth] ?? 0, seen)) return false;
   }
-  return foldersIn(folder).every(({ name }) => isPlainName(name.length, (nth) => name.charCodeAt(nth), seen));
+  return subdirectoriesIn(directory).every(({ name }) =>
+    isSafeName(name.length, (nth) => name.charCodeAt(nth), seen),
+  );
 }
 
 /**
  * Returns true if a name is short and ASCII, and its case-insensitive hash is not in `seen` yet. Adds the hash to
  * `seen`.
  */
-function isPlainName(length: number, byteAt: (nth: number) => number, seen: Set<number>): boolean {
+function isSafeName(length: number, byteAt: (nth: number) => number, seen: Set<number>): boolean {
   if (length > SHORT_NAME_BYTES) return false;
-  let sum = length;
+  let hash = length;
   for (let nth = 0; nth < length; nth++) {
     const byte = byteAt(nth);
     if (byte > 0x7f) return false;
     const isUpper = byte >= 0x41 && byte <= 0x5a;
-    sum = Math.imul(sum ^ (isUpper ? byte | 0x20 : byte), FNV_PRIME);
+    hash = Math.imul(hash ^ (isUpper ? byte | 0x20 : byte), FNV_PRIME);
   }
-  if (seen.has(sum)) return false;
-  seen.add(sum);
+  if (seen.has(hash)) return false;
+  seen.add(hash);
   return true;
 }
 
 const FNV_PRIME = 0x0100_0193;
 
 /** Returns the names of a directory's files and symbolic links, followed by those of its subdirectories. */
-function namesIn(folder: Folder): FileName[] {
-  return [...entryNames(folder), ...foldersIn(folder).map(({ name }) => name)];
+function namesIn(directory: IndexDirectory): FileName[] {
+  return [...entryNames(directory), ...subdirectoriesIn(directory).map(({ name }) => name)];
 }

@@ -11,13 +11,13 @@ import { type ByteString, byteStringOfText, bytesOf, toHex } from "../text.ts";
 import { FILE_NAME_BYTES_MAX, type FileName, FsFailure, parseFileName } from "./call.ts";
 
 /** Returns the path from the database root to the directory that holds an image's state files. */
-export function stateFolders(path: VPath): readonly FileName[] {
-  return [...keyFolders(path), ...imageFolders(path)];
+export function statePathOf(path: VPath): readonly FileName[] {
+  return [...keyPathOf(path), ...basePathOf(path)];
 }
 
 /** Returns the path from the database root to the state directory of a base directory, or of one of its ancestors. */
 export function stateDirectory(directory: VPath): readonly FileName[] {
-  return [...keyFolders(directory), ...directoriesBelowRoot(directory)];
+  return [...keyPathOf(directory), ...directoriesBelowRoot(directory)];
 }
 
 /** Returns the path from the configured directory to the directory with this virtual path. */
@@ -28,12 +28,12 @@ export function directoriesBelowRoot(directory: VPath): readonly FileName[] {
 export const SIGNATURES = "signatures" as FileName;
 
 /** Returns `signatures/<key>`, the path prefix shared by the state files of all images under one key. */
-export function keyFolders(path: VPath): readonly FileName[] {
+export function keyPathOf(path: VPath): readonly FileName[] {
   return [SIGNATURES, keyOf(path)].map(component);
 }
 
 /** Returns the path from the configured directory to an image's base directory. */
-export function imageFolders(path: VPath): readonly FileName[] {
+export function basePathOf(path: VPath): readonly FileName[] {
   return suffixOf(path).slice(0, -1).map(component);
 }
 
@@ -41,7 +41,7 @@ export function stateFile(name: string): FileName {
   return component(`${name}.state`);
 }
 
-export function promiseFile(name: string): FileName {
+export function uploadRecordFile(name: string): FileName {
   return component(`${name}.new.state`);
 }
 
@@ -58,29 +58,29 @@ export function hookFile(name: string): FileName {
 export const HOOK_SUFFIX = ".hook";
 
 /** Returns the path from the database root to the directory that holds an image's hook state file. */
-export function hookFolders(path: VPath): readonly FileName[] {
-  return [component("hooks"), component(keyOf(path)), ...imageFolders(path)];
+export function hookPathOf(path: VPath): readonly FileName[] {
+  return [component("hooks"), component(keyOf(path)), ...basePathOf(path)];
 }
 
 export const INDEX_SUFFIX = ".ds1";
 
 /** The path from the database root to the directory that contains all index subdirectories. */
-export const INDEX_FOLDERS: readonly FileName[] = [component("indexes")];
+export const INDEXES_PATH: readonly FileName[] = [component("indexes")];
 
-export function isIndexFolder(name: string): boolean {
+export function isIndexDirectoryName(name: string): boolean {
   return /^[0-9a-f]{2}$/.test(name);
 }
 
-export function indexFolders(image: ImageId): readonly FileName[] {
-  return indexFolder(image.slice(0, 2));
+export function indexPathOf(image: ImageId): readonly FileName[] {
+  return indexDirectoryPath(image.slice(0, 2));
 }
 
 /**
  * Returns the path from the database root to one index subdirectory.
- * @param folder  the first two hex digits of an image ID
+ * @param prefix  the first two hex digits of an image ID
  */
-export function indexFolder(folder: string): readonly FileName[] {
-  return [...INDEX_FOLDERS, component(folder)];
+export function indexDirectoryPath(prefix: string): readonly FileName[] {
+  return [...INDEXES_PATH, component(prefix)];
 }
 
 export function indexFile(image: ImageId): FileName {
@@ -88,22 +88,22 @@ export function indexFile(image: ImageId): FileName {
 }
 
 /** Returns the path to the records of retained versions. All paths under one key share this directory. */
-export function recordFolders(key: string): readonly FileName[] {
+export function retainedRecordsPathOf(key: string): readonly FileName[] {
   return ["history", key].map(component);
 }
 
 /**
  * Returns the file name for a retained version's record. The path is hashed, because it might not fit in a file name.
  */
-export function recordFile(path: VPath, stage: string): FileName {
+export function retainedRecordFile(path: VPath, stage: string): FileName {
   const hash = toHex(blake2b(bytesOf(byteStringOfText(path)), { dkLen: HASH_BYTES }));
   return component(`${hash}.${stage}`);
 }
 
 /** Prefix of temporary names. Startup deletes leftovers with this prefix, except for foreign trees. */
-export const TEMPORARY = ".tmp.";
-export const TRASH = ".tmp.old.";
-export const FOREIGN = ".tmp.foreign.";
+export const TEMPORARY_PREFIX = ".tmp.";
+export const TRASH_PREFIX = ".tmp.old.";
+export const FOREIGN_PREFIX = ".tmp.foreign.";
 
 /** Returns the name of an image's visible directory. */
 export function imageName(name: string): FileName {
@@ -112,36 +112,36 @@ export function imageName(name: string): FileName {
 
 /** Returns the name of a stage directory. The unique tag guarantees that no other process has created it. */
 export function stageName(name: string, tag: string): FileName {
-  return ours(byteStringOfText(name), tag);
+  return taggedTemporaryName(byteStringOfText(name), tag);
 }
 
 /** Returns the name of a replaced tree while it is being deleted. */
 export function trashName(name: string, tag: string): FileName {
-  return around(TRASH, byteStringOfText(name), `.${tag}`);
+  return affixName(TRASH_PREFIX, byteStringOfText(name), `.${tag}`);
 }
 
 /** Returns the name under which a replace preserves a tree that this server did not create. */
 export function foreignName(name: string, tag: string): FileName {
-  return around(FOREIGN, byteStringOfText(name), `.${tag}`);
+  return affixName(FOREIGN_PREFIX, byteStringOfText(name), `.${tag}`);
 }
 
 /** Returns the temporary name under which a file is written before it is renamed into place. */
 export function temporaryName(file: FileName, tag: string): FileName {
-  return ours(file, tag);
+  return taggedTemporaryName(file, tag);
 }
 
 /**
  * Builds a temporary name. A name that starts with `foreign.` gets an extra prefix, so that it is not mistaken for a
  * preserved foreign tree.
  */
-function ours(name: ByteString, tag: string): FileName {
-  const isAlike = `${TEMPORARY}${name}`.startsWith(FOREIGN);
-  return around(isAlike ? `${TEMPORARY}own.` : TEMPORARY, name, `.${tag}`);
+function taggedTemporaryName(name: ByteString, tag: string): FileName {
+  const looksForeign = `${TEMPORARY_PREFIX}${name}`.startsWith(FOREIGN_PREFIX);
+  return affixName(looksForeign ? `${TEMPORARY_PREFIX}own.` : TEMPORARY_PREFIX, name, `.${tag}`);
 }
 
 /** Returns the name to which a corrupt file is moved. */
 export function backupName(file: FileName, tag: string): FileName {
-  return around(".", file, `.backup.${tag}`);
+  return affixName(".", file, `.backup.${tag}`);
 }
 
 /**
@@ -181,24 +181,24 @@ export function partsOfPath(path: ByteString): readonly FileName[] {
  * Adds a prefix and a suffix to a name. If the result would be too long, the name is truncated at a character boundary
  * and its hash is appended to keep it unique.
  */
-function around(before: string, name: ByteString, after: string): FileName {
-  const room = FILE_NAME_BYTES_MAX - before.length - after.length;
-  if (name.length <= room) return ofBytes(`${before}${name}${after}`);
+function affixName(before: string, name: ByteString, after: string): FileName {
+  const available = FILE_NAME_BYTES_MAX - before.length - after.length;
+  if (name.length <= available) return toFileName(`${before}${name}${after}`);
   const hash = toHex(blake2b(bytesOf(name), { dkLen: HASH_BYTES }));
-  const beginning = name.slice(0, room - hash.length - 1).replace(/[\xc0-\xff][\x80-\xbf]*$/, "");
-  return ofBytes(`${before}${beginning}.${hash}${after}`);
+  const beginning = name.slice(0, available - hash.length - 1).replace(/[\xc0-\xff][\x80-\xbf]*$/, "");
+  return toFileName(`${before}${beginning}.${hash}${after}`);
 }
 const HASH_BYTES = 16;
 
 function component(text: string): FileName {
-  return ofBytes(byteStringOfText(text));
+  return toFileName(byteStringOfText(text));
 }
 
 /**
  * Converts bytes to a file name. Fails with `name_too_long`, as the disk would, because startup may find a name that is
  * too long to take our suffixes.
  */
-function ofBytes(bytes: string): FileName {
+function toFileName(bytes: string): FileName {
   if (bytes.length > FILE_NAME_BYTES_MAX)
     throw new FsFailure(
       "name_too_long",

@@ -7,12 +7,12 @@
  */
 import { type VPath, joinVPath, keyOf, nameOf, suffixOf } from "../ids.ts";
 import { type ByteString, textOfByteString } from "../text.ts";
-import type { FileName, Handle, StorageProgram } from "./call.ts";
+import type { FileName, Handle, StorageRoutine } from "./call.ts";
 import { checkpoint, list, openDirectory, statName, unless, using, usingMadePath } from "./calls.ts";
-import { imageName, promiseFile, keyFolders, stateFile } from "./names.ts";
+import { imageName, uploadRecordFile, keyPathOf, stateFile } from "./names.ts";
 import { refuse } from "./refusal.ts";
 
-export type Role = { readonly name: ByteString; readonly of: "state" | "promised" | "floor" };
+export type StateFileRole = { readonly name: ByteString; readonly of: "state" | "promised" | "floor" };
 
 const SUFFIXES = [
   [".new.state", "promised"],
@@ -20,7 +20,7 @@ const SUFFIXES = [
   [".floor", "floor"],
 ] as const;
 
-export function roleOf(file: FileName): Role | null {
+export function stateFileRoleOf(file: FileName): StateFileRole | null {
   if (file.startsWith(".")) return null;
   for (const [suffix, of] of SUFFIXES) {
     if (!file.endsWith(suffix)) continue;
@@ -31,36 +31,40 @@ export function roleOf(file: FileName): Role | null {
 }
 
 /** Appends an on-disk name to a virtual path. Returns null if the result is not a valid path. */
-export function below(path: VPath, name: ByteString): VPath | null {
+export function childPathOf(path: VPath, name: ByteString): VPath | null {
   const text = textOfByteString(name);
   return text === null ? null : joinVPath(path, text);
 }
 
 /** Returns the path of the image that this state file or upload record belongs to, or null for any other file. */
-export function promisedBy(path: VPath, file: FileName): VPath | null {
-  const role = roleOf(file);
-  return role === null || role.of === "floor" ? null : below(path, role.name);
+export function recordedImageOf(path: VPath, file: FileName): VPath | null {
+  const role = stateFileRoleOf(file);
+  return role === null || role.of === "floor" ? null : childPathOf(path, role.name);
 }
 
 /**
  * Returns the first image with a state file or upload record anywhere below `path`, whose state directory is `name`.
  * Returns null if there is none.
  */
-export function* promisedBelow(dir: Handle, name: FileName, path: VPath): StorageProgram<VPath | null> {
-  const there = yield* unless("missing", statName(dir, name));
-  if (there?.kind !== "directory") return null;
-  return yield* using(openDirectory(dir, name), (handle) => firstPromised(handle, path));
+export function* findRecordedImageBelow(
+  dir: Handle,
+  name: FileName,
+  path: VPath,
+): StorageRoutine<VPath | null> {
+  const status = yield* unless("missing", statName(dir, name));
+  if (status?.kind !== "directory") return null;
+  return yield* using(openDirectory(dir, name), (handle) => findFirstRecordedImage(handle, path));
 }
 
-function* firstPromised(dir: Handle, path: VPath): StorageProgram<VPath | null> {
+function* findFirstRecordedImage(dir: Handle, path: VPath): StorageRoutine<VPath | null> {
   for (const name of yield* list(dir)) {
     yield* checkpoint();
     const { kind } = yield* statName(dir, name);
-    const inner = below(path, name);
+    const inner = childPathOf(path, name);
     let found: VPath | null = null;
-    if (kind === "file") found = promisedBy(path, name);
+    if (kind === "file") found = recordedImageOf(path, name);
     if (kind === "directory" && inner !== null)
-      found = yield* using(openDirectory(dir, name), (handle) => firstPromised(handle, inner));
+      found = yield* using(openDirectory(dir, name), (handle) => findFirstRecordedImage(handle, inner));
     if (found !== null) return found;
   }
   return null;
@@ -70,45 +74,45 @@ function* firstPromised(dir: Handle, path: VPath): StorageProgram<VPath | null> 
  * Fails if the tree at this path contains images from another `num-levels`, which replacing or removing it would
  * delete.
  */
-export function* spareBelow(states: Handle, path: VPath): StorageProgram<void> {
-  const kept = yield* promisedBelow(states, imageName(nameOf(path)), path);
-  if (kept !== null) refuseFor(kept);
+export function* rejectIfContainsImages(states: Handle, path: VPath): StorageRoutine<void> {
+  const nested = yield* findRecordedImageBelow(states, imageName(nameOf(path)), path);
+  if (nested !== null) rejectLevelConflict(nested);
 }
 
 /**
  * Runs `use` on an image's state directory, creating it and its ancestors if necessary. Fails if an ancestor is itself
  * an image, because the new image would be written inside that image's tree.
  */
-export function* usingStates<T>(
+export function* usingStateDirectory<T>(
   db: Handle,
   path: VPath,
-  use: (states: Handle) => StorageProgram<T>,
-): StorageProgram<T> {
-  const groups = suffixOf(path).slice(0, -1);
-  return yield* usingMadePath(db, keyFolders(path), (dir) =>
-    usingGroups(dir, `/${keyOf(path)}`, groups, use),
+  use: (states: Handle) => StorageRoutine<T>,
+): StorageRoutine<T> {
+  const ancestors = suffixOf(path).slice(0, -1);
+  return yield* usingMadePath(db, keyPathOf(path), (dir) =>
+    usingAncestors(dir, `/${keyOf(path)}`, ancestors, use),
   );
 }
 
-function* usingGroups<T>(
+function* usingAncestors<T>(
   dir: Handle,
   base: string,
   [name, ...rest]: readonly string[],
-  use: (states: Handle) => StorageProgram<T>,
-): StorageProgram<T> {
+  use: (states: Handle) => StorageRoutine<T>,
+): StorageRoutine<T> {
   if (name === undefined) return yield* use(dir);
   const path = `${base}/${name}`;
   // An old directory's name may be too long for the state file suffixes, in which case it cannot be an image.
-  if (yield* unless("name_too_long", isPromised(dir, name))) refuseFor(path);
-  return yield* usingMadePath(dir, [imageName(name)], (inner) => usingGroups(inner, path, rest, use));
+  if (yield* unless("name_too_long", hasStateOrUploadRecord(dir, name))) rejectLevelConflict(path);
+  return yield* usingMadePath(dir, [imageName(name)], (inner) => usingAncestors(inner, path, rest, use));
 }
 
-function* isPromised(dir: Handle, name: string): StorageProgram<boolean> {
-  for (const file of [stateFile(name), promiseFile(name)])
+function* hasStateOrUploadRecord(dir: Handle, name: string): StorageRoutine<boolean> {
+  for (const file of [stateFile(name), uploadRecordFile(name)])
     if ((yield* unless("missing", statName(dir, file)))?.kind === "file") return true;
   return false;
 }
 
-function refuseFor(path: string): never {
+function rejectLevelConflict(path: string): never {
   refuse("images_of_other_levels", `${path} was stored before num-levels was changed`);
 }

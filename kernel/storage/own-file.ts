@@ -3,7 +3,7 @@
  * trees.
  */
 import { assert } from "../assert.ts";
-import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
+import { type FileName, FsFailure, type Handle, type StorageRoutine } from "./call.ts";
 import {
   close,
   durableReplace,
@@ -28,24 +28,24 @@ export function* replaceFile(
   name: FileName,
   bytes: Uint8Array,
   tag: string,
-): StorageProgram<void> {
-  yield* overLeftover(dir, temporaryName(name, tag), () => durableReplace(dir, name, bytes, tag));
+): StorageRoutine<void> {
+  yield* retryOverStaleTemporary(dir, temporaryName(name, tag), () => durableReplace(dir, name, bytes, tag));
 }
 
 /** Replaces a file atomically. The replacement becomes durable when the caller syncs the directory. */
-export function* putFile(dir: Handle, name: FileName, bytes: Uint8Array, tag: string): StorageProgram<void> {
-  yield* overLeftover(dir, temporaryName(name, tag), () => wholeReplace(dir, name, bytes, tag));
+export function* putFile(dir: Handle, name: FileName, bytes: Uint8Array, tag: string): StorageRoutine<void> {
+  yield* retryOverStaleTemporary(dir, temporaryName(name, tag), () => wholeReplace(dir, name, bytes, tag));
 }
 
 /**
  * Runs `put`, and retries once after deleting a stale temporary file. Writers of a file exclude each other, so only a
  * killed process can have left it.
  */
-function* overLeftover(
+function* retryOverStaleTemporary(
   dir: Handle,
   temporary: FileName,
-  put: () => StorageProgram<void>,
-): StorageProgram<void> {
+  put: () => StorageRoutine<void>,
+): StorageRoutine<void> {
   const first = yield* unless("exists", put());
   if (first !== null) return;
   yield* unlink(dir, temporary);
@@ -53,7 +53,7 @@ function* overLeftover(
 }
 
 /** Renames a corrupt file to a backup name without overwriting an earlier backup. Returns the new name. */
-export function* setAside(dir: Handle, name: FileName, tag: string): StorageProgram<FileName> {
+export function* moveToBackup(dir: Handle, name: FileName, tag: string): StorageRoutine<FileName> {
   for (let count = 0; count < BACKUPS_MAX; count++) {
     const backup = backupName(name, count === 0 ? tag : `${tag}.${count}`);
     const moved = yield* unless("exists", rename(dir, name, dir, backup, "keep"));
@@ -64,14 +64,18 @@ export function* setAside(dir: Handle, name: FileName, tag: string): StorageProg
   throw new FsFailure("exists", "rename", `${BACKUPS_MAX} backups of one file`);
 }
 
-export type OwnFile =
+export type BoundedFileRead =
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
   | { readonly kind: "missing" }
   /** The name is a symbolic link, a directory, a device, or a file larger than any that we write. */
   | { readonly kind: "strange" };
 
 /** Reads one of the server's own files, tolerating a missing name, a wrong file type or an excessive size. */
-export function* readOwn(dir: Handle, name: FileName, bytesMax: number): StorageProgram<OwnFile> {
+export function* readBoundedFile(
+  dir: Handle,
+  name: FileName,
+  bytesMax: number,
+): StorageRoutine<BoundedFileRead> {
   let file: Handle;
   try {
     file = yield* openFile(dir, name);
@@ -94,7 +98,7 @@ export function* readOwn(dir: Handle, name: FileName, bytesMax: number): Storage
  * Renames a tree to its trash name in one step, then deletes it. A missing tree is not an error. If the trash of an earlier attempt
  * cannot be deleted, or the tree is a mount point and cannot be renamed, the tree is deleted in place as far as possible.
  */
-export function* discard(dir: Handle, tree: FileName, name: string, tag: string): StorageProgram<void> {
+export function* discardTree(dir: Handle, tree: FileName, name: string, tag: string): StorageRoutine<void> {
   assert(tree !== name, "a visible image is never discarded");
   const trash = trashName(name, tag);
   try {
@@ -103,10 +107,10 @@ export function* discard(dir: Handle, tree: FileName, name: string, tag: string)
     if (failure instanceof FsFailure) yield* orElse(undefined, removeTree(dir, tree));
     throw failure;
   }
-  const moved = yield* unless("busy", isRenamed(dir, tree, trash));
+  const moved = yield* unless("busy", renameIfExists(dir, tree, trash));
   if (moved !== false) yield* removeTree(dir, moved === null ? tree : trash);
 }
 
-function* isRenamed(dir: Handle, from: FileName, to: FileName): StorageProgram<boolean> {
+function* renameIfExists(dir: Handle, from: FileName, to: FileName): StorageRoutine<boolean> {
   return (yield* unless("missing", rename(dir, from, dir, to, "keep"))) !== null;
 }

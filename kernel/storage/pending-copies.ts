@@ -10,23 +10,23 @@
  */
 import type { PackedIndex } from "../index/packed.ts";
 import { firstBlockOf } from "../index/view.ts";
-import type { Handle, StorageProgram } from "./call.ts";
+import type { Handle, StorageRoutine } from "./call.ts";
 import { apart, checkpoint, close, openDirectory, statName, using } from "./calls.ts";
-import { type Hidden, isHiddenFile } from "./comeback.ts";
-import { canStayLinked, fileBefore, folderBefore, type TimeBounds } from "./file-times.ts";
-import { entryName, type Folder, foldersIn, topOf } from "./layout.ts";
-import type { Prepared } from "./prepared.ts";
+import { type HiddenTrees, isLinkedOnlyFromHiddenTrees } from "./comeback.ts";
+import { canStayLinked, statPreviousFile, openPreviousDirectory, type TimeBounds } from "./file-times.ts";
+import { entryName, type IndexDirectory, subdirectoriesIn, rootDirectoryOf } from "./layout.ts";
+import type { PreparedStage } from "./prepared.ts";
 import { allocatedBytes } from "./stage-size.ts";
 
 /** Number of files examined between checkpoints, at which other routines may run. */
-const FILES_AT_ONCE = 64;
+const FILES_PER_CHECKPOINT = 64;
 
 /** Marks a file that this preparation hard-linked, and therefore counted in `linkedBytes`. */
 export const LINKED_NOW = 1;
 /** Marks a file that was already a hard link when the stage was resumed. */
 export const LINKED_EARLIER = 2;
 
-export type Prediction = {
+export type CopyPrediction = {
   readonly index: PackedIndex;
   /**
    * For each entry, `LINKED_NOW` or `LINKED_EARLIER` if it is a hard link that may have to be copied, and 0 otherwise.
@@ -34,8 +34,8 @@ export type Prediction = {
   readonly candidates: Uint8Array;
   readonly times: TimeBounds;
   /** The path's hidden trees if a retained version is being restored, and null otherwise. */
-  readonly hidden: Hidden | null;
-  readonly prepared: Prepared;
+  readonly hidden: HiddenTrees | null;
+  readonly prepared: PreparedStage;
 };
 
 /**
@@ -45,9 +45,9 @@ export type Prediction = {
 export function predictCopies(
   stage: Handle,
   current: Handle | null,
-  prediction: Prediction,
-): StorageProgram<void> {
-  return predictIn(stage, current, topOf(prediction.index), prediction);
+  prediction: CopyPrediction,
+): StorageRoutine<void> {
+  return predictIn(stage, current, rootDirectoryOf(prediction.index), prediction);
 }
 
 export function hasCandidates(candidates: Uint8Array): boolean {
@@ -57,31 +57,33 @@ export function hasCandidates(candidates: Uint8Array): boolean {
 function* predictIn(
   dir: Handle,
   current: Handle | null,
-  folder: Folder,
-  prediction: Prediction,
-): StorageProgram<void> {
+  directory: IndexDirectory,
+  prediction: CopyPrediction,
+): StorageRoutine<void> {
   const { index, candidates, times, hidden } = prediction;
-  for (let entry = folder.first; entry < folder.end; entry++) {
+  for (let entry = directory.first; entry < directory.end; entry++) {
     if (candidates[entry] === 0) continue;
-    if (entry % FILES_AT_ONCE === 0) yield* checkpoint();
+    if (entry % FILES_PER_CHECKPOINT === 0) yield* checkpoint();
     const name = entryName(index, entry);
     const file = yield* statName(dir, name);
-    if (file.links === 1 || canStayLinked(times, file, yield* fileBefore(current, name))) continue;
-    if (hidden === null || !(yield* isHiddenFile(hidden, index, entry, file)))
+    if (file.links === 1 || canStayLinked(times, file, yield* statPreviousFile(current, name))) continue;
+    if (hidden === null || !(yield* isLinkedOnlyFromHiddenTrees(hidden, index, entry, file)))
       addCopy(prediction, entry, file.size);
   }
-  for (const inner of foldersIn(folder)) {
+  for (const inner of subdirectoriesIn(directory)) {
     if (!hasCandidates(candidates.subarray(inner.first, inner.endBelow))) continue;
-    const old = yield* folderBefore(current, inner.name);
+    const old = yield* openPreviousDirectory(current, inner.name);
     try {
-      yield* using(openDirectory(dir, inner.name), (own) => apart(predictIn(own, old, inner, prediction)));
+      yield* using(openDirectory(dir, inner.name), (handle) =>
+        apart(predictIn(handle, old, inner, prediction)),
+      );
     } finally {
       if (old !== null) yield* close(old);
     }
   }
 }
 
-function addCopy({ index, candidates, prepared }: Prediction, entry: number, bytes: number): void {
+function addCopy({ index, candidates, prepared }: CopyPrediction, entry: number, bytes: number): void {
   const blocks = firstBlockOf(index, entry + 1) - firstBlockOf(index, entry);
   const pending = (prepared.pendingCopies ??= { bytes: 0, blocks: 0, diskBytes: 0 });
   pending.bytes += bytes;

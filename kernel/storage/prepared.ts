@@ -1,19 +1,19 @@
 /** The result of preparing a stage: a bitmap of the blocks that it contains, and counters for where they came from. */
 import type { PackedIndex } from "../index/packed.ts";
-import type { Inherited } from "./descent.ts";
-import type { Movable } from "./request.ts";
+import type { InheritedEntries } from "./descent.ts";
+import type { DeltaCandidate } from "./request.ts";
 import { firstBlockOf, sizeOf } from "../index/view.ts";
 
-export type Prepared = {
+export type PreparedStage = {
   readonly stored: Uint8Array;
   readonly rings: Uint32Array;
-  movable: readonly Movable[];
+  movable: readonly DeltaCandidate[];
   linkedBlocks: number;
   linkedBytes: number;
   reusedBlocks: number;
   reusedBytes: number;
   replacedBytes?: number;
-  inherited?: Inherited;
+  inherited?: InheritedEntries;
   pendingCopies?: { bytes: number; blocks: number; diskBytes: number };
   directoryBytes?: number;
   hasDeferredCopies?: true;
@@ -28,13 +28,13 @@ export function setStored(stored: Uint8Array, block: number): void {
 }
 
 /** Marks every block of a file as missing from the stage. */
-export function setAbsent(index: PackedIndex, entry: number, stored: Uint8Array): void {
+export function markFileMissing(index: PackedIndex, entry: number, stored: Uint8Array): void {
   for (let block = firstBlockOf(index, entry); block < firstBlockOf(index, entry + 1); block++) {
     stored[block >> 3] = (stored[block >> 3] ?? 0) & ~(1 << (block & 7));
   }
 }
 
-export function isWhole(index: PackedIndex, stored: Uint8Array, entry: number): boolean {
+export function isFileComplete(index: PackedIndex, stored: Uint8Array, entry: number): boolean {
   for (let block = firstBlockOf(index, entry); block < firstBlockOf(index, entry + 1); block++) {
     if (!isStored(stored, block)) return false;
   }
@@ -45,7 +45,12 @@ export function isWhole(index: PackedIndex, stored: Uint8Array, entry: number): 
  * Marks the blocks of the entries [`entry`, `end`) as stored, and counts them as hard-linked. By default the range is
  * one file.
  */
-export function setLinked(index: PackedIndex, entry: number, prepared: Prepared, end = entry + 1): void {
+export function markFileLinked(
+  index: PackedIndex,
+  entry: number,
+  prepared: PreparedStage,
+  end = entry + 1,
+): void {
   const [from, to] = [firstBlockOf(index, entry), firstBlockOf(index, end)];
   for (let block = from; block < to; block++) setStored(prepared.stored, block);
   prepared.linkedBlocks += to - from;

@@ -5,7 +5,7 @@
  * The result must never be too low, or an upload that would fit is refused (`history/eviction.ts`).
  */
 import { usingTree } from "./base-directory.ts";
-import type { FileName, FileStat, Handle, StorageProgram } from "./call.ts";
+import type { FileName, FileStat, Handle, StorageRoutine } from "./call.ts";
 import { apart, checkpoint, list, openDirectory, statName, unless, unlessMounted, using } from "./calls.ts";
 import type { DiskRequest } from "./request.ts";
 import { allocatedBytes, PAGE_BYTES } from "./stage-size.ts";
@@ -17,14 +17,14 @@ const NAMES_PER_CHECKPOINT = 64;
  */
 const TRACKED_FILES_MAX = 250_000;
 
-type Tally = {
+type SpaceTally = {
   bytes: number;
   /** The number of hard links found so far for each file, keyed by device and inode. */
   readonly links: Map<string, number>;
 };
 
-export function* countReclaimable({ root, trees }: DiskRequest<"count_reclaimable">): StorageProgram<number> {
-  const tally: Tally = { bytes: 0, links: new Map() };
+export function* countReclaimable({ root, trees }: DiskRequest<"count_reclaimable">): StorageRoutine<number> {
+  const tally: SpaceTally = { bytes: 0, links: new Map() };
   for (const { path, stage } of trees) {
     tally.bytes += 2 * PAGE_BYTES; // One page for the tree's root directory, and one for its record in the database.
     yield* unless(
@@ -35,7 +35,7 @@ export function* countReclaimable({ root, trees }: DiskRequest<"count_reclaimabl
   return Math.ceil(tally.bytes);
 }
 
-function* countDirectory(dir: Handle, tally: Tally): StorageProgram<void> {
+function* countDirectory(dir: Handle, tally: SpaceTally): StorageRoutine<void> {
   for (const [at, name] of (yield* list(dir)).entries()) {
     if (at % NAMES_PER_CHECKPOINT === 0) yield* checkpoint();
     // Skip mount points, because deletion does not enter them either.
@@ -43,7 +43,7 @@ function* countDirectory(dir: Handle, tally: Tally): StorageProgram<void> {
   }
 }
 
-function* countEntry(dir: Handle, name: FileName, tally: Tally): StorageProgram<void> {
+function* countEntry(dir: Handle, name: FileName, tally: SpaceTally): StorageRoutine<void> {
   const entry = yield* statName(dir, name);
   if (entry.kind === "directory") {
     tally.bytes += Math.max(PAGE_BYTES, allocatedBytes(entry.size));
@@ -51,7 +51,7 @@ function* countEntry(dir: Handle, name: FileName, tally: Tally): StorageProgram<
   } else countLink(entry, tally);
 }
 
-function countLink({ identity, links, size }: FileStat, tally: Tally): void {
+function countLink({ identity, links, size }: FileStat, tally: SpaceTally): void {
   const bytes = allocatedBytes(size);
   const found = (tally.links.get(identity) ?? 0) + 1;
   if (links <= 1) tally.bytes += bytes;

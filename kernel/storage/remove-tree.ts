@@ -11,9 +11,9 @@ import {
   FsFailure,
   type Handle,
   isMountPoint,
-  type Location,
+  type PathNode,
   mountPointFailure,
-  type StorageProgram,
+  type StorageRoutine,
 } from "./call.ts";
 import { checkpoint, close, list, openDirectory, removeDirectory, unlink } from "./calls.ts";
 
@@ -22,26 +22,30 @@ const NAMES_PER_CHECKPOINT = 256;
 const NAMED_FAILURES_MAX = 3;
 
 /** The first failure in each directory, up to the limit, and the total number of entries that could not be removed. */
-type Failures = { readonly named: FsFailure[]; count: number };
+type RemovalFailures = { readonly named: FsFailure[]; count: number };
 
 /** An open directory on the path from the root of the tree to the current entry. */
-type Level = {
+type OpenDirectory = {
   readonly handle: Handle;
-  readonly location: Location & { readonly name: FileName };
+  readonly location: PathNode & { readonly name: FileName };
   readonly remaining: FileName[];
   /**
-   * The value of `Failures.count` when this directory was entered. If the count has grown since, the directory is not
+   * The value of `RemovalFailures.count` when this directory was entered. If the count has grown since, the directory is not
    * empty.
    */
   readonly failuresBefore: number;
   hasNamedFailure: boolean;
 };
 
-type Walk = { readonly top: Handle; readonly levels: Level[]; readonly failures: Failures };
+type RemovalWalk = {
+  readonly top: Handle;
+  readonly levels: OpenDirectory[];
+  readonly failures: RemovalFailures;
+};
 
 /** Removes a name and everything below it. A missing name is not an error. */
-export function* removeTree(dir: Handle, name: FileName): StorageProgram<void> {
-  const walk: Walk = { top: dir, levels: [], failures: { named: [], count: 0 } };
+export function* removeTree(dir: Handle, name: FileName): StorageRoutine<void> {
+  const walk: RemovalWalk = { top: dir, levels: [], failures: { named: [], count: 0 } };
   const { levels, failures } = walk;
   try {
     yield* removeOrEnter(walk, name);
@@ -56,7 +60,7 @@ export function* removeTree(dir: Handle, name: FileName): StorageProgram<void> {
       yield* close(level.handle);
       if (failures.count === level.failuresBefore) {
         const failure = yield* failureOf(removeDirectory(currentDirectory(walk), level.location.name));
-        if (failure !== null) record(walk, level.location.name, failure);
+        if (failure !== null) recordFailure(walk, level.location.name, failure);
       }
       yield* checkpoint();
     }
@@ -67,7 +71,7 @@ export function* removeTree(dir: Handle, name: FileName): StorageProgram<void> {
   if (summary !== null) throw summary;
 }
 
-function* removeOrEnter(walk: Walk, name: FileName): StorageProgram<void> {
+function* removeOrEnter(walk: RemovalWalk, name: FileName): StorageRoutine<void> {
   const dir = currentDirectory(walk);
   const unlinking = yield* failureOf(unlink(dir, name));
   if (unlinking === null) return;
@@ -75,18 +79,18 @@ function* removeOrEnter(walk: Walk, name: FileName): StorageProgram<void> {
   // contents we can remove.
   const entering = yield* failureOf(enter(walk, name));
   if (entering === null) return;
-  if (isMountPoint(entering)) record(walk, name, entering);
+  if (isMountPoint(entering)) recordFailure(walk, name, entering);
   else if (entering.code === "not_a_directory")
-    record(
+    recordFailure(
       walk,
       name,
       unlinking.code === "busy" ? mountPointFailure("unlink", unlinking.location) : unlinking,
     );
   // An unreadable directory can still be removed if it is empty.
-  else if ((yield* failureOf(removeDirectory(dir, name))) !== null) record(walk, name, entering);
+  else if ((yield* failureOf(removeDirectory(dir, name))) !== null) recordFailure(walk, name, entering);
 }
 
-function* enter(walk: Walk, name: FileName): StorageProgram<void> {
+function* enter(walk: RemovalWalk, name: FileName): StorageRoutine<void> {
   const { levels, failures } = walk;
   const handle = yield* openDirectory(currentDirectory(walk), name, "stop");
   try {
@@ -99,7 +103,7 @@ function* enter(walk: Walk, name: FileName): StorageProgram<void> {
   }
 }
 
-function currentDirectory({ top, levels }: Walk): Handle {
+function currentDirectory({ top, levels }: RemovalWalk): Handle {
   return levels.at(-1)?.handle ?? top;
 }
 
@@ -107,9 +111,9 @@ function currentDirectory({ top, levels }: Walk): Handle {
  * Runs a routine and returns its failure, or null on success. A missing name counts as success, because another process
  * may be deleting the same tree.
  */
-function* failureOf(program: StorageProgram<void>): StorageProgram<FsFailure | null> {
+function* failureOf(routine: StorageRoutine<void>): StorageRoutine<FsFailure | null> {
   try {
-    yield* program;
+    yield* routine;
     return null;
   } catch (failure) {
     if (!(failure instanceof FsFailure)) throw failure;
@@ -121,7 +125,7 @@ function* failureOf(program: StorageProgram<void>): StorageProgram<FsFailure | n
  * Records an entry that could not be removed. Mount points are listed first, because an operator who deletes the tree
  * by hand must know about them.
  */
-function record({ levels, failures }: Walk, name: FileName, failure: FsFailure): void {
+function recordFailure({ levels, failures }: RemovalWalk, name: FileName, failure: FsFailure): void {
   const level = levels.at(-1);
   const location = failure.location ?? { parent: level?.location ?? null, name };
   const located = new FsFailure(failure.code, failure.call, failure.detail, location);
@@ -135,7 +139,7 @@ function record({ levels, failures }: Walk, name: FileName, failure: FsFailure):
 }
 
 /** Combines the recorded failures into one, with the code of the first and a detail message that lists the others. */
-function summarize({ named, count }: Failures): FsFailure | null {
+function summarize({ named, count }: RemovalFailures): FsFailure | null {
   const [first, ...others] = named;
   if (first?.location == null || count === 1) return first ?? null;
   const unnamed = count - named.length;

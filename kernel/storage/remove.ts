@@ -10,16 +10,16 @@
  */
 import { type VPath, type ImageId, nameOf } from "../ids.ts";
 import { versionOf } from "../catalog/version.ts";
-import type { Floor, FloorFile } from "../wire/floor-file.ts";
+import type { VersionRef, FloorFile } from "../wire/floor-file.ts";
 import { decodeState } from "../wire/state-file.ts";
 import { usingBase } from "./base-directory.ts";
-import { readOwn } from "./own-file.ts";
-import { FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
+import { readBoundedFile } from "./own-file.ts";
+import { FsFailure, type Handle, type RootName, type StorageRoutine } from "./call.ts";
 import { orElse, rename, root, statName, sync, unless, unlink, usingPath } from "./calls.ts";
-import { putFloor, putRemoved, readFloor } from "./floor.ts";
-import { STATE_BYTES_MAX, readPromise } from "./promise.ts";
-import { imageName, stageName, stateFile, stateFolders } from "./names.ts";
-import { spareBelow } from "./other-levels.ts";
+import { putFloor, writeTombstone, readFloor } from "./floor.ts";
+import { STATE_BYTES_MAX, readUploadRecord } from "./promise.ts";
+import { imageName, stageName, stateFile, statePathOf } from "./names.ts";
+import { rejectIfContainsImages } from "./other-levels.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
 
@@ -29,9 +29,12 @@ import type { DiskRequest } from "./request.ts";
  * Fails with `state_changed`, `images_of_other_levels` or `removal_begun`. Also fails with `missing` if the base
  * directory does not exist, because its disk may not be mounted.
  */
-export function* remove(db: RootName, { place, floor, stage }: DiskRequest<"remove">): StorageProgram<void> {
+export function* removeImage(
+  db: RootName,
+  { place, floor, stage }: DiskRequest<"remove">,
+): StorageRoutine<void> {
   const { path } = place;
-  yield* usingPath(yield* root(db), stateFolders(path), (states) =>
+  yield* usingPath(yield* root(db), statePathOf(path), (states) =>
     usingBase(place, (base) => removeFrom(base, states, path, floor, stage)),
   );
 }
@@ -40,13 +43,13 @@ function* removeFrom(
   base: Handle,
   states: Handle,
   path: VPath,
-  floor: Floor,
+  floor: VersionRef,
   stage: string,
-): StorageProgram<void> {
-  yield* judge(states, path, floor);
+): StorageRoutine<void> {
+  yield* recheckRemoval(states, path, floor);
   const before = yield* readFloor(states, nameOf(path));
   try {
-    yield* putRemoved(states, nameOf(path), { ...floor, removing: true });
+    yield* writeTombstone(states, nameOf(path), { ...floor, removing: true });
     yield* finishRemoval(base, states, nameOf(path), floor, stage);
   } catch (failure) {
     if (!(failure instanceof FsFailure)) throw failure;
@@ -55,7 +58,7 @@ function* removeFrom(
     if ((yield* orElse(null, statName(base, imageName(nameOf(path))))) !== null) {
       // The image is untouched, so withdraw the tombstone: a keep list may name the image before the next attempt. If
       // this write fails too, the next startup completes the removal.
-      yield* orElse(undefined, putFloor(states, nameOf(path), orPublished(before, floor)));
+      yield* orElse(undefined, putFloor(states, nameOf(path), floorToRestore(before, floor)));
       throw failure;
     }
     refuse("removal_begun", `${failure.code} (${failure.message})`);
@@ -66,27 +69,37 @@ function* removeFrom(
  * Returns the floor to restore after a failed removal. An image from 0.6.12 has no floor, and an empty one cannot be
  * written, so we record the image as published.
  */
-function orPublished(before: FloorFile, { timestamp, image }: Floor): FloorFile {
+function floorToRestore(before: FloorFile, { timestamp, image }: VersionRef): FloorFile {
   if (before.removed !== null || before.published !== null) return before;
   return { ...before, published: { timestamp, image } };
 }
 
-function* judge(states: Handle, path: VPath, { timestamp, image }: Floor): StorageProgram<void> {
+function* recheckRemoval(
+  states: Handle,
+  path: VPath,
+  { timestamp, image }: VersionRef,
+): StorageRoutine<void> {
   const name = nameOf(path);
-  const own = yield* readOwn(states, stateFile(name), STATE_BYTES_MAX);
+  const contents = yield* readBoundedFile(states, stateFile(name), STATE_BYTES_MAX);
   // An earlier attempt deleted the state file, and then failed at a later step.
-  if (own.kind === "missing" && (yield* hasFloor(states, name, timestamp, image))) return;
-  const state = own.kind === "bytes" ? decodeState(own.bytes) : null;
+  if (contents.kind === "missing" && (yield* hasTombstone(states, name, timestamp, image))) return;
+  const state = contents.kind === "bytes" ? decodeState(contents.bytes) : null;
   const version = state !== null && state.ok ? versionOf(state.value) : null;
   if (version?.image !== image || version.timestamp !== timestamp)
     refuse("state_changed", `${path} is no longer the version that was to be removed`);
-  yield* spareBelow(states, path);
-  if ((yield* readPromise(states, name)) !== null) refuse("state_changed", `${path} is about to be replaced`);
+  yield* rejectIfContainsImages(states, path);
+  if ((yield* readUploadRecord(states, name)) !== null)
+    refuse("state_changed", `${path} is about to be replaced`);
 }
 
-function* hasFloor(states: Handle, name: string, timestamp: number, image: ImageId): StorageProgram<boolean> {
+function* hasTombstone(
+  states: Handle,
+  name: string,
+  timestamp: number,
+  image: ImageId,
+): StorageRoutine<boolean> {
   const { removed } = yield* readFloor(states, name);
-  if (removed === null || (yield* readPromise(states, name)) !== null) return false;
+  if (removed === null || (yield* readUploadRecord(states, name)) !== null) return false;
   return removed.timestamp === timestamp && removed.image === image;
 }
 
@@ -98,13 +111,13 @@ export function* finishRemoval(
   base: Handle,
   states: Handle,
   name: string,
-  floor: Floor,
+  floor: VersionRef,
   stage: string,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   if ((yield* unless("missing", statName(base, imageName(name)))) !== null)
     yield* rename(base, imageName(name), base, stageName(name, stage), "keep");
   yield* sync(base);
   yield* unless("missing", unlink(states, stateFile(name)));
   yield* sync(states);
-  yield* putRemoved(states, name, { ...floor, removing: false });
+  yield* writeTombstone(states, name, { ...floor, removing: false });
 }

@@ -14,33 +14,39 @@ import type { UploadMode } from "../catalog/version.ts";
 import type { BlockHash, ImageId, UnixMs, VPath } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
 import type { PackedIndex } from "../index/packed.ts";
-import type { Older } from "../index/parse-alike.ts";
-import type { Piece, Pieces } from "../index/pieces.ts";
-import type { Printed } from "../index/print.ts";
+import type { ParsedIndexText } from "../index/parse-alike.ts";
+import type { FileRange, HashedFileRanges } from "../index/pieces.ts";
+import type { ReusableIndexText } from "../index/print.ts";
 import type { ByteString } from "../text.ts";
-import type { Floor, RemovedFloor } from "../wire/floor-file.ts";
+import type { VersionRef, Tombstone } from "../wire/floor-file.ts";
 import type { CanaryPlan } from "../canary-plan.ts";
-import type { HookMark, MarkAt } from "../wire/hook-file.ts";
+import type { PersistedHookState, PathHookState } from "../wire/hook-file.ts";
 import type { SignedState } from "../wire/signed-state.ts";
 import type { FsCode, RootName } from "./call.ts";
-import type { Descent, Heritage, Inherited, Present, Spare } from "./descent.ts";
-import type { Known, Shelf } from "./known-digests.ts";
+import type {
+  FileGenerations,
+  RecyclingInput,
+  InheritedEntries,
+  CurrentVersionAges,
+  SpareTree,
+} from "./descent.ts";
+import type { DigestCacheLookup, ScanCacheLocation } from "./known-digests.ts";
 import type { Observations } from "./stamps.ts";
 import type { CheckedProblem, StartCheck } from "./start-checks.ts";
 
 /** The location of an image: its virtual path, and the configured directory that contains it. */
-export type Place = { readonly path: VPath; readonly root: RootName };
+export type ImageLocation = { readonly path: VPath; readonly root: RootName };
 
 /** Describes a restore: the stage ID of the retained tree, and the stage IDs of all hidden trees of the same path. */
-export type Comeback = { readonly kept: string; readonly hidden: readonly string[] };
+export type RestoreSource = { readonly kept: string; readonly hidden: readonly string[] };
 
-export type RequestKind = keyof Members;
-export type DiskRequest<Kind extends RequestKind = RequestKind> = {
-  [Each in Kind]: { readonly kind: Each } & Readonly<Members[Each]>;
+export type DiskRequestKind = keyof DiskRequestFields;
+export type DiskRequest<Kind extends DiskRequestKind = DiskRequestKind> = {
+  [Each in Kind]: { readonly kind: Each } & Readonly<DiskRequestFields[Each]>;
 }[Kind];
 
 /** The fields of each kind of disk request. The table in `program.ts` defines how each kind runs. */
-type Members = {
+type DiskRequestFields = {
   /** Locks and reads the database at startup, before any other request. `keys` lists the configured directories. */
   recover: { keys: readonly string[]; tag: string };
   /**
@@ -66,7 +72,7 @@ type Members = {
    * created.
    */
   put_promise: {
-    place: Place;
+    place: ImageLocation;
     state: SignedState;
     stage: string;
     mode: UploadMode;
@@ -78,7 +84,7 @@ type Members = {
    * obsolete.
    */
   put_state: {
-    place: Place;
+    place: ImageLocation;
     state: SignedState;
     supersedes: string | null;
     /** The canary plan of this version, while its canary release is in progress. */
@@ -89,10 +95,10 @@ type Members = {
    * `published`.
    */
   revert_records: {
-    place: Place;
+    place: ImageLocation;
     committed: { readonly state: SignedState; readonly canary?: CanaryPlan } | null;
-    pending: Readonly<Omit<Members["put_promise"], "place">> | null;
-    published: Floor | null;
+    pending: Readonly<Omit<DiskRequestFields["put_promise"], "place">> | null;
+    published: VersionRef | null;
     /** The stage IDs of refused uploads, whose upload records are deleted. */
     refusedStages: readonly string[];
     /** Images whose signatures are reset if they are later than those in the catalog. */
@@ -126,7 +132,7 @@ type Members = {
   /** Deletes an index that is no longer referenced. */
   drop_index: { image: ImageId };
   /** Creates or resumes a stage, links reusable files into it, and returns which blocks it contains. */
-  prepare_stage: Staged & {
+  prepare_stage: StagedImage & {
     /** Committed images in the same base directory whose files may be linked, best match first. */
     sources: readonly { readonly path: VPath; readonly image: ImageId }[];
     /**
@@ -139,14 +145,14 @@ type Members = {
     /** Set if the retained version is large, in which case its files are linked without being verified. */
     isKeptTrusted?: true;
     /** When restoring a retained version: the stage IDs of all hidden trees of this path. */
-    hidden?: Comeback["hidden"];
+    hidden?: RestoreSource["hidden"];
     /** The current wall-clock time, used to predict which hard links the commit will have to copy. */
     wall?: UnixMs;
     /**
      * For a large image: the version being replaced, and a spare tree whose unchanged parts are moved into the new
      * stage.
      */
-    heritage?: Heritage;
+    heritage?: RecyclingInput;
     /**
      * Files missing at least this many bytes are returned as candidates for `find_moved`, if an older version of them
      * exists locally.
@@ -163,10 +169,10 @@ type Members = {
     textOnly?: true;
   };
   /** Verifies a received block against its hash, and writes it to its position in the stage. */
-  write_block: Block & Staged;
+  write_block: BlockData & StagedImage;
   /** Verifies and writes a batch of blocks. If any block is wrong, none is written. */
-  write_blocks: Blocks & {
-    place: Place;
+  write_blocks: BlockRanges & {
+    place: ImageLocation;
     stage: string;
     /** The expected hash of each block, 32 bytes each. */
     hashes: Uint8Array;
@@ -177,16 +183,16 @@ type Members = {
    * Copies blocks to the positions of their duplicates within a stage. `counts` gives the number of destinations in
    * `to` for each block.
    */
-  repeat_blocks: Blocks & {
-    place: Place;
+  repeat_blocks: BlockRanges & {
+    place: ImageLocation;
     stage: string;
     /** The expected hash of each block, 32 bytes each. */
     hashes: Uint8Array;
     counts: readonly number[];
-    to: Omit<Blocks, "lengths">;
+    to: Omit<BlockRanges, "lengths">;
   };
   /** Searches an older version of a file for wanted blocks at any offset, and copies them into the stage. */
-  find_moved: Staged & {
+  find_moved: StagedImage & {
     /** The number of the file's first block in the index. */
     block: number;
     older: OlderFile;
@@ -198,46 +204,51 @@ type Members = {
     /** After this many bytes of the older file without a match, only samples of it are searched. */
     sampledAfterBytes: number;
   };
-  /** Computes the weak checksums of up to `SUMS_BLOCKS` blocks of a committed file, starting at `block`. */
-  sum_blocks: { place: Place; image: ImageId; block: number };
+  /** Computes the weak checksums of up to `CHECKSUMS_PER_RESPONSE` blocks of a committed file, starting at `block`. */
+  sum_blocks: { place: ImageLocation; image: ImageId; block: number };
   /** Computes the weak checksums of a range of a file in a client's source directory. */
-  sum_source: Piece & { root: RootName };
+  sum_source: FileRange & { root: RootName };
   /**
-   * Returns the modification times of up to `TIMES_ENTRIES` entries of a committed image, starting at `from`, as
-   * `TIME_BYTES` bytes each.
+   * Returns the modification times of up to `MTIMES_PER_RESPONSE` entries of a committed image, starting at `from`, as
+   * `MTIME_BYTES` bytes each.
    */
-  list_times: { place: Place; image: ImageId; from: number };
+  list_times: { place: ImageLocation; image: ImageId; from: number };
   /**
    * Finalises, syncs and verifies a stage without making it visible, so that a check hook can inspect it before
    * `commit`.
    */
-  ready_stage: Staged & { wall: UnixMs; comeback?: Comeback; inherited?: Inherited; copyBytesMax?: number };
+  ready_stage: StagedImage & {
+    wall: UnixMs;
+    comeback?: RestoreSource;
+    inherited?: InheritedEntries;
+    copyBytesMax?: number;
+  };
   /** Finalises, syncs and verifies a stage, switches it into place, and renames the upload record to the state file. */
-  commit: Staged & {
+  commit: StagedImage & {
     mode: UploadMode;
     /** True for a retry. The image may already be at its path, with the replaced tree under the stage's name. */
     again: boolean;
     /** The current wall-clock time. Files are never dated far ahead of it. */
     wall: UnixMs;
-    comeback?: Comeback;
+    comeback?: RestoreSource;
     /**
      * For a large image: the value that `prepare_stage` returned, or empty lists. If set, the result includes the file
      * ages (`descent`).
      */
-    inherited?: Inherited;
+    inherited?: InheritedEntries;
     /** Disk space in bytes that is reserved for replacing hard links with copies. */
     copyBytesMax?: number;
     /** Set if `ready_stage` has finalised the stage and nothing has modified it since. */
     isReady?: true;
     /** The hook state to persist before the image becomes visible. */
-    mark?: HookMark;
+    mark?: PersistedHookState;
   };
   /**
    * Finds the files that a hook has modified in a tree since a file system timestamp. `stage` is null for the visible
    * image.
    */
-  find_written: { place: Place; image: ImageId; stage: string | null; since: number };
-  put_mark: { place: Place; mark: HookMark };
+  find_written: { place: ImageLocation; image: ImageId; stage: string | null; since: number };
+  put_mark: { place: ImageLocation; mark: PersistedHookState };
   /** Reads the hook state of every path under one configured directory. */
   read_marks: { key: string };
   /**
@@ -246,49 +257,55 @@ type Members = {
    */
   list_changes: { image: ImageId; before: ImageId | null };
   /** Durably retains the tree that a commit replaced. `state` holds the signatures of that version. */
-  keep_version: { place: Place; state: SignedState; stage: string; isTakenBack: boolean; hasFailed?: true };
+  keep_version: {
+    place: ImageLocation;
+    state: SignedState;
+    stage: string;
+    isTakenBack: boolean;
+    hasFailed?: true;
+  };
   /** Deletes the record of a retained version, so that a restart no longer finds it. `delete_old` deletes its tree. */
-  forget_version: { place: Place; stage: string };
+  forget_version: { place: ImageLocation; stage: string };
   /** Estimates the space that deleting all of these hidden trees would free. */
   count_reclaimable: { root: RootName; trees: readonly { readonly path: VPath; readonly stage: string }[] };
   /** Deletes the tree that a commit replaced, and its retained-version record if it has one. */
-  delete_old: { place: Place; stage: string };
+  delete_old: { place: ImageLocation; stage: string };
   /**
    * Turns a large replaced tree into a spare tree, by deleting everything that it does not share with the current
    * version, and its retained-version record.
    */
-  trim_spare: { place: Place; spare: Spare; present: Present };
+  trim_spare: { place: ImageLocation; spare: SpareTree; present: CurrentVersionAges };
   /** Removes an expired image and writes its tombstone. Its tree stays under the name of `stage` until `delete_old`. */
-  remove: { place: Place; floor: Floor; stage: string };
+  remove: { place: ImageLocation; floor: VersionRef; stage: string };
   /** Aborts an upload: deletes its upload record, and then its stage unless that is retained (`isKept`). */
-  abort: { place: Place; stage: string; isKept?: true };
-  read_block: Piece & {
-    place: Place;
+  abort: { place: ImageLocation; stage: string; isKept?: true };
+  read_block: FileRange & {
+    place: ImageLocation;
     /** The ID of the stage to read from, or null for the committed tree. */
     stage: string | null;
   };
   /** Reads and concatenates several blocks of one tree, stopping at the first block that cannot be read. */
-  read_blocks: Blocks & { place: Place; stage: string | null };
+  read_blocks: BlockRanges & { place: ImageLocation; stage: string | null };
   /**
    * Compares the names, types, sizes, modes and symbolic links of a visible image with its index. The result includes
    * the index.
    */
-  scrub_shape: { place: Place; image: ImageId };
+  scrub_shape: { place: ImageLocation; image: ImageId };
   /** Verifies a batch of blocks of a visible image against their hashes. */
-  scrub_blocks: Pieces & { place: Place };
+  scrub_blocks: HashedFileRanges & { place: ImageLocation };
   /** Persists the transfer counters, so that they survive a restart. */
-  save_transfer: { transfer: Transfer };
+  save_transfer: { transfer: TransferCounters };
   /** Persists a trusted wall-clock reading, so that the next startup can detect a clock change. */
-  save_time: { time: UnixMs; listed: LastRun["listed"] };
+  save_time: { time: UnixMs; listed: PreviousRunState["listed"] };
   /** Writes the clean-shutdown marker. Sent at shutdown, once no other write is in progress. */
   mark_clean: object;
   /**
    * Lists an uploader's source directory without hashing any files. Hashes are filled in only from the scan cache
    * (`shelf`).
    */
-  walk: { root: RootName; shelf?: Shelf };
+  walk: { root: RootName; shelf?: ScanCacheLocation };
   /** Saves a fully hashed tree and its index text to the scan cache, for the next walk. */
-  keep_digests: { known: Known; tree: IndexBody; text: Uint8Array };
+  keep_digests: { known: DigestCacheLookup; tree: IndexBody; text: Uint8Array };
   /**
    * Hashes the blocks of the entries [`from`, `to`) of a walked tree, skipping entries that are set to 1 in `found`.
    */
@@ -311,32 +328,32 @@ type Members = {
     skipsCached: boolean;
   };
   /** Parses an index received from a client or server, and verifies it against the image ID in its own footer. */
-  check_index: { text: Uint8Array; like?: ImageId | Older };
+  check_index: { text: Uint8Array; like?: ImageId | ParsedIndexText };
   /** Serialises the index of a fully hashed tree, and computes its image ID. */
-  seal_index: { tree: IndexBody; older?: Printed };
+  seal_index: { tree: IndexBody; older?: ReusableIndexText };
   /** Reads a block from a client's source directory. Fails if it no longer matches its hash. */
-  read_source: Piece & { root: RootName; hash: BlockHash };
+  read_source: FileRange & { root: RootName; hash: BlockHash };
   /**
    * Reads and concatenates several source blocks, stopping at the first that is missing or changed. `hashes` has 32
    * bytes per block.
    */
-  read_sources: Blocks & {
+  read_sources: BlockRanges & {
     root: RootName;
     hashes: Uint8Array;
     /** If true, the blocks are not verified here, because the caller checks their hashes. */
     unchecked: boolean;
   };
   /** The three requests for a client's local copy of an image: write a block, finish the copy, or discard it. */
-  copy_block: Block & Copy;
-  finish_copy: Copy & { index: PackedIndex };
-  drop_copy: Copy;
+  copy_block: BlockData & LocalCopyTarget;
+  finish_copy: LocalCopyTarget & { index: PackedIndex };
+  drop_copy: LocalCopyTarget;
 };
 
 /** Identifies an image and the stage in which it is assembled. */
-type Staged = { readonly place: Place; readonly image: ImageId; readonly stage: string };
+type StagedImage = { readonly place: ImageLocation; readonly image: ImageId; readonly stage: string };
 
 /** A received block, with its hash and its position in the tree. */
-export type Block = {
+export type BlockData = {
   readonly file: ByteString;
   readonly offset: number;
   readonly hash: BlockHash;
@@ -347,7 +364,7 @@ export type Block = {
  * The positions of several blocks, as parallel arrays. Blocks of one file, and files of one directory, must be
  * adjacent.
  */
-export type Blocks = {
+export type BlockRanges = {
   readonly files: readonly ByteString[];
   readonly offsets: readonly number[];
   readonly lengths: readonly number[];
@@ -357,20 +374,20 @@ export type Blocks = {
  * The destination of a client's local copy: `name` in the directory `root`. It is assembled next to that name, in the
  * stage `stage`.
  */
-export type Copy = { readonly root: RootName; readonly name: string; readonly stage: string };
+export type LocalCopyTarget = { readonly root: RootName; readonly name: string; readonly stage: string };
 
 /** Cumulative transfer counters since the database was created. They count only block payload. */
-export type Transfer = {
-  readonly fetched: Amount;
-  readonly reused: Amount;
-  readonly linked: Amount;
-  readonly served: Amount;
+export type TransferCounters = {
+  readonly fetched: DataAmount;
+  readonly reused: DataAmount;
+  readonly linked: DataAmount;
+  readonly served: DataAmount;
 };
-export type Amount = { readonly bytes: number; readonly blocks: number };
+export type DataAmount = { readonly bytes: number; readonly blocks: number };
 
 export type DiskValue =
-  | ({ readonly kind: "recovered" } & LastRun)
-  | ({ readonly kind: "adopted" } & Inventory)
+  | ({ readonly kind: "recovered" } & PreviousRunState)
+  | ({ readonly kind: "adopted" } & DirectoryInventory)
   /** The names of the index subdirectories, sorted. */
   | { readonly kind: "folders"; readonly folders: readonly string[] }
   | { readonly kind: "images"; readonly images: readonly ImageId[] }
@@ -381,7 +398,7 @@ export type DiskValue =
       readonly closed: readonly ByteString[];
       readonly privileged?: readonly ByteString[];
       readonly observed: Observations;
-      readonly known?: Known;
+      readonly known?: DigestCacheLookup;
     }
   | { readonly kind: "digests"; readonly hashes: Uint8Array }
   | { readonly kind: "sealed"; readonly index: PackedIndex; readonly text: Uint8Array }
@@ -390,12 +407,17 @@ export type DiskValue =
    * The result of finalising a stage. `isThere` is true if an earlier attempt already made the image visible. Otherwise
    * `at` is the file system time, in milliseconds, at which the tree was complete.
    */
-  | { readonly kind: "ready"; readonly isThere: boolean; readonly at?: number; readonly descent?: Descent }
-  | { readonly kind: "committed"; readonly descent: Descent }
+  | {
+      readonly kind: "ready";
+      readonly isThere: boolean;
+      readonly at?: number;
+      readonly descent?: FileGenerations;
+    }
+  | { readonly kind: "committed"; readonly descent: FileGenerations }
   | { readonly kind: "reclaimable"; readonly bytes: number }
   | { readonly kind: "trimmed"; readonly stamps: Float64Array }
-  | ({ readonly kind: "written" } & Written)
-  | { readonly kind: "marks"; readonly marks: readonly MarkAt[] }
+  | ({ readonly kind: "written" } & ModifiedPaths)
+  | { readonly kind: "marks"; readonly marks: readonly PathHookState[] }
   | { readonly kind: "index"; readonly index: PackedIndex }
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
   | { readonly kind: "difference"; readonly bytes: Uint8Array }
@@ -412,10 +434,10 @@ export type DiskValue =
   | {
       readonly kind: "stage";
       readonly stored: Uint8Array;
-      /** The circular lists of identical blocks, from `ringsOf`. If absent, all blocks are treated as distinct. */
+      /** The circular lists of identical blocks, from `duplicateBlockRings`. If absent, all blocks are treated as distinct. */
       readonly rings?: Uint32Array;
       /** The files worth searching for shifted blocks, if the request set `movedBytesMin`. */
-      readonly movable?: readonly Movable[];
+      readonly movable?: readonly DeltaCandidate[];
       readonly linkedBlocks: number;
       readonly linkedBytes: number;
       readonly reusedBlocks: number;
@@ -426,12 +448,12 @@ export type DiskValue =
        * The ages and recycled entries to pass to the commit. Set only for a new stage that was prepared with a
        * `heritage`.
        */
-      readonly inherited?: Inherited;
+      readonly inherited?: InheritedEntries;
       /**
        * Hard links that the commit will replace with copies. They are counted in neither `linkedBytes` nor
        * `reusedBytes`.
        */
-      readonly pendingCopies?: Amount & { readonly diskBytes: number };
+      readonly pendingCopies?: DataAmount & { readonly diskBytes: number };
       /** Disk space needed for the directories that the stage did not have before this preparation. */
       readonly directoryBytes?: number;
       /** Other trees may have some of the missing blocks, but `copyBytesMax` was too low to copy them. */
@@ -442,16 +464,16 @@ export type DiskValue =
  * Examples of what a hook modified: `files` that no longer match the index, and `others` that are not in the index at
  * all.
  */
-export type Written = { readonly files: readonly ByteString[]; readonly others: readonly ByteString[] };
+export type ModifiedPaths = { readonly files: readonly ByteString[]; readonly others: readonly ByteString[] };
 
 /** A file to search for shifted blocks, identified by its first block, and the location of its older version. */
-export type Movable = { readonly block: number; readonly older: OlderFile };
+export type DeltaCandidate = { readonly block: number; readonly older: OlderFile };
 /** The location of a file in a committed image of the same base directory. */
 export type OlderFile = { readonly path: VPath; readonly image: ImageId; readonly file: ByteString };
 
 /** The state that the previous server process left in the database. */
-export type LastRun = {
-  readonly transfer: Transfer;
+export type PreviousRunState = {
+  readonly transfer: TransferCounters;
   /** True if the previous process shut down cleanly. */
   readonly wasClean: boolean;
   /**
@@ -461,10 +483,10 @@ export type LastRun = {
   readonly ranUntil: UnixMs | "unknown" | null;
   /** The directories whose keep list has ever been non-empty. */
   readonly listed: readonly string[];
-} & Pick<Inventory, "problems" | "complete" | "checks">;
+} & Pick<DirectoryInventory, "problems" | "complete" | "checks">;
 
 /** A retained version, whose tree is stored under the name of this stage. */
-export type KeptTree = {
+export type RetainedTree = {
   readonly path: VPath;
   readonly state: SignedState;
   readonly stage: string;
@@ -473,14 +495,14 @@ export type KeptTree = {
   readonly hasFailed?: true;
 };
 
-export type LeftTree = { readonly path: VPath; readonly stage: string };
+export type LeftoverTree = { readonly path: VPath; readonly stage: string };
 
 /** The images, retained versions and problems that recovery found in one configured directory. */
-export type Inventory = {
+export type DirectoryInventory = {
   readonly found: readonly FoundImage[];
-  readonly kept: readonly KeptTree[];
+  readonly kept: readonly RetainedTree[];
   /** Large leftover trees that still have to be deleted. */
-  readonly left?: readonly LeftTree[];
+  readonly left?: readonly LeftoverTree[];
   readonly problems: readonly string[];
   /**
    * Descriptions of the parts that a possibly transient error made unreadable. If there are any, the directory's
@@ -518,9 +540,9 @@ export type FoundImage = {
    * The tombstone of the last version removed here. If `removing` is set, recovery could not finish removing the
    * committed image.
    */
-  readonly floor: RemovedFloor | null;
+  readonly floor: Tombstone | null;
   /** The high-water mark: the newest version ever committed here, or null if no floor file records one. */
-  readonly published: Floor | null;
+  readonly published: VersionRef | null;
 };
 
 /**

@@ -16,30 +16,37 @@ import {
   hashesOf,
   kindOf,
   pathOf,
-  placeOfBlock,
+  locateBlock,
   sameContent,
   sizeOf,
 } from "../index/view.ts";
 import { type ByteString, byteString } from "../text.ts";
-import { inFolder, writeInto } from "./block.ts";
-import { type FileName, FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
+import { usingParentDirectory, writeStagedFile } from "./block.ts";
+import { type FileName, FsFailure, type Handle, type RootName, type StorageRoutine } from "./call.ts";
 import { checkpoint, close, digest, openFile, orElse, read, using, usingPath } from "./calls.ts";
 import { sameHash } from "./digest-range.ts";
-import { knownIndex } from "./index-file.ts";
-import { linkAlike } from "./link-alike.ts";
-import { isLinkable, linkAt } from "./link-file.ts";
+import { loadCachedIndex } from "./index-file.ts";
+import { linkUnchangedFiles } from "./link-alike.ts";
+import { isLinkable, linkOpenFile } from "./link-file.ts";
 import { imageName, partsOfPath } from "./names.ts";
 import { LINKED_NOW } from "./pending-copies.ts";
-import { isStored, isWhole, type Prepared, setAbsent, setLinked, setStored } from "./prepared.ts";
+import {
+  isStored,
+  isFileComplete,
+  type PreparedStage,
+  markFileMissing,
+  markFileLinked,
+  setStored,
+} from "./prepared.ts";
 import { StorageRefusal } from "./refusal.ts";
 
 /** Number of files, or of blocks in one file, processed between checkpoints, at which other routines may run. */
-const FILES_AT_ONCE = 64;
+const FILES_PER_CHECKPOINT = 64;
 
 export type SourceImage = { readonly path: VPath; readonly image: ImageId };
 export type ReusedImage = { readonly name: FileName; readonly path: VPath; readonly index: PackedIndex };
 /** A file in a source image that may supply data for the stage. */
-type Candidate = { readonly source: ReusedImage; readonly entry: number };
+type SourceFile = { readonly source: ReusedImage; readonly entry: number };
 
 /**
  * Loads the indexes of the source images. Skips any that are unreadable, or that use another block size or hash
@@ -49,13 +56,13 @@ export function* loadSources(
   db: RootName,
   index: PackedIndex,
   sources: readonly SourceImage[],
-): StorageProgram<readonly ReusedImage[]> {
+): StorageRoutine<readonly ReusedImage[]> {
   const found: ReusedImage[] = [];
   for (const { path, image } of sources) {
     try {
-      const own = yield* knownIndex(db, image);
-      if (own.hashName === index.hashName && own.blockBytes === index.blockBytes) {
-        found.push({ name: imageName(nameOf(path)), path, index: own });
+      const sourceIndex = yield* loadCachedIndex(db, image);
+      if (sourceIndex.hashName === index.hashName && sourceIndex.blockBytes === index.blockBytes) {
+        found.push({ name: imageName(nameOf(path)), path, index: sourceIndex });
       }
     } catch (failure) {
       if (!(failure instanceof StorageRefusal) && !(failure instanceof FsFailure)) throw failure;
@@ -72,8 +79,8 @@ export type ReuseTarget = {
   /** The directory name of the tree that the stage will replace. */
   readonly current: FileName;
   readonly index: PackedIndex;
-  readonly prepared: Prepared;
-  /** Output: marks the hard links that the commit may have to copy. See `Prediction` in `pending-copies.ts`. */
+  readonly prepared: PreparedStage;
+  /** Output: marks the hard links that the commit may have to copy. See `CopyPrediction` in `pending-copies.ts`. */
   readonly copyCandidates: Uint8Array;
 };
 
@@ -85,15 +92,15 @@ export function* linkSamePaths(
   { base, stage, current, index, prepared, copyCandidates }: ReuseTarget,
   source: ReusedImage,
   isTrusted = false,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   const candidates = source.name === current ? null : copyCandidates;
-  const trees = { index, source: source.index, prepared, isTrusted, copyCandidates: candidates };
-  const alike = usingPath(base, [source.name], (from) => linkAlike(from, stage, trees));
-  yield* orElse(undefined, alike);
+  const context = { index, source: source.index, prepared, isTrusted, copyCandidates: candidates };
+  const linking = usingPath(base, [source.name], (from) => linkUnchangedFiles(from, stage, context));
+  yield* orElse(undefined, linking);
 }
 
 /** An incomplete file in the stage, and the local files that may contain some of its blocks, best first. */
-export type BlockCopy = { readonly entry: number; readonly candidates: readonly Candidate[] };
+export type BlockCopy = { readonly entry: number; readonly candidates: readonly SourceFile[] };
 
 /**
  * Hard-links incomplete files to files with the same content at any path in the sources. Returns the block copies that
@@ -102,16 +109,16 @@ export type BlockCopy = { readonly entry: number; readonly candidates: readonly 
 export function* linkByContent(
   { base, stage, index, prepared, copyCandidates }: ReuseTarget,
   sources: readonly ReusedImage[],
-): StorageProgram<readonly BlockCopy[]> {
+): StorageRoutine<readonly BlockCopy[]> {
   const wanted: number[] = [];
   for (let at = 0; at < index.entryCount; at++) {
-    if (sizeOf(index, at) > 0 && !isWhole(index, prepared.stored, at)) wanted.push(at);
+    if (sizeOf(index, at) > 0 && !isFileComplete(index, prepared.stored, at)) wanted.push(at);
   }
   const byContent = filesByContent(index, wanted, sources);
-  const byBeginning = filesByBeginning(index, wanted, sources);
+  const byFirstBlock = filesByFirstBlock(index, wanted, sources);
   const copies: BlockCopy[] = [];
   for (const [count, entry] of wanted.entries()) {
-    if (count % FILES_AT_ONCE === 0) yield* checkpoint();
+    if (count % FILES_PER_CHECKPOINT === 0) yield* checkpoint();
     const path = pathOf(index, entry);
     const samePath = sources
       .map((source) => ({ source, entry: findFile(source.index, path) }))
@@ -123,11 +130,11 @@ export function* linkByContent(
     // Hard links share the executable bit, so a file whose bit differs must be copied instead.
     const linkable = whole.filter((each) => kindOf(each.source.index, each.entry) === kindOf(index, entry));
     if (yield* linkFirst(base, stage, index, entry, linkable, prepared.stored)) {
-      setLinked(index, entry, prepared);
+      markFileLinked(index, entry, prepared);
       copyCandidates[entry] = LINKED_NOW;
       continue;
     }
-    const candidates = [...samePath, ...whole, ...(byBeginning.get(firstHash(index, entry)) ?? [])].filter(
+    const candidates = [...samePath, ...whole, ...(byFirstBlock.get(firstHash(index, entry)) ?? [])].filter(
       (each) => sharesBlocks(index, entry, each),
     );
     if (candidates.length > 0) copies.push({ entry, candidates });
@@ -139,7 +146,7 @@ export function* linkByContent(
  * Returns true if two files may share a block. The result is exact for single-block files, which are the most common;
  * larger files are assumed to.
  */
-function sharesBlocks(index: PackedIndex, entry: number, { source, entry: from }: Candidate): boolean {
+function sharesBlocks(index: PackedIndex, entry: number, { source, entry: from }: SourceFile): boolean {
   const areSmall = Math.max(sizeOf(index, entry), sizeOf(source.index, from)) <= index.blockBytes;
   return !areSmall || sameContent(index, entry, source.index, from);
 }
@@ -147,9 +154,9 @@ function sharesBlocks(index: PackedIndex, entry: number, { source, entry: from }
 export function* copyFromSources(
   { base, stage, index, prepared }: ReuseTarget,
   copies: readonly BlockCopy[],
-): StorageProgram<void> {
+): StorageRoutine<void> {
   for (const [count, { entry, candidates }] of copies.entries()) {
-    if (count % FILES_AT_ONCE === FILES_AT_ONCE - 1) yield* checkpoint();
+    if (count % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
     yield* copyBlocks(base, stage, index, entry, candidates, prepared);
   }
 }
@@ -170,7 +177,7 @@ function firstHash(index: PackedIndex, entry: number): ByteString {
  * Returns the first three bytes of a file's first hash as a number. This rules out almost all source files without
  * allocating a string for each.
  */
-function hashBeginning({ hashes, firstBlocks }: PackedIndex, entry: number): number {
+function hashPrefixOf({ hashes, firstBlocks }: PackedIndex, entry: number): number {
   const at = (firstBlocks[entry] ?? 0) * 32;
   return (hashes[at] ?? 0) | ((hashes[at + 1] ?? 0) << 8) | ((hashes[at + 2] ?? 0) << 16);
 }
@@ -180,13 +187,13 @@ function filesByContent(
   index: PackedIndex,
   wanted: readonly number[],
   sources: readonly ReusedImage[],
-): ReadonlyMap<string, readonly Candidate[]> {
+): ReadonlyMap<string, readonly SourceFile[]> {
   const entries = new Map(wanted.map((entry) => [contentKey(index, entry), entry]));
-  const found = new Map<string, Candidate[]>();
-  const beginnings = new Set(wanted.map((entry) => hashBeginning(index, entry)));
+  const found = new Map<string, SourceFile[]>();
+  const hashPrefixes = new Set(wanted.map((entry) => hashPrefixOf(index, entry)));
   for (const source of wanted.length === 0 ? [] : sources) {
     for (let at = 0; at < source.index.entryCount; at++) {
-      if (sizeOf(source.index, at) === 0 || !beginnings.has(hashBeginning(source.index, at))) continue;
+      if (sizeOf(source.index, at) === 0 || !hashPrefixes.has(hashPrefixOf(source.index, at))) continue;
       const key = contentKey(source.index, at);
       const entry = entries.get(key);
       if (entry === undefined || !sameContent(index, entry, source.index, at)) continue;
@@ -201,12 +208,12 @@ function filesByContent(
 const CANDIDATES_MAX = 4;
 
 /** Finds the multi-block source files that start with the same block as each wanted file. */
-function filesByBeginning(
+function filesByFirstBlock(
   index: PackedIndex,
   wanted: readonly number[],
   sources: readonly ReusedImage[],
-): ReadonlyMap<string, readonly Candidate[]> {
-  const found = new Map<string, Candidate[]>();
+): ReadonlyMap<string, readonly SourceFile[]> {
+  const found = new Map<string, SourceFile[]>();
   for (const entry of wanted)
     if (sizeOf(index, entry) > index.blockBytes) found.set(firstHash(index, entry), []);
   if (found.size === 0) return found;
@@ -225,9 +232,9 @@ function* linkFirst(
   stage: Handle,
   index: PackedIndex,
   entry: number,
-  candidates: readonly Candidate[],
+  candidates: readonly SourceFile[],
   stored: Uint8Array,
-): StorageProgram<boolean> {
+): StorageRoutine<boolean> {
   for (const candidate of candidates) {
     const linked = yield* orElse(false, linkFile(base, stage, index, entry, candidate, stored));
     if (linked) return true;
@@ -240,22 +247,22 @@ function* linkFile(
   stage: Handle,
   index: PackedIndex,
   entry: number,
-  { source, entry: from }: Candidate,
+  { source, entry: from }: SourceFile,
   stored: Uint8Array,
-): StorageProgram<boolean> {
-  return yield* usingFile(base, source, from, (file) => linkSame(file, stage, index, entry, stored));
+): StorageRoutine<boolean> {
+  return yield* usingFile(base, source, from, (file) => linkIfValid(file, stage, index, entry, stored));
 }
 
-function* linkSame(
+function* linkIfValid(
   file: Handle,
   stage: Handle,
   index: PackedIndex,
   entry: number,
   stored: Uint8Array,
-): StorageProgram<boolean> {
+): StorageRoutine<boolean> {
   if (!(yield* isLinkable(file, index, entry))) return false;
-  yield* usingStageFolder(stage, index, entry, (dir, name) =>
-    linkAt(file, dir, name, () => setAbsent(index, entry, stored)),
+  yield* usingStageDirectory(stage, index, entry, (dir, name) =>
+    linkOpenFile(file, dir, name, () => markFileMissing(index, entry, stored)),
   );
   return true;
 }
@@ -266,27 +273,29 @@ function* copyBlocks(
   stage: Handle,
   index: PackedIndex,
   entry: number,
-  candidates: readonly Candidate[],
-  prepared: Prepared,
-): StorageProgram<void> {
+  candidates: readonly SourceFile[],
+  prepared: PreparedStage,
+): StorageRoutine<void> {
   for (const { source, entry: from } of candidates) {
-    if (isWhole(index, prepared.stored, entry)) return;
+    if (isFileComplete(index, prepared.stored, entry)) return;
     const matches = matchingBlocks(index, entry, source.index, from, prepared.stored);
     if (matches.length === 0) continue;
     const file = yield* orElse(null, openCandidate(base, source, from));
     if (file === null) continue;
     try {
       for (const [count, [block, sourceBlock]] of matches.entries()) {
-        if (count % FILES_AT_ONCE === FILES_AT_ONCE - 1) yield* checkpoint();
-        const place = placeOfBlock(source.index, sourceBlock);
-        const { offset, length } = placeOfBlock(index, block);
-        if (length !== place.length) continue;
-        const bytes = yield* orElse(null, read(file, place.offset, length));
+        if (count % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
+        const sourcePosition = locateBlock(source.index, sourceBlock);
+        const { offset, length } = locateBlock(index, block);
+        if (length !== sourcePosition.length) continue;
+        const bytes = yield* orElse(null, read(file, sourcePosition.offset, length));
         if (bytes === null) break;
-        const made = yield* digest(index.hashName, bytes);
-        if (!sameHash(made, 0, index.hashes, block)) continue;
+        const hash = yield* digest(index.hashName, bytes);
+        if (!sameHash(hash, 0, index.hashes, block)) continue;
         // Errors in reading the source are ignored, but an error in writing our own stage must propagate.
-        yield* usingStageFolder(stage, index, entry, (dir, name) => writeInto(dir, name, offset, bytes));
+        yield* usingStageDirectory(stage, index, entry, (dir, name) =>
+          writeStagedFile(dir, name, offset, bytes),
+        );
         setStored(prepared.stored, block);
         prepared.reusedBlocks += 1;
         prepared.reusedBytes += length;
@@ -311,32 +320,32 @@ function matchingBlocks(
   const matches: (readonly [number, number])[] = [];
   for (let at = firstBlockOf(index, entry); at < firstBlockOf(index, entry + 1); at++) {
     if (isStored(stored, at)) continue;
-    const there = byHash.get(byteString(index.hashes.subarray(at * 32, at * 32 + 32)));
-    if (there !== undefined) matches.push([at, there]);
+    const sourceBlock = byHash.get(byteString(index.hashes.subarray(at * 32, at * 32 + 32)));
+    if (sourceBlock !== undefined) matches.push([at, sourceBlock]);
   }
   return matches;
 }
 
-export function* openCandidate(base: Handle, source: ReusedImage, entry: number): StorageProgram<Handle> {
+export function* openCandidate(base: Handle, source: ReusedImage, entry: number): StorageRoutine<Handle> {
   const parts = [source.name, ...partsOfPath(pathOf(source.index, entry))];
-  const own = parts.at(-1) ?? source.name;
-  return yield* usingPath(base, parts.slice(0, -1), (dir) => openFile(dir, own));
+  const name = parts.at(-1) ?? source.name;
+  return yield* usingPath(base, parts.slice(0, -1), (dir) => openFile(dir, name));
 }
 
 function* usingFile<T>(
   base: Handle,
   source: ReusedImage,
   entry: number,
-  use: (file: Handle) => StorageProgram<T>,
-): StorageProgram<T> {
+  use: (file: Handle) => StorageRoutine<T>,
+): StorageRoutine<T> {
   return yield* using(openCandidate(base, source, entry), use);
 }
 
-function usingStageFolder(
+function usingStageDirectory(
   stage: Handle,
   index: PackedIndex,
   entry: number,
-  use: (dir: Handle, name: FileName) => StorageProgram<void>,
-): StorageProgram<void> {
-  return inFolder(stage, partsOfPath(pathOf(index, entry)), use);
+  use: (dir: Handle, name: FileName) => StorageRoutine<void>,
+): StorageRoutine<void> {
+  return usingParentDirectory(stage, partsOfPath(pathOf(index, entry)), use);
 }

@@ -8,25 +8,25 @@
  * The upload record is restored first and the floor last. A power failure in between therefore leaves the files in a
  * state that the failed write itself could have left.
  */
-import { compareVersions, type Rank, versionOf } from "../catalog/version.ts";
+import { compareVersions, type VersionRank, versionOf } from "../catalog/version.ts";
 import { type ImageId, nameOf, type VPath } from "../ids.ts";
 import type { SignedState } from "../wire/signed-state.ts";
 import { decodeState, encodeState } from "../wire/state-file.ts";
-import type { Handle, RootName, StorageProgram } from "./call.ts";
+import type { Handle, RootName, StorageRoutine } from "./call.ts";
 import { root, sync, unless, unlink, usingPath } from "./calls.ts";
 import { putFloor, readFloor } from "./floor.ts";
-import { promiseFile, stateFile, stateFolders } from "./names.ts";
-import { readOwn, replaceFile } from "./own-file.ts";
-import { encodePromise, readPromise, STATE_BYTES_MAX } from "./promise.ts";
+import { uploadRecordFile, stateFile, statePathOf } from "./names.ts";
+import { readBoundedFile, replaceFile } from "./own-file.ts";
+import { encodeUploadRecord, readUploadRecord, STATE_BYTES_MAX } from "./promise.ts";
 import type { DiskRequest } from "./request.ts";
 
 type RevertRequest = DiskRequest<"revert_records">;
 
 const TEMPORARY_TAG = "revert";
 
-export function* revertRecords(db: RootName, request: RevertRequest): StorageProgram<void> {
+export function* revertRecords(db: RootName, request: RevertRequest): StorageRoutine<void> {
   const { path } = request.place;
-  const revert = usingPath(yield* root(db), stateFolders(path), function* (states) {
+  const revert = usingPath(yield* root(db), statePathOf(path), function* (states) {
     const stored = yield* readState(states, nameOf(path));
     yield* revertUploadRecord(states, path, stored, request);
     yield* revertState(states, path, stored, request);
@@ -38,8 +38,8 @@ export function* revertRecords(db: RootName, request: RevertRequest): StoragePro
   yield* unless("name_too_long", unless("missing", revert));
 }
 
-function* readState(states: Handle, name: string): StorageProgram<SignedState | null> {
-  const file = yield* readOwn(states, stateFile(name), STATE_BYTES_MAX);
+function* readState(states: Handle, name: string): StorageRoutine<SignedState | null> {
+  const file = yield* readBoundedFile(states, stateFile(name), STATE_BYTES_MAX);
   const state = file.kind === "bytes" ? decodeState(file.bytes) : null;
   return state?.ok === true ? state.value : null;
 }
@@ -49,17 +49,18 @@ function* revertUploadRecord(
   path: VPath,
   stored: SignedState | null,
   { committed, pending, refusedStages }: RevertRequest,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   const name = nameOf(path);
-  const record = yield* readPromise(states, name);
+  const record = yield* readUploadRecord(states, name);
   // A commit that failed in its last sync has already renamed the upload record to the state file.
   const isRenamed = stored?.image === pending?.state.image && stored?.image !== committed?.state.image;
   if (pending !== null && !isRenamed) {
     if (record !== null && record.stage === pending.stage && !isSignedLater(record.state, pending.state))
       return;
-    const bytes = encodePromise(path, pending.state, pending.stage, pending.mode, pending.canary);
-    yield* replaceFile(states, promiseFile(name), bytes, TEMPORARY_TAG);
-  } else if (refusedStages.some((stage) => stage === record?.stage)) yield* unlink(states, promiseFile(name));
+    const bytes = encodeUploadRecord(path, pending.state, pending.stage, pending.mode, pending.canary);
+    yield* replaceFile(states, uploadRecordFile(name), bytes, TEMPORARY_TAG);
+  } else if (refusedStages.some((stage) => stage === record?.stage))
+    yield* unlink(states, uploadRecordFile(name));
 }
 
 function* revertState(
@@ -67,7 +68,7 @@ function* revertState(
   path: VPath,
   stored: SignedState | null,
   { committed, resignedImages }: RevertRequest,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   if (committed === null || stored?.image !== committed.state.image) return;
   if (!resignedImages.includes(stored.image) || !isSignedLater(stored, committed.state)) return;
   const bytes = encodeState(path, committed.state, null, committed.canary);
@@ -82,14 +83,18 @@ function* revertFloor(
   states: Handle,
   name: string,
   { published, resignedImages }: RevertRequest,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   if (published === null || resignedImages.length === 0) return;
   const floor = yield* readFloor(states, name);
   if (isRefusedFloor(floor.published, published, resignedImages))
     yield* putFloor(states, name, { ...floor, published });
 }
 
-function isRefusedFloor(stored: Rank | null, published: Rank, resignedImages: readonly ImageId[]): boolean {
+function isRefusedFloor(
+  stored: VersionRank | null,
+  published: VersionRank,
+  resignedImages: readonly ImageId[],
+): boolean {
   return stored !== null && resignedImages.includes(stored.image) && compareVersions(stored, published) > 0;
 }
 

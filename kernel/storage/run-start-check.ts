@@ -6,7 +6,7 @@
  */
 import { unreachable } from "../assert.ts";
 import { keyOf, levelOf, type VPath } from "../ids.ts";
-import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "./call.ts";
 import {
   checkpoint,
   imagesRoot,
@@ -21,23 +21,23 @@ import {
   using,
   usingPath,
 } from "./calls.ts";
-import { takeClean } from "./clean.ts";
+import { takeCleanShutdownMarker } from "./clean.ts";
 import {
   directoriesBelowRoot,
-  INDEX_FOLDERS,
-  isIndexFolder,
+  INDEXES_PATH,
+  isIndexDirectoryName,
   probeName,
-  recordFolders,
+  retainedRecordsPathOf,
   SIGNATURES,
   stateDirectory,
 } from "./names.ts";
-import { below, promisedBy } from "./other-levels.ts";
-import { readOwn } from "./own-file.ts";
+import { childPathOf, recordedImageOf } from "./other-levels.ts";
+import { readBoundedFile } from "./own-file.ts";
 import { STATE_BYTES_MAX } from "./promise.ts";
 import { refuse, StorageRefusal } from "./refusal.ts";
 import { removeTree } from "./remove-tree.ts";
 import type { DiskRequest } from "./request.ts";
-import type { Configured, DirectoryPath } from "./start-checks.ts";
+import type { ConfiguredDirectoryRef, DirectoryPath } from "./start-checks.ts";
 import { TIME_FILE } from "./time.ts";
 import { TRANSFER_FILE } from "./transfer.ts";
 
@@ -45,7 +45,7 @@ import { TRANSFER_FILE } from "./transfer.ts";
 export function runStartCheck(
   db: RootName,
   { check, tag }: DiskRequest<"check_start">,
-): StorageProgram<unknown> {
+): StorageRoutine<unknown> {
   switch (check.kind) {
     case "leftover":
       return usingIfPresent(db, check.directory, (dir) => syncAndRemove(dir, check.name));
@@ -70,7 +70,7 @@ export function runStartCheck(
  * Uses two temporary directories to test whether the file system can exchange names atomically, which every replace
  * requires.
  */
-export function* canExchange(dir: Handle, tag: string): StorageProgram<boolean> {
+export function* canExchange(dir: Handle, tag: string): StorageRoutine<boolean> {
   const [a, b] = [probeName(tag, "a"), probeName(tag, "b")];
   try {
     yield* makeDirectory(dir, a);
@@ -82,26 +82,26 @@ export function* canExchange(dir: Handle, tag: string): StorageProgram<boolean> 
   }
 }
 
-function* refuseWithoutExchange(images: RootName, tag: string): StorageProgram<void> {
+function* refuseWithoutExchange(images: RootName, tag: string): StorageRoutine<void> {
   if (!(yield* canExchange(yield* imagesRoot(images), tag))) refuse("exchange_unsupported", images);
 }
 
 function* usingIfPresent(
   db: RootName,
   path: DirectoryPath,
-  use: (dir: Handle) => StorageProgram<void>,
-): StorageProgram<void> {
+  use: (dir: Handle) => StorageRoutine<void>,
+): StorageRoutine<void> {
   const top = yield* unless("missing", path.root === null ? root(db) : imagesRoot(path.root));
   if (top !== null) yield* unless("missing", usingPath(top, path.names, use, "cross"));
 }
 
-function* refuseExisting(dir: Handle, name: FileName): StorageProgram<void> {
+function* refuseExisting(dir: Handle, name: FileName): StorageRoutine<void> {
   if ((yield* unless("missing", statName(dir, name))) !== null) throw new StorageRefusal("exists", name);
 }
 
-function* readKey(db: RootName, configured: Configured): StorageProgram<void> {
+function* readKey(db: RootName, configured: ConfiguredDirectoryRef): StorageRoutine<void> {
   const { base } = configured;
-  yield* usingIfPresent(db, { root: null, names: recordFolders(keyOf(base)) }, readRecords);
+  yield* usingIfPresent(db, { root: null, names: retainedRecordsPathOf(keyOf(base)) }, readRecords);
   yield* usingIfPresent(db, { root: null, names: stateDirectory(base) }, (dir) =>
     readLevel(dir, base, configured),
   );
@@ -111,14 +111,14 @@ function* readKey(db: RootName, configured: Configured): StorageProgram<void> {
  * Deletes a leftover tree. The parent is synced first, so that a power failure cannot bring the tree back under an
  * earlier name without its files.
  */
-function* syncAndRemove(dir: Handle, name: FileName): StorageProgram<void> {
+function* syncAndRemove(dir: Handle, name: FileName): StorageRoutine<void> {
   yield* sync(dir);
   yield* removeTree(dir, name);
 }
 
-function* readRecords(dir: Handle): StorageProgram<void> {
+function* readRecords(dir: Handle): StorageRoutine<void> {
   for (const name of yield* list(dir)) {
-    yield* readOwn(dir, name, STATE_BYTES_MAX);
+    yield* readBoundedFile(dir, name, STATE_BYTES_MAX);
     yield* checkpoint();
   }
 }
@@ -127,7 +127,7 @@ function* readRecords(dir: Handle): StorageProgram<void> {
  * Tests readability by reading the state files in and below the directory of `path`, and listing their base
  * directories.
  */
-function* readLevel(states: Handle, path: VPath, configured: Configured): StorageProgram<void> {
+function* readLevel(states: Handle, path: VPath, configured: ConfiguredDirectoryRef): StorageRoutine<void> {
   if (levelOf(path) < configured.numLevels - 1) {
     for (const [name, inner] of yield* subdirectoriesOf(states, path))
       yield* using(openDirectory(states, name), (dir) => readLevel(dir, inner, configured));
@@ -141,19 +141,19 @@ function* readLevel(states: Handle, path: VPath, configured: Configured): Storag
   );
 }
 
-function* refuseOtherLevels(states: Handle, path: VPath, numLevels: number): StorageProgram<void> {
+function* refuseOtherLevels(states: Handle, path: VPath, numLevels: number): StorageRoutine<void> {
   const subdirectories = yield* subdirectoriesOf(states, path);
   const names = levelOf(path) === numLevels - 1 ? [] : yield* list(states);
-  const other = names.find((name) => !subdirectories.has(name) && promisedBy(path, name) !== null);
+  const other = names.find((name) => !subdirectories.has(name) && recordedImageOf(path, name) !== null);
   if (other !== undefined) refuse("images_of_other_levels", path);
   for (const [name, inner] of subdirectories)
     yield* using(openDirectory(states, name), (dir) => refuseOtherLevels(dir, inner, numLevels));
 }
 
-function* subdirectoriesOf(states: Handle, path: VPath): StorageProgram<ReadonlyMap<FileName, VPath>> {
+function* subdirectoriesOf(states: Handle, path: VPath): StorageRoutine<ReadonlyMap<FileName, VPath>> {
   const found = new Map<FileName, VPath>();
   for (const name of yield* list(states)) {
-    const inner = below(path, name);
+    const inner = childPathOf(path, name);
     if (inner !== null && (yield* unless("missing", statName(states, name)))?.kind === "directory")
       found.set(name, inner);
     yield* checkpoint();
@@ -161,13 +161,13 @@ function* subdirectoriesOf(states: Handle, path: VPath): StorageProgram<Readonly
   return found;
 }
 
-function* readDatabase(name: RootName): StorageProgram<void> {
+function* readDatabase(name: RootName): StorageRoutine<void> {
   const db = yield* root(name);
-  yield* takeClean(db);
+  yield* takeCleanShutdownMarker(db);
   yield* list(db);
-  for (const file of [TIME_FILE, TRANSFER_FILE]) yield* readOwn(db, file, STATE_BYTES_MAX);
+  for (const file of [TIME_FILE, TRANSFER_FILE]) yield* readBoundedFile(db, file, STATE_BYTES_MAX);
   yield* unless("missing", usingPath(db, [SIGNATURES], list));
-  const folders = yield* unless("missing", usingPath(db, INDEX_FOLDERS, list));
-  for (const folder of (folders ?? []).filter(isIndexFolder))
-    yield* unless("not_a_directory", usingPath(db, [...INDEX_FOLDERS, folder], list));
+  const directories = yield* unless("missing", usingPath(db, INDEXES_PATH, list));
+  for (const directory of (directories ?? []).filter(isIndexDirectoryName))
+    yield* unless("not_a_directory", usingPath(db, [...INDEXES_PATH, directory], list));
 }

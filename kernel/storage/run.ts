@@ -3,16 +3,16 @@
  * to the next.
  */
 import {
-  type Apart,
-  type DrivenProgram,
+  type SubroutineCall,
+  type FlattenedRoutine,
   type FileSystem,
   type FsCall,
   FsFailure,
   type FsValue,
-  type StorageProgram,
+  type StorageRoutine,
 } from "./call.ts";
 
-export type Step<T> =
+export type RoutineStep<T> =
   /** The routine has reached a checkpoint, so other routines may run. */
   | { readonly kind: "paused" }
   | { readonly kind: "ended"; readonly value: T }
@@ -22,31 +22,31 @@ export type Step<T> =
  * Flattens a routine into its file-system calls. Subroutines started with `apart` run on an explicit stack, so that
  * their calls bypass the enclosing generators.
  */
-export function* driven<T>(program: StorageProgram<T>): DrivenProgram<T> {
-  const above: StorageProgram<unknown>[] = [];
-  let level: StorageProgram<unknown> = program;
+export function* flattenRoutine<T>(routine: StorageRoutine<T>): FlattenedRoutine<T> {
+  const stack: StorageRoutine<unknown>[] = [];
+  let current: StorageRoutine<unknown> = routine;
   let value: FsValue = undefined;
   let failed: { readonly reason: unknown } | null = null;
   for (;;) {
-    let step: IteratorResult<FsCall | Apart, unknown>;
+    let step: IteratorResult<FsCall | SubroutineCall, unknown>;
     try {
-      step = failed === null ? level.next(value) : level.throw(failed.reason);
+      step = failed === null ? current.next(value) : current.throw(failed.reason);
       failed = null;
     } catch (reason) {
-      const outer = above.pop();
+      const outer = stack.pop();
       if (outer === undefined) throw reason;
-      level = outer;
+      current = outer;
       failed = { reason };
       continue;
     }
     if (step.done === true) {
-      const outer = above.pop();
+      const outer = stack.pop();
       if (outer === undefined) return step.value as T;
-      level = outer;
+      current = outer;
       value = step.value as FsValue;
     } else if (step.value.call === "apart") {
-      above.push(level);
-      level = step.value.program;
+      stack.push(current);
+      current = step.value.program;
       value = undefined;
     } else {
       try {
@@ -62,9 +62,9 @@ export function* driven<T>(program: StorageProgram<T>): DrivenProgram<T> {
  * Runs a routine until its next checkpoint, its end, or an uncaught file-system failure. Any other exception is a bug
  * and is rethrown.
  */
-export function resume<T>(fs: FileSystem, program: DrivenProgram<T>): Step<T> {
+export function resumeRoutine<T>(fs: FileSystem, routine: FlattenedRoutine<T>): RoutineStep<T> {
   try {
-    let next = program.next();
+    let next = routine.next();
     while (next.done !== true) {
       if (next.value.call === "checkpoint") return { kind: "paused" };
       let value: FsValue;
@@ -72,10 +72,10 @@ export function resume<T>(fs: FileSystem, program: DrivenProgram<T>): Step<T> {
         value = fs.perform(next.value);
       } catch (failure) {
         if (!(failure instanceof FsFailure)) throw failure;
-        next = program.throw(failure);
+        next = routine.throw(failure);
         continue;
       }
-      next = program.next(value);
+      next = routine.next(value);
     }
     return { kind: "ended", value: next.value };
   } catch (failure) {
@@ -85,10 +85,10 @@ export function resume<T>(fs: FileSystem, program: DrivenProgram<T>): Step<T> {
 }
 
 /** Runs a routine to completion, ignoring checkpoints. A file-system failure is thrown. */
-export function runProgram<T>(fs: FileSystem, program: StorageProgram<T>): T {
-  const steps = driven(program);
+export function runRoutine<T>(fs: FileSystem, routine: StorageRoutine<T>): T {
+  const steps = flattenRoutine(routine);
   for (;;) {
-    const step = resume(fs, steps);
+    const step = resumeRoutine(fs, steps);
     if (step.kind === "ended") return step.value;
     if (step.kind === "failed") throw step.failure;
   }

@@ -10,41 +10,50 @@
 import { nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import { usingBase } from "./base-directory.ts";
-import { FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
+import { FsFailure, type Handle, type RootName, type StorageRoutine } from "./call.ts";
 import { openDirectory, openFile, unlessMounted, using, usingPath } from "./calls.ts";
 import { digestRange, sameHash } from "./digest-range.ts";
 import { loadIndex } from "./index-file.ts";
-import { outsideMounts } from "./mount-points.ts";
+import { compareOutsideMounts } from "./mount-points.ts";
 import { imageName, partsOfPath } from "./names.ts";
-import { ownIndex } from "./parsed-indexes.ts";
-import type { DiskRequest, Place } from "./request.ts";
-import { shapeDifference } from "./verify.ts";
+import { transferableIndex } from "./parsed-indexes.ts";
+import type { DiskRequest, ImageLocation } from "./request.ts";
+import { metadataDifference } from "./verify.ts";
 
 /** A description of the first mismatch with the index, or null if none was found. */
-type Wrong = string | null;
-type ScrubBlocks = DiskRequest<"scrub_blocks">;
+type ScrubMismatch = string | null;
+type ScrubBlocksRequest = DiskRequest<"scrub_blocks">;
 
 /** Errors which show that the tree differs from the image, as opposed to a failing disk. */
-const OTHER: readonly string[] = ["missing", "not_a_directory", "is_a_link", "is_a_directory", "is_special"];
+const MISMATCH_CODES: readonly string[] = [
+  "missing",
+  "not_a_directory",
+  "is_a_link",
+  "is_a_directory",
+  "is_special",
+];
 
-export function* scrubShape(
+export function* scrubMetadata(
   db: RootName,
   { place, image }: DiskRequest<"scrub_shape">,
-): StorageProgram<{ readonly wrong: Wrong; readonly index: PackedIndex }> {
+): StorageRoutine<{ readonly wrong: ScrubMismatch; readonly index: PackedIndex }> {
   const index = yield* loadIndex(db, image);
   const wrong = yield* inImage(place, (tree) =>
-    outsideMounts(tree, (mounts) => shapeDifference(tree, index, mounts)),
+    compareOutsideMounts(tree, (mounts) => metadataDifference(tree, index, mounts)),
   );
-  return { wrong, index: ownIndex(index) };
+  return { wrong, index: transferableIndex(index) };
 }
 
-export function scrubBlocks(request: ScrubBlocks): StorageProgram<Wrong> {
+export function scrubBlocks(request: ScrubBlocksRequest): StorageRoutine<ScrubMismatch> {
   return inImage(request.place, (tree) => differenceOfBlocks(tree, request));
 }
 
-function* inImage(place: Place, compare: (tree: Handle) => StorageProgram<Wrong>): StorageProgram<Wrong> {
+function* inImage(
+  place: ImageLocation,
+  compare: (tree: Handle) => StorageRoutine<ScrubMismatch>,
+): StorageRoutine<ScrubMismatch> {
   return yield* usingBase(place, (base) =>
-    orWhyNot(using(openDirectory(base, imageName(nameOf(place.path))), compare)),
+    catchCorruption(using(openDirectory(base, imageName(nameOf(place.path))), compare)),
   );
 }
 
@@ -52,11 +61,11 @@ function* inImage(place: Place, compare: (tree: Handle) => StorageProgram<Wrong>
  * Converts errors that indicate corruption into a mismatch. Unreadable data (EIO) is treated like data with the wrong
  * content.
  */
-function* orWhyNot(program: StorageProgram<Wrong>): StorageProgram<Wrong> {
+function* catchCorruption(routine: StorageRoutine<ScrubMismatch>): StorageRoutine<ScrubMismatch> {
   try {
-    return yield* program;
+    return yield* routine;
   } catch (failure) {
-    if (failure instanceof FsFailure && (OTHER.includes(failure.code) || failure.code === "io"))
+    if (failure instanceof FsFailure && (MISMATCH_CODES.includes(failure.code) || failure.code === "io"))
       return failure.message;
     throw failure;
   }
@@ -64,8 +73,8 @@ function* orWhyNot(program: StorageProgram<Wrong>): StorageProgram<Wrong> {
 
 function* differenceOfBlocks(
   tree: Handle,
-  { pieces, hashes, blockBytes, hashName }: ScrubBlocks,
-): StorageProgram<Wrong> {
+  { pieces, hashes, blockBytes, hashName }: ScrubBlocksRequest,
+): StorageRoutine<ScrubMismatch> {
   let expected = 0;
   for (const { file, offset, length } of pieces) {
     const parts = partsOfPath(file);

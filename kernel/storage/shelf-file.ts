@@ -9,7 +9,7 @@
 import type { IndexBody } from "../index/builder.ts";
 import { BLOCK_BYTES } from "../index/packed.ts";
 import { equalBytes } from "../text.ts";
-import { type FileName, FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
+import { type FileName, FsFailure, type Handle, type RootName, type StorageRoutine } from "./call.ts";
 import {
   createFile,
   digest,
@@ -29,28 +29,32 @@ import {
 } from "./calls.ts";
 
 /** The location of one source's scan cache: a file in a directory that is private to the user. */
-export type Shelf = { readonly folder: RootName; readonly file: FileName };
+export type ScanCacheLocation = { readonly folder: RootName; readonly file: FileName };
 
 /**
- * The contents of a scan cache. `stamps` has `STAMP_WORDS` words per entry, zeroed if the fingerprint cannot be
+ * The contents of a scan cache. `stamps` has `FINGERPRINT_WORDS` words per entry, zeroed if the fingerprint cannot be
  * trusted. `text` is empty for a very large index.
  */
-export type Kept = { readonly tree: IndexBody; readonly stamps: Uint32Array; readonly text: Uint8Array };
+export type CachedScan = {
+  readonly tree: IndexBody;
+  readonly stamps: Uint32Array;
+  readonly text: Uint8Array;
+};
 
 /**
  * Size limit of one scan cache file, enough for 3 million blocks or 800,000 small files. A larger source is hashed
  * again for every upload.
  */
-export const SHELF_BYTES_MAX = 96 * 1024 * 1024;
+export const SCAN_CACHE_BYTES_MAX = 96 * 1024 * 1024;
 /** Limits on the number and total size of all scan cache files. The oldest are evicted first. */
-export const SHELVES_MAX = 32;
-export const SHELVES_BYTES_MAX = 256 * 1024 * 1024;
+export const SCAN_CACHES_MAX = 32;
+export const SCAN_CACHES_BYTES_MAX = 256 * 1024 * 1024;
 
 const MODE = 0o600;
-export const SHELF_SUFFIX = ".digests";
-const ASIDE = ".new";
+export const SCAN_CACHE_SUFFIX = ".digests";
+const TEMPORARY_SUFFIX = ".new";
 /** The file header: the magic number "cird", the format version, a byte-order marker and the block size. */
-const HEAD = [0x64726963, 3, 0x01020304, BLOCK_BYTES] as const;
+const HEADER = [0x64726963, 3, 0x01020304, BLOCK_BYTES] as const;
 /** The arrays in file order. The widest element types come first, so that every array is aligned. */
 const ARRAYS = {
   sizes: Float64Array,
@@ -67,41 +71,42 @@ const ARRAYS = {
   targets: Uint8Array,
   text: Uint8Array,
 } as const;
-type Arrays = Pick<IndexBody & Kept, keyof typeof ARRAYS>;
+type Arrays = Pick<IndexBody & CachedScan, keyof typeof ARRAYS>;
 const NAMES = Object.keys(ARRAYS) as readonly (keyof Arrays)[];
 const HASH_BYTES = 32;
-const WORD = 4;
-const DIGESTS_AT = Math.ceil((HEAD.length + NAMES.length) / 2) * 2 * WORD;
-const START = DIGESTS_AT + NAMES.length * HASH_BYTES;
+const WORD_BYTES = 4;
+const DIGESTS_OFFSET = Math.ceil((HEADER.length + NAMES.length) / 2) * 2 * WORD_BYTES;
+const DATA_OFFSET = DIGESTS_OFFSET + NAMES.length * HASH_BYTES;
 
 /** Reads a scan cache file. Returns null if it is missing or unusable for any reason. */
-export function* readShelf({ folder, file }: Shelf): StorageProgram<Kept | null> {
+export function* readScanCache({ folder, file }: ScanCacheLocation): StorageRoutine<CachedScan | null> {
   const dir = yield* orElse(null, root(folder));
-  const bytes = dir === null ? null : yield* orElse(null, using(openFile(dir, file), readOwn));
+  const bytes = dir === null ? null : yield* orElse(null, using(openFile(dir, file), readPrivateFile));
   return bytes === null ? null : yield* parse(bytes);
 }
 
 /** Reads the file only if it is private to this user, because another user could have forged its contents. */
-function* readOwn(file: Handle): StorageProgram<Uint8Array | null> {
+function* readPrivateFile(file: Handle): StorageRoutine<Uint8Array | null> {
   const { kind, size, mode, own } = yield* stat(file);
-  const isOurs = kind === "file" && own && mode === MODE && size <= SHELF_BYTES_MAX;
+  const isOurs = kind === "file" && own && mode === MODE && size <= SCAN_CACHE_BYTES_MAX;
   return isOurs ? yield* read(file, 0, size) : null;
 }
 
-function* parse(bytes: Uint8Array): StorageProgram<Kept | null> {
-  if (bytes.length < START) return null;
+function* parse(bytes: Uint8Array): StorageRoutine<CachedScan | null> {
+  if (bytes.length < DATA_OFFSET) return null;
   const whole = bytes.byteOffset % 8 === 0 ? bytes : Uint8Array.from(bytes);
   const buffer = whole.buffer as ArrayBuffer;
-  const words = new Uint32Array(buffer, whole.byteOffset, DIGESTS_AT / WORD);
-  if (HEAD.some((word, at) => words[at] !== word)) return null;
+  const words = new Uint32Array(buffer, whole.byteOffset, DIGESTS_OFFSET / WORD_BYTES);
+  if (HEADER.some((word, at) => words[at] !== word)) return null;
   const found: Partial<Record<keyof Arrays, unknown>> = {};
-  let end = START;
+  let end = DATA_OFFSET;
   for (const [at, name] of NAMES.entries()) {
-    const [start, count = 0] = [end, words[HEAD.length + at]];
+    const [start, count = 0] = [end, words[HEADER.length + at]];
     end += count * ARRAYS[name].BYTES_PER_ELEMENT;
     if (end > whole.length) return null;
-    const made = yield* digest("blake2b/256", whole.subarray(start, end));
-    if (!equalBytes(made, whole.subarray(DIGESTS_AT + at * HASH_BYTES).subarray(0, HASH_BYTES))) return null;
+    const hash = yield* digest("blake2b/256", whole.subarray(start, end));
+    if (!equalBytes(hash, whole.subarray(DIGESTS_OFFSET + at * HASH_BYTES).subarray(0, HASH_BYTES)))
+      return null;
     found[name] = new ARRAYS[name](buffer, whole.byteOffset + start, count);
   }
   const { stamps, text, ...arrays } = found as Arrays;
@@ -115,18 +120,21 @@ function* parse(bytes: Uint8Array): StorageProgram<Kept | null> {
 }
 
 /** Writes a scan cache file. Disk errors are ignored, because an upload works without the cache. */
-export function* writeShelf(shelf: Shelf, { tree, stamps, text }: Kept): StorageProgram<void> {
+export function* writeScanCache(
+  location: ScanCacheLocation,
+  { tree, stamps, text }: CachedScan,
+): StorageRoutine<void> {
   const arrays: Arrays = { ...tree, stamps, text };
   const parts = NAMES.map((name) => bytesIn(arrays[name]));
-  if (parts.reduce((sum, part) => sum + part.length, START) > SHELF_BYTES_MAX) {
-    if (text.length > 0) yield* writeShelf(shelf, { tree, stamps, text: new Uint8Array() });
+  if (parts.reduce((sum, part) => sum + part.length, DATA_OFFSET) > SCAN_CACHE_BYTES_MAX) {
+    if (text.length > 0) yield* writeScanCache(location, { tree, stamps, text: new Uint8Array() });
     return;
   }
-  const head = new Uint8Array(START);
-  head.set(bytesIn(Uint32Array.of(...HEAD, ...NAMES.map((name) => arrays[name].length))));
+  const header = new Uint8Array(DATA_OFFSET);
+  header.set(bytesIn(Uint32Array.of(...HEADER, ...NAMES.map((name) => arrays[name].length))));
   for (const [at, part] of parts.entries())
-    head.set(yield* digest("blake2b/256", part), DIGESTS_AT + at * HASH_BYTES);
-  yield* orElse(null, replace(shelf, [head, ...parts]));
+    header.set(yield* digest("blake2b/256", part), DIGESTS_OFFSET + at * HASH_BYTES);
+  yield* orElse(null, replace(location, [header, ...parts]));
 }
 
 function bytesIn({ buffer, byteOffset, byteLength }: ArrayBufferView): Uint8Array {
@@ -134,44 +142,46 @@ function bytesIn({ buffer, byteOffset, byteLength }: ArrayBufferView): Uint8Arra
 }
 
 /** Replaces the cache file without syncing it. The hashes in its header detect any damage from a power failure. */
-function* replace({ folder, file }: Shelf, parts: readonly Uint8Array[]): StorageProgram<void> {
+function* replace({ folder, file }: ScanCacheLocation, parts: readonly Uint8Array[]): StorageRoutine<void> {
   const dir = yield* root(folder);
-  const aside = `${file}${ASIDE}` as FileName;
-  yield* unless("missing", unlink(dir, aside)); // A killed client may have left its temporary file behind.
+  const temporary = `${file}${TEMPORARY_SUFFIX}` as FileName;
+  yield* unless("missing", unlink(dir, temporary)); // A killed client may have left its temporary file behind.
   try {
-    yield* using(createFile(dir, aside), (made) => fill(made, parts));
+    yield* using(createFile(dir, temporary), (handle) => fill(handle, parts));
     // Delete the old file first, because ext4 flushes a file immediately when it is renamed over another.
     yield* unless("missing", unlink(dir, file));
-    yield* rename(dir, aside, dir, file, "replace");
+    yield* rename(dir, temporary, dir, file, "replace");
   } catch (failure) {
-    if (failure instanceof FsFailure) yield* unless("missing", unlink(dir, aside));
+    if (failure instanceof FsFailure) yield* unless("missing", unlink(dir, temporary));
     throw failure;
   }
-  yield* dropOldest(dir, file);
+  yield* evictOldest(dir, file);
 }
 
-function* fill(made: Handle, parts: readonly Uint8Array[]): StorageProgram<void> {
-  yield* setMode(made, MODE);
+function* fill(handle: Handle, parts: readonly Uint8Array[]): StorageRoutine<void> {
+  yield* setMode(handle, MODE);
   let end = 0;
   for (const part of parts) {
-    yield* write(made, end, part);
+    yield* write(handle, end, part);
     end += part.length;
   }
 }
 
 /** Evicts the oldest cache files until the limits are met. The file that was just written is never evicted. */
-function* dropOldest(dir: Handle, newest: FileName): StorageProgram<void> {
+function* evictOldest(dir: Handle, newest: FileName): StorageRoutine<void> {
   const others: { readonly name: FileName; readonly size: number; readonly modified: number }[] = [];
   for (const name of yield* list(dir)) {
-    const isShelf =
-      name !== newest && (name.endsWith(SHELF_SUFFIX) || name.endsWith(`${SHELF_SUFFIX}${ASIDE}`));
-    const found = isShelf ? yield* unless("missing", statName(dir, name)) : null;
+    const isCacheFile =
+      name !== newest &&
+      (name.endsWith(SCAN_CACHE_SUFFIX) || name.endsWith(`${SCAN_CACHE_SUFFIX}${TEMPORARY_SUFFIX}`));
+    const found = isCacheFile ? yield* unless("missing", statName(dir, name)) : null;
     if (found !== null) others.push({ name, size: found.size, modified: found.modified });
   }
   others.sort((a, b) => b.modified - a.modified);
   let bytes = (yield* statName(dir, newest)).size;
   for (const [at, { name, size }] of others.entries()) {
     bytes += size;
-    if (at + 1 >= SHELVES_MAX || bytes > SHELVES_BYTES_MAX) yield* unless("missing", unlink(dir, name));
+    if (at + 1 >= SCAN_CACHES_MAX || bytes > SCAN_CACHES_BYTES_MAX)
+      yield* unless("missing", unlink(dir, name));
   }
 }

@@ -13,13 +13,13 @@
 import { assert, unreachable } from "../assert.ts";
 import type { MonoMs } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
-import { sliceOf } from "../index/slice.ts";
+import { sliceIndex } from "../index/slice.ts";
 import { firstBlockOf, sizeOf } from "../index/view.ts";
 import { type ByteString, textOfByteString } from "../text.ts";
-import { type RootName, STAMP_WORDS } from "./call.ts";
-import { FILE_AS_BYTES, reuseDigests, type StampedTree } from "./known-digests.ts";
+import { type RootName, FINGERPRINT_WORDS } from "./call.ts";
+import { FILE_AS_BYTES, reuseDigests, type FingerprintedTree } from "./known-digests.ts";
 import type { DiskRequest, DiskResult, DiskValue } from "./request.ts";
-import { clearStamp, RACY, stampsWithout } from "./stamps.ts";
+import { clearFingerprint, RACY, fingerprintsWithout } from "./stamps.ts";
 
 /** Maximum number of times that we scan a source that keeps changing before we give up. */
 export const SCANS_MAX = 4;
@@ -29,7 +29,7 @@ const RESCAN_DELAY_MS = 250;
 export const SETTLE_MS = 500;
 /** Target number of file bytes to hash in one disk request. */
 const DIGEST_CHUNK_BYTES = 8 * 1024 * 1024;
-const DIGESTS_AT_ONCE = 8;
+const CONCURRENT_DIGESTS_MAX = 8;
 /**
  * A hashing pass counts as brief if it reads at most this many bytes per tree entry, which is a fraction of the cost of
  * the walk.
@@ -43,7 +43,7 @@ export type SourceScan = {
   /** The number of the current scan attempt, starting at 1. */
   attempt: number;
   /** The hashes from the last failed scan, which the next attempt reuses for unchanged files. */
-  previous: StampedTree | null;
+  previous: FingerprintedTree | null;
   phase:
     | { readonly kind: "waiting"; readonly until: MonoMs }
     | { readonly kind: "walking" | "ended" }
@@ -99,7 +99,7 @@ export function settleMs(attempt: number): number {
 }
 
 /** For a scan with no requests in flight, returns the time at which `planScan` will have more work. */
-export function resumesAt({ phase }: SourceScan): MonoMs {
+export function scanResumesAt({ phase }: SourceScan): MonoMs {
   if (phase.kind === "waiting") return phase.until;
   assert(phase.kind === "digesting", "an idle scan is waiting for its next attempt or for its verification");
   return phase.pass.verifyAt;
@@ -142,7 +142,7 @@ function planDigests(root: RootName, pass: DigestPass): readonly ScanRequest[] {
   const { found } = pass;
   const { tree, observed } = pass.walked;
   const requests: ScanRequest[] = [];
-  while (pass.running < DIGESTS_AT_ONCE) {
+  while (pass.running < CONCURRENT_DIGESTS_MAX) {
     const from = nextUnknown(pass, pass.requested);
     if (from === tree.entryCount) break;
     let to = from;
@@ -160,10 +160,10 @@ function planDigests(root: RootName, pass: DigestPass): readonly ScanRequest[] {
       request: {
         kind: "digest_files",
         root,
-        tree: sliceOf(tree, from, to),
+        tree: sliceIndex(tree, from, to),
         from: 0,
         to: to - from,
-        stamps: observed.stamps.slice(from * STAMP_WORDS, to * STAMP_WORDS),
+        stamps: observed.stamps.slice(from * FINGERPRINT_WORDS, to * FINGERPRINT_WORDS),
         ...(found === null ? {} : { found: found.slice(from, to) }),
       },
     });
@@ -251,11 +251,11 @@ function rescan(scan: SourceScan, file: string, now: MonoMs): ScanOutcome {
   return { kind: "rescan", rescan: { file, attempt: scan.attempt, attempts: SCANS_MAX } };
 }
 
-function reusableDigests(pass: DigestPass): StampedTree {
-  const stamps = stampsWithout(pass.walked.observed, RACY);
+function reusableDigests(pass: DigestPass): FingerprintedTree {
+  const stamps = fingerprintsWithout(pass.walked.observed, RACY);
   for (const { from, to } of pass.failed)
     for (let entry = nextUnknown(pass, from); entry < to; entry = nextUnknown(pass, entry + 1))
-      clearStamp(stamps, entry);
+      clearFingerprint(stamps, entry);
   return { tree: pass.walked.tree, stamps };
 }
 

@@ -18,21 +18,21 @@ import {
   blocksOf,
   build,
   createBuilder,
-  grown,
+  ensureCapacity,
 } from "../index/builder.ts";
 import { BLOCKS_MAX, DEPTH_MAX, ENTRIES_MAX, PATH_BYTES_MAX } from "../index/limits.ts";
 import { BLOCK_BYTES, KIND_EXECUTABLE } from "../index/packed.ts";
-import { entryOf, ownNameOf, pathOf, sizeOf } from "../index/view.ts";
+import { entryOf, baseNameOf, pathOf, sizeOf } from "../index/view.ts";
 import type { ByteString } from "../text.ts";
 import {
   type FileName,
-  FILES_AT_ONCE,
+  BATCH_FILES_MAX,
   FsFailure,
   type Handle,
-  type NamesFound,
+  type BatchStat,
   type RootName,
-  STAMP_WORDS,
-  type StorageProgram,
+  FINGERPRINT_WORDS,
+  type StorageRoutine,
 } from "./call.ts";
 import {
   checkpoint,
@@ -48,40 +48,47 @@ import {
   usingPath,
 } from "./calls.ts";
 import { digestFile } from "./digest-range.ts";
-import { findKnown, isWorthKeeping, type Known } from "./known-digests.ts";
+import { lookUpCachedDigests, isWorthCaching, type DigestCacheLookup } from "./known-digests.ts";
 import {
-  addFlags,
-  type Copying,
-  copyTaken,
-  createCopying,
-  lookAgain,
-  type Looked,
-  LOOKS_AT_ONCE,
-  observe,
-  othersAmong,
-  othersOf,
-  take,
-  takeBefore,
+  addEntryFlags,
+  type CacheMerge,
+  flushCachedRange,
+  createCacheMerge,
+  compareWithCache,
+  type ComparedDirectory,
+  STATS_PER_CHECKPOINT,
+  recordObservation,
+  filterUnmatchedNames,
+  namesToExamine,
+  queueCachedRange,
+  queueUnchangedBefore,
 } from "./kept-source.ts";
-import { digestSmall, findNames, joined, nthOf, smallFiles, statNames } from "./many-files.ts";
+import {
+  digestSmallFiles,
+  tryStatNames,
+  concatChunks,
+  entryStatAt,
+  selectSmallFiles,
+  statNames,
+} from "./many-files.ts";
 import { partsOfPath } from "./names.ts";
-import { isBlock, usingFileAt } from "./block.ts";
+import { matchesBlockHash, usingFileAt } from "./block.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
-import { readShelf, type Shelf } from "./shelf-file.ts";
+import { readScanCache, type ScanCacheLocation } from "./shelf-file.ts";
 import { isSameExceptCtime, type Observations, UNCACHEABLE } from "./stamps.ts";
 
 const EXECUTABLE_BIT = 0o100;
 /** The setuid and setgid mode bits. */
 const PRIVILEGE_BITS = 0o6000;
 /** Mode bits that other users (neither owner nor group) need to read a file, and to list a directory and enter it. */
-const OPEN_FILE = 0o004;
-const OPEN_DIRECTORY = 0o005;
+const WORLD_READABLE_FILE = 0o004;
+const WORLD_READABLE_DIRECTORY = 0o005;
 
-type DigestFiles = DiskRequest<"digest_files">;
-type ReadSource = DiskRequest<"read_source">;
+type DigestFilesRequest = DiskRequest<"digest_files">;
+type ReadSourceRequest = DiskRequest<"read_source">;
 
-export type Walked = {
+export type SourceWalkResult = {
   readonly tree: IndexBody;
   readonly skipped: readonly ByteString[];
   /** Files and directories that are not world-readable in the source. Entries below a listed directory are omitted. */
@@ -89,59 +96,60 @@ export type Walked = {
   /** Executables with the setuid or setgid bit in the source, which an index cannot represent. */
   readonly privileged: readonly ByteString[];
   readonly observed: Observations;
-  readonly known?: Known;
+  readonly known?: DigestCacheLookup;
 };
 
 /**
  * Lists a source directory recursively, without hashing its files.
  * @param shelf  the scan cache of an earlier upload, so that only changed entries need to be listed and hashed
  */
-export function* walk(rootName: RootName, shelf?: Shelf): StorageProgram<Walked> {
+export function* walkSource(rootName: RootName, shelf?: ScanCacheLocation): StorageRoutine<SourceWalkResult> {
   const top = yield* repinRoot(rootName);
-  const kept = shelf === undefined ? null : yield* readShelf(shelf);
+  const cached = shelf === undefined ? null : yield* readScanCache(shelf);
   const { nowMs: startedAtMs } = yield* statNames(top, []);
-  const entries = kept?.tree.entryCount ?? FILES_AT_ONCE;
+  const entries = cached?.tree.entryCount ?? BATCH_FILES_MAX;
   const builder = createBuilder("blake2b/256", BLOCK_BYTES, true, { entries, directories: 64, blocks: 0 });
   const names = { skipped: [], closed: [], privileged: [] };
-  const copying = createCopying(builder, kept);
-  const walking: Walking = {
+  const merge = createCacheMerge(builder, cached);
+  const state: WalkState = {
     ...names,
     builder,
-    merge: copying,
+    merge,
     startedAtMs,
     predatesWalk: true,
     listed: 0,
     statsSinceCheckpoint: 0,
   };
-  if (((yield* stat(top)).mode & OPEN_DIRECTORY) !== OPEN_DIRECTORY) walking.closed.push("/" as ByteString);
-  yield* walkFolder(top, { prefix: "/" as ByteString, depth: 0, isPrivate: false }, walking);
-  copyTaken(copying);
+  if (((yield* stat(top)).mode & WORLD_READABLE_DIRECTORY) !== WORLD_READABLE_DIRECTORY)
+    state.closed.push("/" as ByteString);
+  yield* walkDirectory(top, { prefix: "/" as ByteString, depth: 0, isPrivate: false }, state);
+  flushCachedRange(merge);
   // Check the limits again, because entries copied from the cache were not checked individually.
   checkEntries(builder.entryCount);
   checkSize(builder, pathOf(builder, builder.entryCount - 1), 0);
   const tree = build(builder);
-  const words = tree.entryCount * STAMP_WORDS;
+  const words = tree.entryCount * FINGERPRINT_WORDS;
   const observed: Observations = {
-    stamps: grown(copying.stamps, words).subarray(0, words),
-    flags: grown(copying.flags, tree.entryCount).subarray(0, tree.entryCount),
-    cached: copying.runs,
-    predatesWalk: walking.predatesWalk,
+    stamps: ensureCapacity(merge.stamps, words).subarray(0, words),
+    flags: ensureCapacity(merge.flags, tree.entryCount).subarray(0, tree.entryCount),
+    cached: merge.runs,
+    predatesWalk: state.predatesWalk,
   };
-  if (shelf === undefined || !isWorthKeeping(tree)) return { tree, observed, ...names };
+  if (shelf === undefined || !isWorthCaching(tree)) return { tree, observed, ...names };
   return {
     tree,
     observed,
     ...names,
-    known: findKnown(tree, { shelf, cached: kept, observed, listed: walking.listed }),
+    known: lookUpCachedDigests(tree, { shelf, cached, observed, listed: state.listed }),
   };
 }
 
-type Walking = {
+type WalkState = {
   readonly builder: IndexBuilder;
   readonly skipped: ByteString[];
   readonly closed: ByteString[];
   readonly privileged: ByteString[];
-  readonly merge: Copying;
+  readonly merge: CacheMerge;
   /** The start time of the walk, according to the clock that local file systems use for timestamps. */
   readonly startedAtMs: number;
   /** True while every entry seen so far was last changed before the walk began. */
@@ -153,47 +161,49 @@ type Walking = {
 };
 
 /** A directory to walk. `isPrivate` is true if it, or an ancestor, is already reported as not world-readable. */
-type Visit = { readonly prefix: ByteString; readonly depth: number; readonly isPrivate: boolean };
+type DirectoryVisit = { readonly prefix: ByteString; readonly depth: number; readonly isPrivate: boolean };
 
 /** Walks one directory in index order: files and symbolic links first, then subdirectories. */
-function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgram<void> {
+function* walkDirectory(dir: Handle, visit: DirectoryVisit, state: WalkState): StorageRoutine<void> {
   const { prefix, depth } = visit;
-  const { builder, merge: copying } = walking;
-  const looked = yield* lookAt(dir, visit, walking);
-  const entry = builder.entryCount + copying.nextEnd - copying.next;
-  const skipped = walking.skipped.length;
-  let folders: readonly Visit[];
-  if (looked?.same[0] === 1) {
+  const { builder, merge } = state;
+  const compared = yield* compareDirectory(dir, visit, state);
+  const entry = builder.entryCount + merge.nextEnd - merge.next;
+  const skipped = state.skipped.length;
+  let directories: readonly DirectoryVisit[];
+  if (compared?.same[0] === 1) {
     // The directory's fingerprint is unchanged, so it has the same names and need not be listed.
-    take(copying, looked.entry, looked.entry + 1);
-    folders = yield* addNames(dir, othersOf(looked), looked, visit, walking);
+    queueCachedRange(merge, compared.entry, compared.entry + 1);
+    directories = yield* addNames(dir, namesToExamine(compared), compared, visit, state);
   } else {
-    copyTaken(copying);
+    flushCachedRange(merge);
     addDirectory(builder, (depth === 0 ? prefix : prefix.slice(0, -1)) as ByteString);
     // Take the fingerprint before listing, so that any later change causes the next walk to list the directory again.
-    const own = yield* atEntry(prefix, statNames(dir, []));
-    observe(copying, entry, own, 0);
-    noteAge(walking, own, 0);
-    const names = yield* atEntry(prefix, list(dir));
-    folders = yield* addNames(
+    const status = yield* withSourceEntry(prefix, statNames(dir, []));
+    recordObservation(merge, entry, status, 0);
+    checkPredatesWalk(state, status, 0);
+    const names = yield* withSourceEntry(prefix, list(dir));
+    directories = yield* addNames(
       dir,
-      looked === null ? names : othersAmong(names, looked),
-      looked,
+      compared === null ? names : filterUnmatchedNames(names, compared),
+      compared,
       visit,
-      walking,
+      state,
     );
-    if (own.cacheable[0] === true && walking.skipped.length === skipped) walking.listed += 1 + names.length;
+    if (status.cacheable[0] === true && state.skipped.length === skipped) state.listed += 1 + names.length;
   }
   // The tree omits skipped names, so their directory has to be listed by every walk.
-  if (walking.skipped.length > skipped) addFlags(copying, entry, UNCACHEABLE);
-  if (folders.length > 0 && depth >= DEPTH_MAX) throw new FsFailure("name_too_long", "list", prefix);
-  for (const inner of folders) {
+  if (state.skipped.length > skipped) addEntryFlags(merge, entry, UNCACHEABLE);
+  if (directories.length > 0 && depth >= DEPTH_MAX) throw new FsFailure("name_too_long", "list", prefix);
+  for (const inner of directories) {
     const [path, name] = [
       inner.prefix.slice(0, -1) as ByteString,
       inner.prefix.slice(prefix.length, -1) as FileName,
     ];
-    if (++walking.statsSinceCheckpoint >= LOOKS_AT_ONCE) yield* pause(walking);
-    yield* using(atEntry(path, openDirectory(dir, name)), (handle) => walkFolder(handle, inner, walking));
+    if (++state.statsSinceCheckpoint >= STATS_PER_CHECKPOINT) yield* pause(state);
+    yield* using(withSourceEntry(path, openDirectory(dir, name)), (handle) =>
+      walkDirectory(handle, inner, state),
+    );
   }
 }
 
@@ -201,12 +211,19 @@ function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgra
  * Compares a directory with the scan cache, or returns null if it is not cached. Files that cause a warning count as
  * changed, so that the warning is repeated.
  */
-function* lookAt(dir: Handle, { prefix, isPrivate: isClosed }: Visit, walking: Walking): StorageProgram<Looked | null> {
-  const kept = walking.merge.cached;
-  const folder = walking.merge.folders.get(prefix);
-  if (kept === null || folder === undefined) return null;
-  walking.statsSinceCheckpoint += folder.end - folder.entry;
-  return yield* lookAgain(dir, kept, folder, { set: isClosed ? 0 : OPEN_FILE, clear: PRIVILEGE_BITS });
+function* compareDirectory(
+  dir: Handle,
+  { prefix, isPrivate }: DirectoryVisit,
+  state: WalkState,
+): StorageRoutine<ComparedDirectory | null> {
+  const cached = state.merge.cached;
+  const directory = state.merge.folders.get(prefix);
+  if (cached === null || directory === undefined) return null;
+  state.statsSinceCheckpoint += directory.end - directory.entry;
+  return yield* compareWithCache(dir, cached, directory, {
+    set: isPrivate ? 0 : WORLD_READABLE_FILE,
+    clear: PRIVILEGE_BITS,
+  });
 }
 
 /**
@@ -216,52 +233,57 @@ function* lookAt(dir: Handle, { prefix, isPrivate: isClosed }: Visit, walking: W
 function* addNames(
   dir: Handle,
   names: readonly FileName[],
-  looked: Looked | null,
-  { prefix, depth, isPrivate: isClosed }: Visit,
-  walking: Walking,
-): StorageProgram<readonly Visit[]> {
-  const { builder, merge: copying } = walking;
-  const folders: Visit[] = [];
-  let many: NamesFound | null = null;
+  compared: ComparedDirectory | null,
+  { prefix, depth, isPrivate }: DirectoryVisit,
+  state: WalkState,
+): StorageRoutine<readonly DirectoryVisit[]> {
+  const { builder, merge } = state;
+  const directories: DirectoryVisit[] = [];
+  let batch: BatchStat | null = null;
   for (const [at, name] of names.entries()) {
     const path = (prefix + name) as ByteString;
     if (path.length > PATH_BYTES_MAX) throw new FsFailure("name_too_long", "list", path);
     checkEntries(builder.entryCount + 1);
-    if (++walking.statsSinceCheckpoint >= LOOKS_AT_ONCE) yield* pause(walking);
-    const nth = at % FILES_AT_ONCE;
-    if (nth === 0) many = yield* findNames(dir, names.slice(at, at + FILES_AT_ONCE));
-    const found = many ?? (yield* atEntry(path, statNames(dir, [name])));
-    const place = many === null ? 0 : nth;
-    const { kind, mode, size } = nthOf(found, place);
-    noteAge(walking, found, place);
-    const needed = kind === "directory" ? OPEN_DIRECTORY : kind === "file" ? OPEN_FILE : 0;
-    const closes = !isClosed && (mode & needed) !== needed;
-    if (closes) walking.closed.push(path);
-    if (kind === "other") walking.skipped.push(path);
+    if (++state.statsSinceCheckpoint >= STATS_PER_CHECKPOINT) yield* pause(state);
+    const nth = at % BATCH_FILES_MAX;
+    if (nth === 0) batch = yield* tryStatNames(dir, names.slice(at, at + BATCH_FILES_MAX));
+    const found = batch ?? (yield* withSourceEntry(path, statNames(dir, [name])));
+    const position = batch === null ? 0 : nth;
+    const { kind, mode, size } = entryStatAt(found, position);
+    checkPredatesWalk(state, found, position);
+    const needed =
+      kind === "directory" ? WORLD_READABLE_DIRECTORY : kind === "file" ? WORLD_READABLE_FILE : 0;
+    const becomesPrivate = !isPrivate && (mode & needed) !== needed;
+    if (becomesPrivate) state.closed.push(path);
+    if (kind === "other") state.skipped.push(path);
     if (kind === "directory")
-      folders.push({ prefix: `${path}/` as ByteString, depth: depth + 1, isPrivate: isClosed || closes });
+      directories.push({
+        prefix: `${path}/` as ByteString,
+        depth: depth + 1,
+        isPrivate: isPrivate || becomesPrivate,
+      });
     if (kind !== "file" && kind !== "link") continue;
-    if (looked !== null) takeBefore(copying, looked, name);
-    copyTaken(copying);
-    observe(copying, builder.entryCount, found, place);
-    if (kind === "link") addLink(builder, name, yield* atEntry(path, readLink(dir, name)));
+    if (compared !== null) queueUnchangedBefore(merge, compared, name);
+    flushCachedRange(merge);
+    recordObservation(merge, builder.entryCount, found, position);
+    if (kind === "link") addLink(builder, name, yield* withSourceEntry(path, readLink(dir, name)));
     else {
       checkSize(builder, path, size);
       const executable = (mode & EXECUTABLE_BIT) !== 0;
-      if (executable && (mode & PRIVILEGE_BITS) !== 0) walking.privileged.push(path);
+      if (executable && (mode & PRIVILEGE_BITS) !== 0) state.privileged.push(path);
       addFile(builder, name, executable, size);
     }
   }
-  if (looked !== null) takeBefore(copying, looked, null);
-  return folders;
+  if (compared !== null) queueUnchangedBefore(merge, compared, null);
+  return directories;
 }
 
-function noteAge(walking: Walking, { isLocal, settledAtMs }: NamesFound, nth: number): void {
-  if (!isLocal || (settledAtMs[nth] ?? 0) > walking.startedAtMs) walking.predatesWalk = false;
+function checkPredatesWalk(state: WalkState, { isLocal, settledAtMs }: BatchStat, nth: number): void {
+  if (!isLocal || (settledAtMs[nth] ?? 0) > state.startedAtMs) state.predatesWalk = false;
 }
 
-function pause(walking: Walking): StorageProgram<void> {
-  walking.statsSinceCheckpoint = 0;
+function pause(state: WalkState): StorageRoutine<void> {
+  state.statsSinceCheckpoint = 0;
   return checkpoint();
 }
 
@@ -285,47 +307,48 @@ function checkSize({ blockCount, blockBytes }: IndexBuilder, path: ByteString, s
  * Runs a routine on an entry that was seen earlier. If the entry is gone or has another type, it fails with
  * `source_changed`; other errors get the path added.
  */
-export function* atEntry<T>(path: ByteString, program: StorageProgram<T>): StorageProgram<T> {
+export function* withSourceEntry<T>(path: ByteString, routine: StorageRoutine<T>): StorageRoutine<T> {
   try {
-    return yield* program;
+    return yield* routine;
   } catch (failure) {
     if (!(failure instanceof FsFailure)) throw failure;
     const isNoLongerLink = failure.call === "read_link" && failure.code === "unsupported";
-    if (isNoLongerLink || TAKEN_AWAY.includes(failure.code)) return refuse("source_changed", path);
+    if (isNoLongerLink || REPLACED_ENTRY_CODES.includes(failure.code)) return refuse("source_changed", path);
     throw new FsFailure(failure.code, failure.call, `${failure.detail} at ${path}`);
   }
 }
 
 /** Hashes the files among the entries [`from`, `to`), skipping files whose hashes are already known. */
-export function* digestFiles(request: DigestFiles): StorageProgram<Uint8Array> {
+export function* digestFiles(request: DigestFilesRequest): StorageRoutine<Uint8Array> {
   const { tree, from, to, found, stamps } = request;
   const top = yield* repinRoot(request.root);
   const parts: Uint8Array[] = [];
   for (let at = from; at < to; ) {
     at = found?.indexOf(0, at) ?? at;
     if (at < 0 || at >= to) break;
-    const small = smallFiles(tree, at, to, found);
-    const together = small.length > 1 ? yield* digestSmall(top, tree, small, stamps) : null;
-    if (together !== null) parts.push(together);
+    const small = selectSmallFiles(tree, at, to, found);
+    const batchDigests = small.length > 1 ? yield* digestSmallFiles(top, tree, small, stamps) : null;
+    if (batchDigests !== null) parts.push(batchDigests);
     const end = Math.max(at, ...small) + 1;
     for (; at < end; at++)
-      if (together === null && found?.[at] !== 1) parts.push(yield* digestAlone(top, tree, at, stamps));
+      if (batchDigests === null && found?.[at] !== 1)
+        parts.push(yield* digestSingleEntry(top, tree, at, stamps));
     yield* checkpoint();
   }
-  return joined(parts);
+  return concatChunks(parts);
 }
 
 /** Hashes a single entry. Returns no bytes if the entry is not a regular file. */
-function* digestAlone(
+function* digestSingleEntry(
   top: Handle,
   tree: IndexBody,
   at: number,
   stamps?: Uint32Array,
-): StorageProgram<Uint8Array> {
+): StorageRoutine<Uint8Array> {
   const { kind, path } = entryOf(tree, at);
   if (kind !== "file") return NOTHING;
   const parents = partsOfPath(path).slice(0, -1);
-  return yield* atEntry(
+  return yield* withSourceEntry(
     path,
     usingPath(top, parents, (dir) => digestEntry(dir, tree, at, stamps)),
   );
@@ -341,8 +364,8 @@ export function digestEntry(
   tree: IndexBody,
   at: number,
   stamps?: Uint32Array,
-): StorageProgram<Uint8Array> {
-  return using(openFile(dir, ownNameOf(tree, at) as FileName), (file) => digestOpen(file, tree, at, stamps));
+): StorageRoutine<Uint8Array> {
+  return using(openFile(dir, baseNameOf(tree, at) as FileName), (file) => digestOpen(file, tree, at, stamps));
 }
 
 function* digestOpen(
@@ -350,7 +373,7 @@ function* digestOpen(
   tree: IndexBody,
   at: number,
   stamps?: Uint32Array,
-): StorageProgram<Uint8Array> {
+): StorageRoutine<Uint8Array> {
   yield* checkUnchanged(file, tree, at, stamps);
   try {
     return yield* digestFile(file, sizeOf(tree, at), tree.blockBytes, tree.hashName);
@@ -366,9 +389,9 @@ function* checkUnchanged(
   tree: IndexBody,
   at: number,
   stamps?: Uint32Array,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   const found = yield* statNames(file, []);
-  const { kind, size, mode } = nthOf(found, 0);
+  const { kind, size, mode } = entryStatAt(found, 0);
   const isSame =
     kind === "file" &&
     size === sizeOf(tree, at) &&
@@ -378,7 +401,7 @@ function* checkUnchanged(
 }
 
 /** Errors from an open which mean that another process has removed or replaced the file or one of its ancestors. */
-const TAKEN_AWAY: readonly string[] = [
+const REPLACED_ENTRY_CODES: readonly string[] = [
   "missing",
   "not_a_directory",
   "is_a_link",
@@ -387,18 +410,21 @@ const TAKEN_AWAY: readonly string[] = [
 ];
 
 /** Reads a source block, and fails if it no longer matches its hash, because every server would reject it. */
-export function* readSource(asked: ReadSource): StorageProgram<Uint8Array> {
-  const { file, hash } = asked;
-  const top = yield* root(asked.root);
-  const bytes = yield* atEntry(
+export function* readSource(request: ReadSourceRequest): StorageRoutine<Uint8Array> {
+  const { file, hash } = request;
+  const top = yield* root(request.root);
+  const bytes = yield* withSourceEntry(
     file,
-    usingFileAt(top, partsOfPath(file), (handle) => readWhole(handle, asked)),
+    usingFileAt(top, partsOfPath(file), (handle) => readFullRange(handle, request)),
   );
-  return bytes !== null && (yield* isBlock(bytes, hash)) ? bytes : refuse("source_changed", file);
+  return bytes !== null && (yield* matchesBlockHash(bytes, hash)) ? bytes : refuse("source_changed", file);
 }
 
 /** Reads a byte range in full. Returns null if the file is too short or is not a regular file. */
-function* readWhole(handle: Handle, { offset, length }: ReadSource): StorageProgram<Uint8Array | null> {
+function* readFullRange(
+  handle: Handle,
+  { offset, length }: ReadSourceRequest,
+): StorageRoutine<Uint8Array | null> {
   const { kind, size } = yield* stat(handle);
   return kind === "file" && offset + length <= size ? yield* read(handle, offset, length) : null;
 }

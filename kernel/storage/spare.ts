@@ -18,7 +18,7 @@
 import { nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import { usingTree } from "./base-directory.ts";
-import { openMade } from "./block.ts";
+import { openOrCreateDirectory } from "./block.ts";
 import {
   type FileName,
   type FileStat,
@@ -26,7 +26,7 @@ import {
   type Handle,
   mountPointFailure,
   type RootName,
-  type StorageProgram,
+  type StorageRoutine,
 } from "./call.ts";
 import {
   apart,
@@ -42,38 +42,45 @@ import {
   usingPath,
 } from "./calls.ts";
 import {
-  type Inherited,
-  isAmong,
+  type InheritedEntries,
+  containsFingerprint,
   NOTHING_INHERITED,
-  type Spare,
-  stampBelow,
-  stampOf,
-  type Stamps,
-  withStamps,
+  type SpareTree,
+  collectFingerprints,
+  directoryFingerprintOf,
+  type DirectoryFingerprints,
+  mergeFingerprints,
 } from "./descent.ts";
-import { folderBefore } from "./file-times.ts";
-import { knownIndex } from "./index-file.ts";
-import { dropRecord } from "./kept.ts";
-import { entryNames, type Folder, foldersIn, hasFolders, type InnerFolder, topOf } from "./layout.ts";
+import { openPreviousDirectory } from "./file-times.ts";
+import { loadCachedIndex } from "./index-file.ts";
+import { deleteRetainedRecord } from "./kept.ts";
+import {
+  entryNames,
+  type IndexDirectory,
+  subdirectoriesIn,
+  hasSubdirectories,
+  type IndexSubdirectory,
+  rootDirectoryOf,
+} from "./layout.ts";
 import { stageName } from "./names.ts";
-import { type Prepared, setLinked } from "./prepared.ts";
+import { type PreparedStage, markFileLinked } from "./prepared.ts";
 import { removeTree } from "./remove-tree.ts";
-import type { DiskRequest, Place } from "./request.ts";
+import type { DiskRequest, ImageLocation } from "./request.ts";
 
 /** Number of names processed between checkpoints, at which other routines may run. */
-const NAMES_AT_ONCE = 256;
+const NAMES_PER_CHECKPOINT = 256;
 
 /** Relates a spare tree to a version: the two share exactly the entries whose age is at least `ageMin`. */
-type Shared = {
+type SpareComparison = {
   readonly index: PackedIndex;
   readonly ages: Uint8Array;
   readonly ageMin: number;
-  readonly stamps: Stamps;
+  readonly stamps: DirectoryFingerprints;
   /** Output: the fingerprints of the directories that have been trimmed or moved. */
   readonly newFingerprints: number[];
 };
 
-type Taking = Shared & { readonly prepared: Prepared; readonly settled: Uint8Array };
+type RecyclingState = SpareComparison & { readonly prepared: PreparedStage; readonly settled: Uint8Array };
 
 /**
  * Deletes everything from a spare tree that the current version does not share. Returns the tree's updated directory
@@ -82,55 +89,76 @@ type Taking = Shared & { readonly prepared: Prepared; readonly settled: Uint8Arr
 export function* trimSpare(
   db: RootName,
   { place, spare, present }: DiskRequest<"trim_spare">,
-): StorageProgram<Stamps> {
-  const index = yield* knownIndex(db, present.image);
+): StorageRoutine<DirectoryFingerprints> {
+  const index = yield* loadCachedIndex(db, present.image);
   const { stamps } = spare;
-  const shared: Shared = { index, ages: present.ages, ageMin: spare.behind, stamps, newFingerprints: [] };
-  const top = topOf(index);
+  const comparison: SpareComparison = {
+    index,
+    ages: present.ages,
+    ageMin: spare.behind,
+    stamps,
+    newFingerprints: [],
+  };
+  const top = rootDirectoryOf(index);
   // Delete the record first, or a restart would mistake the trimmed tree for a retained version.
-  yield* dropRecord(db, place.path, spare.stage);
-  yield* usingTree(place, spare.stage, (dir) => trimTree(dir, top, shared));
-  return withStamps(stamps, shared.newFingerprints);
+  yield* deleteRetainedRecord(db, place.path, spare.stage);
+  yield* usingTree(place, spare.stage, (dir) => trimTree(dir, top, comparison));
+  return mergeFingerprints(stamps, comparison.newFingerprints);
 }
 
-function* trimTree(tree: Handle, top: Folder, shared: Shared): StorageProgram<void> {
+function* trimTree(tree: Handle, top: IndexDirectory, comparison: SpareComparison): StorageRoutine<void> {
   yield* failOnMounts(tree);
-  yield* trimFolder(tree, top, shared);
+  yield* trimDirectory(tree, top, comparison);
 }
 
-function* takeTree(from: Handle, to: Handle, top: Folder, taking: Taking): StorageProgram<void> {
+function* moveTree(
+  from: Handle,
+  to: Handle,
+  top: IndexDirectory,
+  recycling: RecyclingState,
+): StorageRoutine<void> {
   yield* failOnMounts(from);
-  yield* takeFolder(from, to, top, taking);
+  yield* moveDirectoryContents(from, to, top, recycling);
 }
 
-function* failOnMounts(tree: Handle): StorageProgram<void> {
+function* failOnMounts(tree: Handle): StorageRoutine<void> {
   if ((yield* listMounts(tree)).length > 0) throw mountPointFailure("list_mounts", null);
 }
 
-function* trimFolder(dir: Handle, folder: Folder, shared: Shared): StorageProgram<void> {
-  if (isShared(shared, folder.first - 1)) return;
-  const staying = new Set<FileName>();
-  for (const inner of foldersIn(folder))
-    if (isShared(shared, inner.first - 1) || (yield* trimInner(dir, inner, shared))) staying.add(inner.name);
-  const isOurs = isUntouched(shared, folder, yield* stat(dir));
-  const names = isOurs ? entryNames(folder) : [];
+function* trimDirectory(
+  dir: Handle,
+  directory: IndexDirectory,
+  comparison: SpareComparison,
+): StorageRoutine<void> {
+  if (isShared(comparison, directory.first - 1)) return;
+  const surviving = new Set<FileName>();
+  for (const inner of subdirectoriesIn(directory))
+    if (isShared(comparison, inner.first - 1) || (yield* trimSubdirectory(dir, inner, comparison)))
+      surviving.add(inner.name);
+  const isOurs = isUntouched(comparison, directory, yield* stat(dir));
+  const names = isOurs ? entryNames(directory) : [];
   for (let nth = 0; nth < names.length; nth++)
-    if (isShared(shared, folder.first + nth)) staying.add(names[nth] as FileName);
-  const going = (yield* list(dir)).filter((name) => !staying.has(name));
-  for (const [count, name] of going.entries()) {
-    if (count % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
+    if (isShared(comparison, directory.first + nth)) surviving.add(names[nth] as FileName);
+  const obsolete = (yield* list(dir)).filter((name) => !surviving.has(name));
+  for (const [count, name] of obsolete.entries()) {
+    if (count % NAMES_PER_CHECKPOINT === NAMES_PER_CHECKPOINT - 1) yield* checkpoint();
     yield* removeTree(dir, name);
   }
-  if (isOurs && going.length > 0) shared.newFingerprints.push(stampOf(folder, yield* stat(dir)));
+  if (isOurs && obsolete.length > 0)
+    comparison.newFingerprints.push(directoryFingerprintOf(directory, yield* stat(dir)));
   yield* checkpoint();
 }
 
 /** Trims one subdirectory. Returns false if the spare tree has no such directory. */
-function* trimInner(dir: Handle, folder: InnerFolder, shared: Shared): StorageProgram<boolean> {
-  const inner = yield* folderBefore(dir, folder.name);
+function* trimSubdirectory(
+  dir: Handle,
+  directory: IndexSubdirectory,
+  comparison: SpareComparison,
+): StorageRoutine<boolean> {
+  const inner = yield* openPreviousDirectory(dir, directory.name);
   if (inner === null) return false;
   try {
-    yield* apart(trimFolder(inner, folder, shared));
+    yield* apart(trimDirectory(inner, directory, comparison));
     return true;
   } finally {
     yield* close(inner);
@@ -138,71 +166,86 @@ function* trimInner(dir: Handle, folder: InnerFolder, shared: Shared): StoragePr
 }
 
 /** The new stage that a spare tree is moved into. `ages` holds the entry ages of the stage's version. */
-export type Taker = {
-  readonly place: Place;
+export type RecyclingTarget = {
+  readonly place: ImageLocation;
   readonly dir: Handle;
   readonly index: PackedIndex;
   readonly ages: Uint8Array;
-  readonly prepared: Prepared;
+  readonly prepared: PreparedStage;
 };
 
 /**
  * Moves the unchanged parts of a spare tree into a new stage. Disk errors are ignored: entries that could not be moved
  * are simply not marked as recycled.
  */
-export function* takeSpare(
+export function* recycleSpareTree(
   db: RootName,
   base: Handle,
-  spare: Spare | null,
-  { place, dir, index, ages, prepared }: Taker,
-): StorageProgram<Inherited> {
+  spare: SpareTree | null,
+  { place, dir, index, ages, prepared }: RecyclingTarget,
+): StorageRoutine<InheritedEntries> {
   const settled = new Uint8Array(index.entryCount);
   if (spare === null) return { ...NOTHING_INHERITED, ages, settled };
   const { stamps } = spare;
-  const taking: Taking = { index, ages, ageMin: spare.behind + 1, stamps, newFingerprints: [], prepared, settled };
+  const recycling: RecyclingState = {
+    index,
+    ages,
+    ageMin: spare.behind + 1,
+    stamps,
+    newFingerprints: [],
+    prepared,
+    settled,
+  };
   const tree = stageName(nameOf(place.path), spare.stage);
-  const isDropped = (yield* orElse(null, dropRecord(db, place.path, spare.stage))) !== null;
-  const take = usingPath(base, [tree], (from) => takeTree(from, dir, topOf(index), taking));
+  const isDropped = (yield* orElse(null, deleteRetainedRecord(db, place.path, spare.stage))) !== null;
+  const take = usingPath(base, [tree], (from) => moveTree(from, dir, rootDirectoryOf(index), recycling));
   if (isDropped) yield* orElse(undefined, take);
-  return { ages, settled, stamps: withStamps(NOTHING_INHERITED.stamps, taking.newFingerprints) };
+  return { ages, settled, stamps: mergeFingerprints(NOTHING_INHERITED.stamps, recycling.newFingerprints) };
 }
 
 /** Moves the unchanged entries of the spare directory `from` into the newly created directory `to`. */
-function* takeFolder(from: Handle, to: Handle, folder: Folder, taking: Taking): StorageProgram<void> {
-  const names = isUntouched(taking, folder, yield* stat(from)) ? entryNames(folder) : [];
+function* moveDirectoryContents(
+  from: Handle,
+  to: Handle,
+  directory: IndexDirectory,
+  recycling: RecyclingState,
+): StorageRoutine<void> {
+  const names = isUntouched(recycling, directory, yield* stat(from)) ? entryNames(directory) : [];
   for (let nth = 0; nth < names.length; nth++) {
-    if (nth % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
-    const at = folder.first + nth;
-    if (isShared(taking, at) && (yield* isMoved(from, to, names[nth] as FileName)))
-      settle(taking, at, at + 1);
+    if (nth % NAMES_PER_CHECKPOINT === NAMES_PER_CHECKPOINT - 1) yield* checkpoint();
+    const at = directory.first + nth;
+    if (isShared(recycling, at) && (yield* tryMove(from, to, names[nth] as FileName)))
+      markRecycled(recycling, at, at + 1);
   }
   yield* checkpoint();
-  for (const [count, inner] of foldersIn(folder).entries()) {
-    if (count % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
+  for (const [count, inner] of subdirectoriesIn(directory).entries()) {
+    if (count % NAMES_PER_CHECKPOINT === NAMES_PER_CHECKPOINT - 1) yield* checkpoint();
     const { name } = inner;
-    if (yield* orElse(false, takeWhole(from, to, name, inner, taking))) continue;
+    if (yield* orElse(false, tryMoveWholeDirectory(from, to, name, inner, recycling))) continue;
     const both = using(openDirectory(from, name), (old) =>
-      using(openMade(to, name), (made) => apart(takeFolder(old, made, inner, taking))),
+      using(openOrCreateDirectory(to, name), (created) =>
+        apart(moveDirectoryContents(old, created, inner, recycling)),
+      ),
     );
     yield* orElse(undefined, both);
   }
 }
 
-function* takeWhole(
+function* tryMoveWholeDirectory(
   from: Handle,
   to: Handle,
   name: FileName,
-  folder: Folder,
-  taking: Taking,
-): StorageProgram<boolean> {
-  if (!isShared(taking, folder.first - 1)) return false;
-  const stamps = [stampOf(folder, yield* statName(from, name))];
-  if (hasFolders(folder))
-    yield* using(openDirectory(from, name), (dir) => stampBelow(dir, folder, null, stamps));
-  if (!stamps.every((stamp) => isAmong(taking.stamps, stamp))) return false;
-  if (!(yield* isMoved(from, to, name))) return false;
-  settle(taking, folder.first - 1, folder.endBelow);
-  for (const stamp of stamps) taking.newFingerprints.push(stamp);
+  directory: IndexDirectory,
+  recycling: RecyclingState,
+): StorageRoutine<boolean> {
+  if (!isShared(recycling, directory.first - 1)) return false;
+  const stamps = [directoryFingerprintOf(directory, yield* statName(from, name))];
+  if (hasSubdirectories(directory))
+    yield* using(openDirectory(from, name), (dir) => collectFingerprints(dir, directory, null, stamps));
+  if (!stamps.every((fingerprint) => containsFingerprint(recycling.stamps, fingerprint))) return false;
+  if (!(yield* tryMove(from, to, name))) return false;
+  markRecycled(recycling, directory.first - 1, directory.endBelow);
+  for (const fingerprint of stamps) recycling.newFingerprints.push(fingerprint);
   return true;
 }
 
@@ -210,7 +253,7 @@ function* takeWhole(
  * Renames one entry, and returns false on failure. It yields the call directly for speed, because it may run once for
  * every file in the image.
  */
-function* isMoved(fromDir: Handle, toDir: Handle, name: FileName): StorageProgram<boolean> {
+function* tryMove(fromDir: Handle, toDir: Handle, name: FileName): StorageRoutine<boolean> {
   try {
     yield { call: "rename", fromDir, from: name, toDir, to: name, mode: "keep" };
     return true;
@@ -220,16 +263,16 @@ function* isMoved(fromDir: Handle, toDir: Handle, name: FileName): StorageProgra
   }
 }
 
-function settle({ index, prepared, settled }: Taking, first: number, end: number): void {
+function markRecycled({ index, prepared, settled }: RecyclingState, first: number, end: number): void {
   settled.fill(1, first, end);
-  setLinked(index, first, prepared, end);
+  markFileLinked(index, first, prepared, end);
 }
 
-function isShared({ ages, ageMin }: Shared, entry: number): boolean {
+function isShared({ ages, ageMin }: SpareComparison, entry: number): boolean {
   return (ages[entry] ?? 0) >= ageMin;
 }
 
 /** Returns true if the directory's fingerprint shows that no other process has added, removed or replaced an entry. */
-function isUntouched({ stamps }: Shared, folder: Folder, found: FileStat): boolean {
-  return isAmong(stamps, stampOf(folder, found));
+function isUntouched({ stamps }: SpareComparison, directory: IndexDirectory, found: FileStat): boolean {
+  return containsFingerprint(stamps, directoryFingerprintOf(directory, found));
 }

@@ -4,7 +4,7 @@
  */
 import type { PackedIndex } from "../index/packed.ts";
 import { firstBlockOf, sizeOf } from "../index/view.ts";
-import { isStored, type Prepared } from "./prepared.ts";
+import { isStored, type PreparedStage } from "./prepared.ts";
 
 /** The allocation unit of common file systems. A directory takes at least one unit. */
 export const PAGE_BYTES = 4_096;
@@ -23,11 +23,11 @@ export function missingBytes(index: PackedIndex, stored: Uint8Array): number {
   let bytes = 0;
   for (let entry = 0, block = 0; entry < index.entryCount; entry++) {
     const first = block;
-    let own = 0;
+    let fileBytes = 0;
     for (const end = firstBlockOf(index, entry + 1); block < end; block++)
       if (!isStored(stored, block))
-        own += Math.min(index.blockBytes, sizeOf(index, entry) - (block - first) * index.blockBytes);
-    bytes += allocatedBytes(own);
+        fileBytes += Math.min(index.blockBytes, sizeOf(index, entry) - (block - first) * index.blockBytes);
+    bytes += allocatedBytes(fileBytes);
   }
   return bytes;
 }
@@ -38,7 +38,7 @@ export function missingBytes(index: PackedIndex, stored: Uint8Array): number {
  */
 export function remainingBytes(
   index: PackedIndex,
-  stage: Pick<Prepared, "stored" | "directoryBytes" | "pendingCopies">,
+  stage: Pick<PreparedStage, "stored" | "directoryBytes" | "pendingCopies">,
 ): number {
   const { stored, directoryBytes = 0, pendingCopies } = stage;
   return missingBytes(index, stored) + directoryBytes + (pendingCopies?.diskBytes ?? 0);

@@ -1,13 +1,13 @@
 /**
- * Stat fingerprints ("stamps"): the identity, size and timestamps of a source entry in `STAMP_WORDS` words, and the
+ * Stat fingerprints ("stamps"): the identity, size and timestamps of a source entry in `FINGERPRINT_WORDS` words, and the
  * rules for trusting them.
  *
  * File systems round timestamps to a clock tick, so a second write within the same tick leaves the fingerprint
  * unchanged. An entry that is observed before that tick has ended is called racy, and only reading it again can show
  * that it did not change.
  */
-import type { Run } from "../index/runs.ts";
-import { STAMP_WORDS } from "./call.ts";
+import type { CommonRange } from "../index/runs.ts";
+import { FINGERPRINT_WORDS } from "./call.ts";
 
 /** The file status that a walk recorded for each entry, so that a later pass can detect changes. */
 export type Observations = {
@@ -15,7 +15,7 @@ export type Observations = {
   /** One byte of flags per entry, with the bits `RACY`, `UNCACHEABLE` and `REMOTE`. */
   readonly flags: Uint8Array;
   /** The ranges of entries whose stat fingerprints matched the digest cache. */
-  readonly cached: readonly Run[];
+  readonly cached: readonly CommonRange[];
   /** True if every entry was last changed before the walk began. */
   readonly predatesWalk: boolean;
 };
@@ -67,7 +67,13 @@ export function isSameInode(
   other: Uint32Array,
   otherEntry: number,
 ): boolean {
-  return hasEqualWords(stamps, entry * STAMP_WORDS, other, otherEntry * STAMP_WORDS, IDENTITY_WORDS);
+  return hasEqualWords(
+    stamps,
+    entry * FINGERPRINT_WORDS,
+    other,
+    otherEntry * FINGERPRINT_WORDS,
+    IDENTITY_WORDS,
+  );
 }
 
 /**
@@ -79,8 +85,8 @@ export function isSameExceptCtime(
   other: Uint32Array,
   otherEntry: number,
 ): boolean {
-  const at = entry * STAMP_WORDS;
-  const otherAt = otherEntry * STAMP_WORDS;
+  const at = entry * FINGERPRINT_WORDS;
+  const otherAt = otherEntry * FINGERPRINT_WORDS;
   return (
     hasEqualWords(stamps, at, other, otherAt, CTIME_WORD) &&
     (stamps[at + HIGH_SECONDS_WORD] ?? 0) >>> 16 === (other[otherAt + HIGH_SECONDS_WORD] ?? 0) >>> 16
@@ -101,14 +107,15 @@ function hasEqualWords(
 /**
  * Returns a copy of the fingerprints in which entries with any flag in `mask` are zeroed, so that they match no file.
  */
-export function stampsWithout({ stamps, flags }: Observations, mask: number): Uint32Array {
+export function fingerprintsWithout({ stamps, flags }: Observations, mask: number): Uint32Array {
   const copy = stamps.slice();
-  for (let entry = 0; entry < flags.length; entry++) if (hasFlag(flags, entry, mask)) clearStamp(copy, entry);
+  for (let entry = 0; entry < flags.length; entry++)
+    if (hasFlag(flags, entry, mask)) clearFingerprint(copy, entry);
   return copy;
 }
 
-export function clearStamp(stamps: Uint32Array, entry: number): void {
-  stamps.fill(0, entry * STAMP_WORDS, (entry + 1) * STAMP_WORDS);
+export function clearFingerprint(stamps: Uint32Array, entry: number): void {
+  stamps.fill(0, entry * FINGERPRINT_WORDS, (entry + 1) * FINGERPRINT_WORDS);
 }
 
 export function hasFlag(flags: Uint8Array, entry: number, mask: number): boolean {

@@ -4,13 +4,17 @@
  */
 import type { VPath } from "../ids.ts";
 import type { FileName, RootName } from "./call.ts";
-import { wordsOfDisk } from "./words.ts";
+import { describeDiskError } from "./words.ts";
 
 /** The path of a directory below the configured image directory `root`, or below the database if `root` is null. */
 export type DirectoryPath = { readonly root: RootName | null; readonly names: readonly FileName[] };
 
 /** A configured directory. `base` is its virtual path, `/KEY`. */
-export type Configured = { readonly base: VPath; readonly root: RootName; readonly numLevels: number };
+export type ConfiguredDirectoryRef = {
+  readonly base: VPath;
+  readonly root: RootName;
+  readonly numLevels: number;
+};
 
 export type StartCheck =
   /** Retries the deletion of a leftover file or tree. */
@@ -20,9 +24,9 @@ export type StartCheck =
   /** Checks that directories can be created and exchanged atomically. */
   | { readonly kind: "writable"; readonly root: RootName }
   /** Checks that all records and base directories of a configured directory can be read. */
-  | ({ readonly kind: "readable" } & Configured)
+  | ({ readonly kind: "readable" } & ConfiguredDirectoryRef)
   /** Checks that a configured directory has no state files from another `num-levels`. */
-  | ({ readonly kind: "levels" } & Configured)
+  | ({ readonly kind: "levels" } & ConfiguredDirectoryRef)
   /** Checks that the server's own files in the database can be read. */
   | { readonly kind: "database" };
 
@@ -30,5 +34,5 @@ export type StartCheck =
 export type CheckedProblem = { readonly what: string; readonly check: StartCheck };
 
 export function describeLeftover(failure: { readonly code: string; readonly detail: string }): string {
-  return `cannot delete a leftover file or directory: ${wordsOfDisk(failure)}; the server keeps trying to delete it`;
+  return `cannot delete a leftover file or directory: ${describeDiskError(failure)}; the server keeps trying to delete it`;
 }

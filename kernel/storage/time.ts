@@ -9,25 +9,25 @@ import { blake2b } from "@noble/hashes/blake2.js";
 import type { UnixMs } from "../ids.ts";
 import { equalBytes } from "../text.ts";
 import { type Cbor, decodeCbor, encodeCbor } from "../wire/cbor.ts";
-import { readBytes, readMembers, readText, readUnsigned } from "../wire/shape.ts";
-import { readOwn, replaceFile, setAside } from "./own-file.ts";
-import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
+import { readBytes, readCborFields, readText, readUnsigned } from "../wire/shape.ts";
+import { readBoundedFile, replaceFile, moveToBackup } from "./own-file.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "./call.ts";
 import { root } from "./calls.ts";
-import type { DiskRequest, LastRun } from "./request.ts";
+import type { DiskRequest, PreviousRunState } from "./request.ts";
 
 export const TIME_FILE = "time" as FileName;
 const BYTES_MAX = 256 * 1024; // The time and checksum take under 50 bytes, and each directory name at most 255.
 const LISTED_MAX = 1_000; // Maximum number of directories with keep lists that the file records.
 const TAG = "clock";
-const CHECK_BYTES = 16; // The checksum detects corruption, not tampering.
+const CHECKSUM_BYTES = 16; // The checksum detects corruption, not tampering.
 
-export function* saveTime(db: RootName, { time, listed }: DiskRequest<"save_time">): StorageProgram<void> {
-  const members = new Map<string, Cbor>([
+export function* saveTime(db: RootName, { time, listed }: DiskRequest<"save_time">): StorageRoutine<void> {
+  const fields = new Map<string, Cbor>([
     ["time", time],
-    ["check", checkOf(time)],
+    ["check", checksumOf(time)],
     ...(listed.length === 0 ? [] : ([["listed", listed.slice(0, LISTED_MAX)]] as const)),
   ]);
-  yield* replaceFile(yield* root(db), TIME_FILE, encodeCbor(members), TAG);
+  yield* replaceFile(yield* root(db), TIME_FILE, encodeCbor(fields), TAG);
 }
 
 /**
@@ -38,28 +38,28 @@ export function* loadTime(
   db: Handle,
   tag: string,
   report: (what: string, backup: FileName) => void,
-): StorageProgram<Pick<LastRun, "ranUntil" | "listed"> | null> {
-  const own = yield* readOwn(db, TIME_FILE, BYTES_MAX);
-  if (own.kind === "missing") return { ranUntil: null, listed: [] };
-  const read = own.kind === "bytes" ? decodeTime(own.bytes) : null;
+): StorageRoutine<Pick<PreviousRunState, "ranUntil" | "listed"> | null> {
+  const contents = yield* readBoundedFile(db, TIME_FILE, BYTES_MAX);
+  if (contents.kind === "missing") return { ranUntil: null, listed: [] };
+  const read = contents.kind === "bytes" ? decodeTime(contents.bytes) : null;
   if (read !== null) return read;
-  const backup = yield* setAside(db, TIME_FILE, tag);
+  const backup = yield* moveToBackup(db, TIME_FILE, tag);
   // The text before the colon becomes the problem's `about` field, which scripts may match, so keep it stable.
   report(`when this server last ran is unreadable: kept as ${backup}`, backup);
   return null;
 }
 
-function decodeTime(bytes: Uint8Array): Pick<LastRun, "ranUntil" | "listed"> | null {
+function decodeTime(bytes: Uint8Array): Pick<PreviousRunState, "ranUntil" | "listed"> | null {
   const decoded = decodeCbor(bytes, "refuse");
-  const members = decoded.ok ? readMembers(decoded.value) : null;
-  const time = readUnsigned(members?.get("time"));
-  const check = readBytes(members?.get("check"), CHECK_BYTES);
-  if (time === null || check === null || !equalBytes(check, checkOf(time))) return null;
-  const listed = members?.get("listed");
+  const fields = decoded.ok ? readCborFields(decoded.value) : null;
+  const time = readUnsigned(fields?.get("time"));
+  const checksum = readBytes(fields?.get("check"), CHECKSUM_BYTES);
+  if (time === null || checksum === null || !equalBytes(checksum, checksumOf(time))) return null;
+  const listed = fields?.get("listed");
   const keys = Array.isArray(listed) ? (listed as readonly unknown[]).map(readText) : [];
   return { ranUntil: time as UnixMs, listed: keys.filter((key) => key !== null) };
 }
 
-function checkOf(time: number): Uint8Array {
-  return blake2b(encodeCbor(time), { dkLen: CHECK_BYTES });
+function checksumOf(time: number): Uint8Array {
+  return blake2b(encodeCbor(time), { dkLen: CHECKSUM_BYTES });
 }

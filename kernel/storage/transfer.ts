@@ -3,22 +3,27 @@
  * lost counters restart at zero.
  */
 import { type Cbor, decodeCbor, encodeCbor } from "../wire/cbor.ts";
-import { type Members, readMembers, readUnsigned } from "../wire/shape.ts";
-import { readOwn, replaceFile, setAside } from "./own-file.ts";
-import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
+import { type CborFields, readCborFields, readUnsigned } from "../wire/shape.ts";
+import { readBoundedFile, replaceFile, moveToBackup } from "./own-file.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "./call.ts";
 import { root } from "./calls.ts";
-import type { Amount, DiskRequest, Transfer } from "./request.ts";
+import type { DataAmount, DiskRequest, TransferCounters } from "./request.ts";
 
 export const TRANSFER_FILE = "transfer" as FileName;
 const BYTES_MAX = 4096;
 const TAG = "counters";
-const NOTHING: Amount = { bytes: 0, blocks: 0 };
-export const NO_TRANSFER: Transfer = { fetched: NOTHING, reused: NOTHING, linked: NOTHING, served: NOTHING };
+const ZERO_AMOUNT: DataAmount = { bytes: 0, blocks: 0 };
+export const NO_TRANSFER: TransferCounters = {
+  fetched: ZERO_AMOUNT,
+  reused: ZERO_AMOUNT,
+  linked: ZERO_AMOUNT,
+  served: ZERO_AMOUNT,
+};
 
 export function* saveTransfer(
   db: RootName,
   { transfer }: DiskRequest<"save_transfer">,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   const { fetched, reused, linked, served } = transfer;
   const cbor = new Map<string, Cbor>(
     Object.entries({ fetched, reused, linked, served }).map(([name, { bytes, blocks }]) => [
@@ -33,29 +38,29 @@ export function* loadTransfer(
   db: Handle,
   tag: string,
   report: (what: string, backup: FileName) => void,
-): StorageProgram<Transfer> {
-  const own = yield* readOwn(db, TRANSFER_FILE, BYTES_MAX);
-  if (own.kind === "missing") return NO_TRANSFER;
-  const transfer = own.kind === "bytes" ? decodeTransfer(own.bytes) : null;
+): StorageRoutine<TransferCounters> {
+  const contents = yield* readBoundedFile(db, TRANSFER_FILE, BYTES_MAX);
+  if (contents.kind === "missing") return NO_TRANSFER;
+  const transfer = contents.kind === "bytes" ? decodeTransfer(contents.bytes) : null;
   if (transfer !== null) return transfer;
-  const backup = yield* setAside(db, TRANSFER_FILE, tag);
+  const backup = yield* moveToBackup(db, TRANSFER_FILE, tag);
   // This text becomes the problem's `about` field, which scripts may match, so keep it stable.
   report(`transfer counters unreadable, start at 0; kept as ${backup}`, backup);
   return NO_TRANSFER;
 }
 
-function decodeTransfer(bytes: Uint8Array): Transfer | null {
+function decodeTransfer(bytes: Uint8Array): TransferCounters | null {
   const decoded = decodeCbor(bytes, "refuse");
-  const members = decoded.ok ? readMembers(decoded.value) : null;
-  if (members === null) return null;
+  const fields = decoded.ok ? readCborFields(decoded.value) : null;
+  if (fields === null) return null;
   const [fetched, reused, linked, served] = ["fetched", "reused", "linked", "served"].map((name) =>
-    readAmount(members, name),
+    readAmount(fields, name),
   );
   return fetched && reused && linked && served ? { fetched, reused, linked, served } : null;
 }
 
-function readAmount(members: Members, name: string): Amount | null {
-  const value = members.get(name);
+function readAmount(fields: CborFields, name: string): DataAmount | null {
+  const value = fields.get(name);
   if (!Array.isArray(value) || value.length !== 2) return null;
   const [bytes, blocks] = value.map(readUnsigned);
   return typeof bytes === "number" && typeof blocks === "number" ? { bytes, blocks } : null;

@@ -12,17 +12,22 @@
  * the same mixture twice.
  */
 import type { IndexBody } from "../index/builder.ts";
-import { type Gap, gapsOf } from "../index/runs.ts";
-import { entryOf, entryOfDirectory, hashesOf, ownNameOf, pathOf } from "../index/view.ts";
+import { type IndexRange, uncoveredRanges } from "../index/runs.ts";
+import { entryOf, entryOfDirectory, hashesOf, baseNameOf, pathOf } from "../index/view.ts";
 import { type ByteString, equalBytes } from "../text.ts";
-import { type FileName, type Handle, STAMP_WORDS, type StorageProgram } from "./call.ts";
+import { type FileName, type Handle, FINGERPRINT_WORDS, type StorageRoutine } from "./call.ts";
 import { checkpoint, close, list, openDirectory, readLink, repinRoot } from "./calls.ts";
-import { compareStamps, foldersOf, type KeptFolder, LOOKS_AT_ONCE } from "./kept-source.ts";
+import {
+  compareFingerprints,
+  cachedDirectoriesOf,
+  type CachedDirectory,
+  STATS_PER_CHECKPOINT,
+} from "./kept-source.ts";
 import { statNames } from "./many-files.ts";
 import { partsOfPath } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
-import { atEntry, digestEntry } from "./source-tree.ts";
+import { withSourceEntry, digestEntry } from "./source-tree.ts";
 import { hasFlag, isSameExceptCtime, isSameInode, RACY, REMOTE } from "./stamps.ts";
 
 type VerifyRequest = DiskRequest<"verify_source">;
@@ -34,7 +39,7 @@ type Verification = VerifyRequest & {
    */
   readonly open: { readonly name: FileName; readonly handle: Handle }[];
   /** The tree's directories by path. The map is built lazily, when the first directory has to be listed again. */
-  directories: ReadonlyMap<string, KeptFolder> | null;
+  directories: ReadonlyMap<string, CachedDirectory> | null;
   /** Number of entries checked since the last checkpoint. */
   checked: number;
 };
@@ -45,7 +50,7 @@ const ANY_MODE = { set: 0, clear: 0 } as const;
  * Verifies that the source is unchanged. It also pins the root, so that blocks are later read from this directory even
  * if another one takes its name.
  */
-export function* verifySource(request: VerifyRequest): StorageProgram<void> {
+export function* verifySource(request: VerifyRequest): StorageRoutine<void> {
   const { tree } = request;
   const top = yield* repinRoot(request.root);
   const verification: Verification = { ...request, top, open: [], directories: null, checked: 0 };
@@ -53,7 +58,7 @@ export function* verifySource(request: VerifyRequest): StorageProgram<void> {
     for (const { first, end } of rangesToVerify(request))
       for (let from = first; from < end; ) {
         const directoryEnd = entryOfDirectory(tree, (tree.directoryOf[from] ?? 0) + 1);
-        const to = Math.min(end, directoryEnd, from + LOOKS_AT_ONCE);
+        const to = Math.min(end, directoryEnd, from + STATS_PER_CHECKPOINT);
         yield* verifyRange(verification, from, to);
         from = to;
       }
@@ -66,30 +71,31 @@ export function* verifySource(request: VerifyRequest): StorageProgram<void> {
  * Returns the entry ranges to verify. The root is always included, because it shows whether the source was swapped for
  * another directory.
  */
-function rangesToVerify({ tree, observed, skipsCached }: VerifyRequest): readonly Gap[] {
-  const ranges = gapsOf(skipsCached ? observed.cached : [], "after", tree.entryCount);
+function rangesToVerify({ tree, observed, skipsCached }: VerifyRequest): readonly IndexRange[] {
+  const ranges = uncoveredRanges(skipsCached ? observed.cached : [], "after", tree.entryCount);
   return ranges[0]?.first === 0 ? ranges : [{ first: 0, end: 1 }, ...ranges];
 }
 
 /** Verifies the entries [`from`, `to`), which must all be in one directory. */
-function* verifyRange(verification: Verification, from: number, to: number): StorageProgram<void> {
+function* verifyRange(verification: Verification, from: number, to: number): StorageRoutine<void> {
   const { tree, observed } = verification;
   const path = pathOf(tree, entryOfDirectory(tree, tree.directoryOf[from] ?? 0));
-  const dir = yield* atEntry(path, enter(verification, path));
-  const same = yield* compareStamps(dir, {
+  const dir = yield* withSourceEntry(path, enter(verification, path));
+  const same = yield* compareFingerprints(dir, {
     starts: tree.nameStarts.subarray(from, to + 1),
     bytes: tree.names,
-    stamps: observed.stamps.subarray(from * STAMP_WORDS, to * STAMP_WORDS),
+    stamps: observed.stamps.subarray(from * FINGERPRINT_WORDS, to * FINGERPRINT_WORDS),
     plain: ANY_MODE,
   });
   for (let entry = nextSuspect(observed.flags, same, from, from); entry < to; ) {
     const suspect = pathOf(tree, entry);
-    if (!(yield* atEntry(suspect, readsTheSame(verification, dir, entry)))) refuse("source_changed", suspect);
+    if (!(yield* withSourceEntry(suspect, isUnchangedOnReread(verification, dir, entry))))
+      refuse("source_changed", suspect);
     yield* checkpoint();
     entry = nextSuspect(observed.flags, same, from, entry + 1);
   }
   verification.checked += to - from;
-  if (verification.checked < LOOKS_AT_ONCE) return;
+  if (verification.checked < STATS_PER_CHECKPOINT) return;
   verification.checked = 0;
   yield* checkpoint();
 }
@@ -104,7 +110,7 @@ function nextSuspect(flags: Uint8Array, same: Uint8Array, first: number, entry: 
   return at;
 }
 
-function* enter({ top, open }: Verification, path: ByteString): StorageProgram<Handle> {
+function* enter({ top, open }: Verification, path: ByteString): StorageRoutine<Handle> {
   const names = partsOfPath(path);
   let shared = 0;
   while (shared < open.length && open[shared]?.name === names[shared]) shared += 1;
@@ -114,10 +120,10 @@ function* enter({ top, open }: Verification, path: ByteString): StorageProgram<H
   return open.at(-1)?.handle ?? top;
 }
 
-function* readsTheSame(verification: Verification, dir: Handle, at: number): StorageProgram<boolean> {
+function* isUnchangedOnReread(verification: Verification, dir: Handle, at: number): StorageRoutine<boolean> {
   const { tree, observed } = verification;
   const entry = entryOf(tree, at);
-  const name = ownNameOf(tree, at) as FileName;
+  const name = baseNameOf(tree, at) as FileName;
   const { stamps } = yield* statNames(dir, entry.kind === "directory" ? [] : [name]);
   // Some FUSE file systems report the current time as the mtime of every directory.
   const ignoresMtime = entry.kind === "directory" && hasFlag(observed.flags, at, REMOTE);
@@ -130,7 +136,7 @@ function* readsTheSame(verification: Verification, dir: Handle, at: number): Sto
 function hasSameNames(verification: Verification, path: ByteString, listed: readonly FileName[]): boolean {
   const { tree, skipped } = verification;
   const prefix = path === "/" ? path : `${path}/`;
-  verification.directories ??= foldersOf(tree);
+  verification.directories ??= cachedDirectoriesOf(tree);
   const expected = new Set(namesIn(tree, verification.directories.get(prefix)));
   for (const each of skipped)
     if (each.startsWith(prefix) && !each.includes("/", prefix.length))
@@ -138,9 +144,9 @@ function hasSameNames(verification: Verification, path: ByteString, listed: read
   return listed.length === expected.size && listed.every((name) => expected.has(name));
 }
 
-function namesIn(tree: IndexBody, directory: KeptFolder | undefined): readonly string[] {
+function namesIn(tree: IndexBody, directory: CachedDirectory | undefined): readonly string[] {
   if (directory === undefined) return [];
   const names: string[] = [...directory.subdirectories];
-  for (let entry = directory.entry + 1; entry < directory.end; entry++) names.push(ownNameOf(tree, entry));
+  for (let entry = directory.entry + 1; entry < directory.end; entry++) names.push(baseNameOf(tree, entry));
   return names;
 }

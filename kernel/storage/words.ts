@@ -2,10 +2,10 @@
 import { escapeBytes } from "../index/escape.ts";
 import { type ByteString, textOfByteString } from "../text.ts";
 
-type Words = readonly [what: string, remedy: string];
+type ErrorExplanation = readonly [what: string, remedy: string];
 
 const DISK_MAY_FAIL = "check the kernel log (dmesg): the disk may be failing";
-const MOUNTED: Words = [
+const MOUNT_POINT_EXPLANATION: ErrorExplanation = [
   "a mount point or an overlay is in the way",
   "unmount it; to store versions on a separate volume, mount it at the base directory",
 ];
@@ -13,7 +13,7 @@ const MOUNTED: Words = [
 /**
  * The description and remedy for each disk error code. Keep this in sync with the table in `docs/reference/server.md`.
  */
-export const DISK_WORDS = {
+export const DISK_ERROR_EXPLANATIONS = {
   no_space: ["the disk is full", "free up disk space, inodes or quota"],
   read_only: ["the file system is read-only", "check the kernel log (dmesg), then remount it read-write"],
   not_permitted: ["permission denied", "give the server's user read and write access"],
@@ -33,8 +33,8 @@ export const DISK_WORDS = {
     "versions stored before num-levels was changed occupy this path",
     "restore the previous num-levels, or move their state files out of the database",
   ],
-  busy: MOUNTED,
-  other_device: MOUNTED,
+  busy: MOUNT_POINT_EXPLANATION,
+  other_device: MOUNT_POINT_EXPLANATION,
   catalog_full: [
     "the server has reached the maximum number of paths that it can announce",
     "remove some paths, or use another base directory",
@@ -66,28 +66,36 @@ export const DISK_WORDS = {
   ],
   stage_unsynced: ["the written files could not be flushed to the disk", DISK_MAY_FAIL],
   io: ["the disk reported an I/O error", DISK_MAY_FAIL],
-} as const satisfies Readonly<Record<string, Words>>;
+} as const satisfies Readonly<Record<string, ErrorExplanation>>;
 
-const NAMED_MAX = 3;
+const LISTED_PATHS_MAX = 3;
 
 /** Formats the first few file paths of a list for an error message. */
-export function namesOf(paths: readonly ByteString[]): string {
-  const names = paths.slice(0, NAMED_MAX).map((path) => {
+export function formatFileList(paths: readonly ByteString[]): string {
+  const names = paths.slice(0, LISTED_PATHS_MAX).map((path) => {
     const inside = path.slice(1) as ByteString;
     return textOfByteString(inside) ?? escapeBytes(inside);
   });
-  return `${names.join(", ")}${paths.length > NAMED_MAX ? ", ..." : ""}`;
+  return `${names.join(", ")}${paths.length > LISTED_PATHS_MAX ? ", ..." : ""}`;
 }
 
-const WORDS: ReadonlyMap<string, Words> = new Map(Object.entries(DISK_WORDS));
+const EXPLANATIONS_BY_CODE: ReadonlyMap<string, ErrorExplanation> = new Map(
+  Object.entries(DISK_ERROR_EXPLANATIONS),
+);
 
 /**
  * Formats a disk error for an operator. The error code and the operating system's message are included in brackets, so
  * that they can be searched for.
  */
-export function wordsOfDisk({ code, detail }: { readonly code: string; readonly detail: string }): string {
-  const words = WORDS.get(code);
-  if (words === undefined) return `${code}: ${detail}`;
-  const [what, remedy] = words;
-  return `${what} (${detail === "" ? code : `${code}: ${detail}`}); ${remedy}`;
+export function describeDiskError({
+  code,
+  detail,
+}: {
+  readonly code: string;
+  readonly detail: string;
+}): string {
+  const explanation = EXPLANATIONS_BY_CODE.get(code);
+  if (explanation === undefined) return `${code}: ${detail}`;
+  const [description, remedy] = explanation;
+  return `${description} (${detail === "" ? code : `${code}: ${detail}`}); ${remedy}`;
 }

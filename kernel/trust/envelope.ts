@@ -14,16 +14,16 @@ import type { MachineId } from "../ids.ts";
 import type { KeyedMode, KeyId } from "../security.ts";
 import { fromBase64, fromHex, toHex } from "../text.ts";
 
-const ASK = 1;
-const ANSWER = 2;
-const RECEIVER = 4;
-const MODES = { mixed: 8, closed: 16 } as const satisfies Record<KeyedMode, number>;
-const NUMBER_BYTES = 8;
+const FLAG_CHALLENGE = 1;
+const FLAG_RESPONSE = 2;
+const FLAG_RECEIVER = 4;
+const MODE_FLAGS = { mixed: 8, closed: 16 } as const satisfies Record<KeyedMode, number>;
+const NONCE_BYTES = 8;
 const ID_BYTES = 4;
 /** Maximum number of key IDs in an envelope. Further keys are omitted; a rotation needs only two. */
 const KEYS_MAX = 8;
 
-export type Envelope = {
+export type AuthEnvelope = {
   /** The challenge nonce, followed by the echoed nonce of a response. Each is sixteen hex digits, or null. */
   readonly ask: string | null;
   readonly answer: string | null;
@@ -39,13 +39,13 @@ export type Envelope = {
 const NO_PACKET = new Uint8Array();
 
 /** Returns the short ID of a key: the first four bytes of its fingerprint, as eight hex digits. */
-export function shortId(key: KeyId): string {
+export function shortKeyId(key: KeyId): string {
   const bytes = fromBase64(`${key.slice(key.indexOf(":") + 1)}=`) ?? NO_PACKET;
   return toHex(bytes.subarray(0, ID_BYTES)).padEnd(2 * ID_BYTES, "0");
 }
 
-export function shortIds(keys: readonly KeyId[]): string {
-  return keys.slice(0, KEYS_MAX).map(shortId).join("");
+export function shortKeyIds(keys: readonly KeyId[]): string {
+  return keys.slice(0, KEYS_MAX).map(shortKeyId).join("");
 }
 
 /** Returns the number of bytes that an envelope adds to a packet. */
@@ -53,25 +53,27 @@ export function envelopeBytes(accepts: string): number {
   return 2 + ID_BYTES + accepts.length / 2;
 }
 
-export function receiverOf(machine: MachineId): string {
+export function receiverIdOf(machine: MachineId): string {
   return machine.slice(0, 2 * ID_BYTES);
 }
 
-export function wrap({
-  ask = null,
-  answer = null,
+export function encodeEnvelope({
+  ask: challenge = null,
+  answer: response = null,
   receiver = null,
   mode = null,
   accepts,
   packet = NO_PACKET,
-}: Partial<Envelope> & Pick<Envelope, "accepts">): Uint8Array<ArrayBuffer> {
+}: Partial<AuthEnvelope> & Pick<AuthEnvelope, "accepts">): Uint8Array<ArrayBuffer> {
   const flags =
-    (ask === null ? 0 : ASK) | (answer === null ? 0 : ANSWER) | (receiver === null ? 0 : RECEIVER);
+    (challenge === null ? 0 : FLAG_CHALLENGE) |
+    (response === null ? 0 : FLAG_RESPONSE) |
+    (receiver === null ? 0 : FLAG_RECEIVER);
   const ids = fromHex(accepts);
   const head = Uint8Array.of(
-    flags | (mode === null ? 0 : MODES[mode]),
-    ...fromHex(ask ?? ""),
-    ...fromHex(answer ?? ""),
+    flags | (mode === null ? 0 : MODE_FLAGS[mode]),
+    ...fromHex(challenge ?? ""),
+    ...fromHex(response ?? ""),
     ...fromHex(receiver ?? ""),
     ids.length / ID_BYTES,
     ...ids,
@@ -83,16 +85,19 @@ export function wrap({
 }
 
 /** Parses an envelope. Returns null if it is malformed. */
-export function unwrap(bytes: Uint8Array): Envelope | null {
+export function decodeEnvelope(bytes: Uint8Array): AuthEnvelope | null {
   const flags = bytes[0] ?? 0;
   let at = 1;
   const take = (count: number): Uint8Array => bytes.subarray(at, (at += count));
-  const ask = (flags & ASK) === 0 ? null : toHex(take(NUMBER_BYTES));
-  const answer = (flags & ANSWER) === 0 ? null : toHex(take(NUMBER_BYTES));
-  const receiver = (flags & RECEIVER) === 0 ? null : toHex(take(ID_BYTES));
+  const challenge = (flags & FLAG_CHALLENGE) === 0 ? null : toHex(take(NONCE_BYTES));
+  const response = (flags & FLAG_RESPONSE) === 0 ? null : toHex(take(NONCE_BYTES));
+  const receiver = (flags & FLAG_RECEIVER) === 0 ? null : toHex(take(ID_BYTES));
   const count = take(1)[0] ?? 0;
   if (count === 0 || count > KEYS_MAX) return null;
   const accepts = toHex(take(count * ID_BYTES));
-  const mode = (flags & MODES.closed) !== 0 ? "closed" : (flags & MODES.mixed) !== 0 ? "mixed" : null;
-  return at > bytes.length ? null : { ask, answer, receiver, mode, accepts, packet: bytes.subarray(at) };
+  const mode =
+    (flags & MODE_FLAGS.closed) !== 0 ? "closed" : (flags & MODE_FLAGS.mixed) !== 0 ? "mixed" : null;
+  return at > bytes.length
+    ? null
+    : { ask: challenge, answer: response, receiver, mode, accepts, packet: bytes.subarray(at) };
 }

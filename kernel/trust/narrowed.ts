@@ -7,54 +7,54 @@
  */
 import { directoryOfProblem } from "../about.ts";
 import { keyOf, type VPath } from "../ids.ts";
-import { isPage, NEWEST, type Page, percentDecode } from "../page.ts";
+import { isJsonObject, NEWEST_ROUTE, type JsonPage, percentDecode } from "../page.ts";
 
-type IsShown = (key: string) => boolean;
-type Narrow = (value: unknown, isShown: IsShown) => unknown;
+type DirectoryPredicate = (key: string) => boolean;
+type PageFilter = (value: unknown, isVisible: DirectoryPredicate) => unknown;
 
-const ofPath = (isShown: IsShown, path: unknown): boolean =>
-  typeof path === "string" && isShown(keyOf(path as VPath));
+const isPathVisible = (isVisible: DirectoryPredicate, path: unknown): boolean =>
+  typeof path === "string" && isVisible(keyOf(path as VPath));
 
-const whole: Narrow = (value) => value;
-const byKey: Narrow = (value, isShown) => pick(value, isShown);
-const byPath: Narrow = (value, isShown) => pick(value, (path) => ofPath(isShown, path));
-const keys: Narrow = (value, isShown) => listOf(value).filter((key) => isShown(String(key)));
+const keepAll: PageFilter = (value) => value;
+const byKey: PageFilter = (value, isVisible) => pick(value, isVisible);
+const byPath: PageFilter = (value, isVisible) => pick(value, (path) => isPathVisible(isVisible, path));
+const keys: PageFilter = (value, isVisible) => listOf(value).filter((key) => isVisible(String(key)));
 /** Filters a list whose rows are paths, pairs of path and image, or objects with a `path` field. */
-const rows: Narrow = (value, isShown) =>
+const rows: PageFilter = (value, isVisible) =>
   listOf(value).filter((row) =>
-    ofPath(isShown, Array.isArray(row) ? row[0] : isPage(row) ? row["path"] : row),
+    isPathVisible(isVisible, Array.isArray(row) ? row[0] : isJsonObject(row) ? row["path"] : row),
   );
 /** Connectivity problems, which every user may see because they affect all directories and name none. */
-const OF_THE_WAY = /^(?:network$|key of |connections of )/;
-const problems: Narrow = (value, isShown) =>
+const CONNECTIVITY_PROBLEM = /^(?:network$|key of |connections of )/;
+const problems: PageFilter = (value, isVisible) =>
   listOf(value).filter((row) => {
-    const about = isPage(row) ? String(row["about"]) : "";
+    const about = isJsonObject(row) ? String(row["about"]) : "";
     const key = directoryOfProblem(about);
-    return key === null ? OF_THE_WAY.test(about) : isShown(key);
+    return key === null ? CONNECTIVITY_PROBLEM.test(about) : isVisible(key);
   });
 
 /** The status fields that clients need. */
-const OF_SERVER = {
+const SERVER_FIELDS = {
   ...unchanged("machine_id", "hostname", "run", "state", "features", "zone", "peers"),
   problems,
 };
-const overview = members({
-  ...OF_SERVER,
+const overview = objectFilter({
+  ...SERVER_FIELDS,
   ...unchanged("version", "last_change"),
   directories: keys,
   running: rows,
   paths: byPath,
   refused: byPath,
 });
-const relayed = members({ ...unchanged("address", "name", "state", "heard"), page: overview });
-const changes = members({ ...unchanged("last", "later"), changes: rows });
+const relayed = objectFilter({ ...unchanged("address", "name", "state", "heard"), page: overview });
+const changes = objectFilter({ ...unchanged("last", "later"), changes: rows });
 
 /** Filters for the pages that mention only this server's directories. */
-const OF_HERE: ReadonlyMap<string, Narrow> = new Map([
-  ["/status/", members({ ...OF_SERVER, after_pending: rows })],
+const LOCAL_PAGES: ReadonlyMap<string, PageFilter> = new Map([
+  ["/status/", objectFilter({ ...SERVER_FIELDS, after_pending: rows })],
   ["/downloading/", byPath],
   ["/base-dirs/", byPath],
-  [NEWEST, byPath],
+  [NEWEST_ROUTE, byPath],
   ["/configs/", byKey],
   ["/deleted/", rows],
   ["/watching/", rows],
@@ -62,91 +62,95 @@ const OF_HERE: ReadonlyMap<string, Narrow> = new Map([
 ]);
 
 /** Filters for the pages that may also mention directories of other servers. */
-const OF_CLUSTER: ReadonlyMap<string, Narrow> = new Map<string, Narrow>([
+const CLUSTER_PAGES: ReadonlyMap<string, PageFilter> = new Map<string, PageFilter>([
   ["/watched/", byPath],
   ["/cluster/downloading/", eachServer(byPath)],
   ["/cluster/complete/", eachServer(rows)],
   ["/cluster/deleted/", eachServer(rows)],
   ["/cluster/watching/", eachServer(rows)],
   ["/cluster/dirs/", byPath],
-  ["/cluster/configs/", eachServer(members({ configs: rows }))],
-  ["/paths/", (page, isShown) => pick(page, (name) => name === "later" || ofPath(isShown, name))],
+  ["/cluster/configs/", eachServer(objectFilter({ configs: rows }))],
+  ["/paths/", (page, isVisible) => pick(page, (name) => name === "later" || isPathVisible(isVisible, name))],
   ["/changes/", changes],
   [
     "/servers/",
-    members({
+    objectFilter({
       ...unchanged("now", "again_ms", "epoch", "number", "heard"),
-      servers: (value, isShown) => listOf(value).map((each) => relayed(each, isShown)),
+      servers: (value, isVisible) => listOf(value).map((each) => relayed(each, isVisible)),
       self: overview,
     }),
   ],
 ]);
 
-function unchanged(...names: readonly string[]): Readonly<Record<string, Narrow>> {
-  return Object.fromEntries(names.map((name) => [name, whole]));
+function unchanged(...names: readonly string[]): Readonly<Record<string, PageFilter>> {
+  return Object.fromEntries(names.map((name) => [name, keepAll]));
 }
 
-function members(known: Readonly<Record<string, Narrow>>): Narrow {
-  return (page, isShown) => {
-    if (!isPage(page)) return null;
-    const there = Object.entries(known).filter(([name]) => page[name] !== undefined);
-    return Object.fromEntries(there.map(([name, narrow]) => [name, narrow(page[name], isShown)]));
+function objectFilter(filters: Readonly<Record<string, PageFilter>>): PageFilter {
+  return (page, isVisible) => {
+    if (!isJsonObject(page)) return null;
+    const present = Object.entries(filters).filter(([name]) => page[name] !== undefined);
+    return Object.fromEntries(present.map(([name, filter]) => [name, filter(page[name], isVisible)]));
   };
 }
 
-function eachServer(narrow: Narrow): Narrow {
-  return (page, isShown) =>
-    Object.fromEntries(entriesOf(page).map(([machine, value]) => [machine, narrow(value, isShown)]));
+function eachServer(filter: PageFilter): PageFilter {
+  return (page, isVisible) =>
+    Object.fromEntries(entriesOf(page).map(([machine, value]) => [machine, filter(value, isVisible)]));
 }
 
-function pick(page: unknown, isWanted: (name: string) => boolean): Page {
+function pick(page: unknown, isWanted: (name: string) => boolean): JsonPage {
   return Object.fromEntries(entriesOf(page).filter(([name]) => isWanted(name)));
 }
 
 function entriesOf(value: unknown): readonly (readonly [string, unknown])[] {
-  return isPage(value) ? Object.entries(value) : [];
+  return isJsonObject(value) ? Object.entries(value) : [];
 }
 
 function listOf(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value : [];
 }
 
-const ONLY = "only=";
+const ONLY_PARAM = "only=";
 /**
  * The parameter that carries the user's own query string. It is encoded, so that the user cannot inject further
  * directories.
  */
-const ASKED = "asked=";
+const USER_QUERY_PARAM = "asked=";
 
-function partsOf(target: string): readonly [path: string, query: string] {
+function splitTarget(target: string): readonly [path: string, query: string] {
   const at = target.indexOf("?");
   return at < 0 ? [target, ""] : [target.slice(0, at), target.slice(at + 1)];
 }
 
 export function showsOtherServers(target: string): boolean {
-  return OF_CLUSTER.has(partsOf(target)[0]);
+  return CLUSTER_PAGES.has(splitTarget(target)[0]);
 }
 
 /**
  * Returns the request target that restricts a page to the given directories, or null if the page cannot be filtered.
  */
-export function narrowedTarget(target: string, shown: readonly string[]): string | null {
-  const [path, query] = partsOf(target);
-  if (shown.length === 0 || query.startsWith(ONLY) || !(OF_HERE.has(path) || OF_CLUSTER.has(path)))
+export function restrictTarget(target: string, visibleKeys: readonly string[]): string | null {
+  const [path, query] = splitTarget(target);
+  if (
+    visibleKeys.length === 0 ||
+    query.startsWith(ONLY_PARAM) ||
+    !(LOCAL_PAGES.has(path) || CLUSTER_PAGES.has(path))
+  )
     return null;
-  const words = shown.map((key) => ONLY + encodeURIComponent(key));
-  return `${path}?${[...words, ...(query === "" ? [] : [ASKED + encodeURIComponent(query)])].join("&")}`;
+  const params = visibleKeys.map((key) => ONLY_PARAM + encodeURIComponent(key));
+  return `${path}?${[...params, ...(query === "" ? [] : [USER_QUERY_PARAM + encodeURIComponent(query)])].join("&")}`;
 }
 
 /** Renders the page for any request target. If the target is restricted, renders the full page and then filters it. */
-export function narrowedPage(target: string, pageOf: (target: string) => unknown): unknown {
-  const [path, query] = partsOf(target);
-  if (!query.startsWith(ONLY)) return pageOf(target);
-  const words = query.split("&");
+export function renderFilteredPage(target: string, pageOf: (target: string) => unknown): unknown {
+  const [path, query] = splitTarget(target);
+  if (!query.startsWith(ONLY_PARAM)) return pageOf(target);
+  const params = query.split("&");
   const valuesOf = (name: string): readonly string[] =>
-    words.filter((word) => word.startsWith(name)).map((word) => percentDecode(word.slice(name.length)));
-  const narrow = OF_HERE.get(path) ?? OF_CLUSTER.get(path);
-  const page = narrow === undefined ? null : pageOf([path, ...valuesOf(ASKED)].join("?"));
-  const shown = new Set(valuesOf(ONLY));
-  return narrow === undefined || page === null ? null : narrow(page, (key) => shown.has(key));
+    params.filter((param) => param.startsWith(name)).map((param) => percentDecode(param.slice(name.length)));
+  const filter = LOCAL_PAGES.get(path) ?? CLUSTER_PAGES.get(path);
+  const page = filter === undefined ? null : pageOf([path, ...valuesOf(USER_QUERY_PARAM)].join("?"));
+  const visibleKeys = new Set(valuesOf(ONLY_PARAM));
+  return filter === undefined || page === null ? null : filter(page, (key) => visibleKeys.has(key));
 }

@@ -5,23 +5,27 @@
 import type { Effect } from "../effect.ts";
 import type { Address } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
-import { withOffer } from "../wire/seal-offer.ts";
-import { receiverOf, wrap } from "./envelope.ts";
-import { speaksTls } from "./proved.ts";
-import { modeToTell } from "./state.ts";
+import { withEncryptionOffer } from "../wire/seal-offer.ts";
+import { receiverIdOf, encodeEnvelope } from "./envelope.ts";
+import { requiresTls } from "./proved.ts";
+import { announcedMode } from "./state.ts";
 
 /**
  * Rewrites a step's network effects to use encryption where required. This runs last in every step, and nothing else
  * decides it.
  */
-export function protect(node: NodeState): void {
+export function protectOutgoingEffects(node: NodeState): void {
   if (node.config.security.mode === "open") return;
   for (const [at, effect] of node.effects.entries()) {
     const changed = protectedEffect(node, effect);
     if (changed === effect) continue;
     node.effects[at] = changed;
-    if (changed.kind === "send_datagram" && changed.sealed !== true && mayBeNewcomer(node, changed.to))
-      node.effects.push(sealed(node, effect as Datagram));
+    if (
+      changed.kind === "send_datagram" &&
+      changed.sealed !== true &&
+      mayUseUnlistedAddress(node, changed.to)
+    )
+      node.effects.push(sealDatagram(node, effect as Datagram));
   }
 }
 
@@ -31,15 +35,15 @@ type Datagram = Extract<Effect, { kind: "send_datagram" }>;
  * Returns true if `to` may be an authenticated server that sends from an unlisted address. Such a server accepts only
  * sealed datagrams, so the nonce by which we recognise it must also be sent sealed.
  */
-function mayBeNewcomer({ auth: trust, gossip: { view } }: NodeState, to: Address): boolean {
-  return trust.hasUnlistedSender && view.listed.get(to)?.currentPeer === null;
+function mayUseUnlistedAddress({ auth, gossip: { view } }: NodeState, to: Address): boolean {
+  return auth.hasUnlistedSender && view.listed.get(to)?.currentPeer === null;
 }
 
-function sealed({ auth: trust, config, gossip: { view } }: NodeState, effect: Datagram): Datagram {
+function sealDatagram({ auth, config, gossip: { view } }: NodeState, effect: Datagram): Datagram {
   const peer = view.listed.get(effect.to)?.currentPeer ?? null;
-  const receiver = peer === null ? null : receiverOf(peer.machine);
-  const mode = modeToTell(config.security);
-  const bytes = wrap({ receiver, mode, accepts: trust.accepts, packet: effect.bytes });
+  const receiver = peer === null ? null : receiverIdOf(peer.machine);
+  const mode = announcedMode(config.security);
+  const bytes = encodeEnvelope({ receiver, mode, accepts: auth.accepts, packet: effect.bytes });
   return { ...effect, bytes, sealed: true };
 }
 
@@ -47,11 +51,11 @@ function protectedEffect(node: NodeState, effect: Effect): Effect {
   switch (effect.kind) {
     case "dial":
     case "http_get":
-      return speaksTls(node, effect.address) ? { ...effect, tls: true } : effect;
+      return requiresTls(node, effect.address) ? { ...effect, tls: true } : effect;
     case "send_datagram": {
       if (effect.sealed === true) return effect; // the datagram already has its envelope
-      if (!speaksTls(node, effect.to)) return { ...effect, bytes: withOffer(effect.bytes) };
-      return sealed(node, effect);
+      if (!requiresTls(node, effect.to)) return { ...effect, bytes: withEncryptionOffer(effect.bytes) };
+      return sealDatagram(node, effect);
     }
     default:
       return effect;

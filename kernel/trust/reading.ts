@@ -7,21 +7,23 @@
 import { directoryAt, type DirectoryConfig } from "../config.ts";
 import { type ConnId, parseVPath, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
-import { narrowedTarget } from "./narrowed.ts";
-import { HISTORY, percentDecode } from "../page.ts";
-import { CONFIRMATION } from "../relay.ts";
+import { restrictTarget } from "./narrowed.ts";
+import { HISTORY_ROUTE, percentDecode } from "../page.ts";
+import { CONFIRMATION_ROUTE } from "../relay.ts";
 import { proofOf } from "../rpc/links.ts";
-import type { Proof } from "../security.ts";
+import type { AuthProof } from "../security.ts";
 import type { PublicKey } from "../signature/public-key.ts";
 
 /** Returns true if access is unrestricted: the other end is a server of the cluster, or the cluster is not closed. */
-export function seesAll({ config: { security } }: NodeState, proof: Proof | null): boolean {
+export function hasFullAccess({ config: { security } }: NodeState, proof: AuthProof | null): boolean {
   return security.mode !== "closed" || (proof?.by === "cluster" && security.keys.includes(proof.key));
 }
 
 /** Returns true if a client or server with these credentials may connect at all. */
-export function mayOpen(node: NodeState, proof: Proof | null): boolean {
-  return seesAll(node, proof) || directoriesOf(node).some((each) => isOneOf(proof, usersOf(node, each)));
+export function mayConnect(node: NodeState, proof: AuthProof | null): boolean {
+  return (
+    hasFullAccess(node, proof) || directoriesOf(node).some((each) => hasAnyKey(proof, usersOf(node, each)))
+  );
 }
 
 /**
@@ -29,19 +31,19 @@ export function mayOpen(node: NodeState, proof: Proof | null): boolean {
  *
  * @param path an image, a base directory or a configured top-level directory
  */
-export function mayRead(node: NodeState, proof: Proof | null, path: VPath): boolean {
-  return seesAll(node, proof) || isAmong(node, proof, path, readersOf);
+export function mayRead(node: NodeState, proof: AuthProof | null, path: VPath): boolean {
+  return hasFullAccess(node, proof) || isAuthorised(node, proof, path, readersOf);
 }
 
 /** Returns true if the user may upload to the path, and so receive responses and receipts even without read access. */
-export function mayUploadTo(node: NodeState, proof: Proof | null, path: VPath): boolean {
-  return seesAll(node, proof) || isAmong(node, proof, path, uploadersOf);
+export function mayUploadTo(node: NodeState, proof: AuthProof | null, path: VPath): boolean {
+  return hasFullAccess(node, proof) || isAuthorised(node, proof, path, uploadersOf);
 }
 
 /**
  * Returns true if a path may be revealed on this connection. Any user can name an image that is stored at that path.
  */
-export function mayHearOf(node: NodeState, conn: ConnId, path: VPath): boolean {
+export function mayRevealPath(node: NodeState, conn: ConnId, path: VPath): boolean {
   const proof = proofOf(node.connections, conn);
   return mayUploadTo(node, proof, path) || mayRead(node, proof, path);
 }
@@ -51,39 +53,39 @@ export function mayHearOf(node: NodeState, conn: ConnId, path: VPath): boolean {
  * about one directory requires read access to it. A page about all directories is restricted to those that the user may
  * read.
  *
- * @param elsewhere the directories that other servers let this user read. Entries for our own directories are ignored.
+ * @param remoteReadable the directories that other servers let this user read. Entries for our own directories are ignored.
  */
-export function pageFor(
+export function authorisePageRequest(
   node: NodeState,
-  proof: Proof | null,
+  proof: AuthProof | null,
   target: string,
-  elsewhere: readonly string[] = [],
+  remoteReadable: readonly string[] = [],
 ): string | null {
-  if (seesAll(node, proof)) return target;
+  if (hasFullAccess(node, proof)) return target;
   const directories = directoriesOf(node);
-  const readable = readableBy(node, proof);
-  if (WITHOUT_NAMES.includes(target)) return mayOpen(node, proof) ? target : null;
-  if (OF_OPERATOR.includes(target) && readable.length > 0 && readable.length === directories.length)
+  const readable = readableDirectories(node, proof);
+  if (PAGES_WITHOUT_PATHS.includes(target)) return mayConnect(node, proof) ? target : null;
+  if (OPERATOR_PAGES.includes(target) && readable.length > 0 && readable.length === directories.length)
     return target;
-  const ofPath = PAGES_OF_PATHS.find((each) => target.startsWith(each));
-  if (ofPath === undefined) {
-    const foreign = elsewhere.filter((each) => !directories.some(({ key }) => key === each));
-    return narrowedTarget(target, [...readable, ...foreign]);
+  const prefix = PER_PATH_PAGES.find((each) => target.startsWith(each));
+  if (prefix === undefined) {
+    const foreign = remoteReadable.filter((each) => !directories.some(({ key }) => key === each));
+    return restrictTarget(target, [...readable, ...foreign]);
   }
-  const named = target.slice(ofPath.length - 1).replace(/\/$/, "");
+  const named = target.slice(prefix.length - 1).replace(/\/$/, "");
   // Check the path both raw and percent-decoded, because the page accepts either form.
   const paths = [named, percentDecode(named)].flatMap((text) => parseVPath(text) ?? []);
   return paths.length > 0 && paths.every((path) => mayRead(node, proof, path)) ? target : null;
 }
-const PAGES_OF_PATHS = ["/list-dir/", HISTORY, CONFIRMATION];
-const WITHOUT_NAMES = ["/", "/peers/", "/livez", "/readyz"];
+const PER_PATH_PAGES = ["/list-dir/", HISTORY_ROUTE, CONFIRMATION_ROUTE];
+const PAGES_WITHOUT_PATHS = ["/", "/peers/", "/livez", "/readyz"];
 /** Pages served unfiltered to a user who may read all directories of this server, since they mention no others. */
-const OF_OPERATOR = ["/status/", "/metrics"];
+const OPERATOR_PAGES = ["/status/", "/metrics"];
 
 /** Returns the names of this server's directories that the credentials may read. */
-export function readableBy(node: NodeState, proof: Proof | null): readonly string[] {
+export function readableDirectories(node: NodeState, proof: AuthProof | null): readonly string[] {
   return directoriesOf(node)
-    .filter((each) => seesAll(node, proof) || isOneOf(proof, readersOf(node, each)))
+    .filter((each) => hasFullAccess(node, proof) || hasAnyKey(proof, readersOf(node, each)))
     .map(({ key }) => key);
 }
 
@@ -96,17 +98,17 @@ function directoriesOf({ directories, config }: NodeState): readonly DirectoryCo
  * Checks credentials against a directory's keys. If the directory is not configured here there is nothing to read, so
  * any user passes and may learn which servers have it.
  */
-function isAmong(
+function isAuthorised(
   node: NodeState,
-  proof: Proof | null,
+  proof: AuthProof | null,
   path: VPath,
   keysOf: (node: NodeState, directory: DirectoryConfig) => readonly PublicKey[],
 ): boolean {
   const directory = directoryAt(node.config, path);
-  return directory === undefined ? mayOpen(node, proof) : isOneOf(proof, keysOf(node, directory));
+  return directory === undefined ? mayConnect(node, proof) : hasAnyKey(proof, keysOf(node, directory));
 }
 
-function isOneOf(proof: Proof | null, keys: readonly PublicKey[]): boolean {
+function hasAnyKey(proof: AuthProof | null, keys: readonly PublicKey[]): boolean {
   return proof?.by === "user" && proof.keys.some((key) => keys.includes(key));
 }
 
@@ -115,28 +117,28 @@ function usersOf(node: NodeState, directory: DirectoryConfig): readonly PublicKe
 }
 
 function uploadersOf(node: NodeState, { uploadKeys }: DirectoryConfig): readonly PublicKey[] {
-  return [...mastersOf(node), ...keysNow(node, uploadKeys)];
+  return [...masterKeysOf(node), ...validKeys(node, uploadKeys)];
 }
 
-function mastersOf(node: NodeState): readonly PublicKey[] {
-  return [...node.auth.keys.master, ...keysNow(node, [MASTER])];
+function masterKeysOf(node: NodeState): readonly PublicKey[] {
+  return [...node.auth.keys.master, ...validKeys(node, [MASTER])];
 }
 const MASTER = null; // the `name` of an expiring key that applies to all directories
 
 function readersOf(node: NodeState, directory: DirectoryConfig): readonly PublicKey[] {
   const { key, downloadKeys = [] } = directory;
   const isEnforced = node.config.settings.enforceDownloadKeys.includes(key);
-  return isEnforced ? keysNow(node, downloadKeys) : uploadersOf(node, directory);
+  return isEnforced ? validKeys(node, downloadKeys) : uploadersOf(node, directory);
 }
 
 /** Returns the keys in the named key files, excluding those that have expired or been retired. */
-function keysNow(
-  { auth: { keys }, runtime: life }: NodeState,
+function validKeys(
+  { auth: { keys }, runtime }: NodeState,
   names: readonly (string | null)[],
 ): readonly PublicKey[] {
-  const lasting = names.flatMap((name) => (name === MASTER ? undefined : keys.named.get(name)) ?? []);
-  const ending = keys.ending.filter(
-    ({ name, uploads, until }) => uploads && life.clock.wall <= until && names.includes(name),
+  const permanent = names.flatMap((name) => (name === MASTER ? undefined : keys.named.get(name)) ?? []);
+  const expiring = keys.ending.filter(
+    ({ name, uploads, until }) => uploads && runtime.clock.wall <= until && names.includes(name),
   );
-  return [...lasting, ...ending.map(({ key }) => key)];
+  return [...permanent, ...expiring.map(({ key }) => key)];
 }

@@ -5,22 +5,23 @@
 import type { ConnSide } from "../event.ts";
 import type { Now } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
-import type { Proof } from "../security.ts";
-import { mayOpen } from "./reading.ts";
+import type { AuthProof } from "../security.ts";
+import { mayConnect } from "./reading.ts";
 
 /** Returns true if a connection with these credentials may be opened or stay open. */
-export function mayStay(node: NodeState, side: ConnSide, proof: Proof | null): boolean {
+export function isConnectionAuthorised(node: NodeState, side: ConnSide, proof: AuthProof | null): boolean {
   if (proof?.by === "cluster") return node.config.security.keys.includes(proof.key);
-  return side === "dialled" || mayOpen(node, proof);
+  return side === "dialled" || mayConnect(node, proof);
 }
 
 /**
  * Closes connections with revoked credentials, after a change to the cluster keys, user keys or directory
  * configuration.
  */
-export function endRevoked(node: NodeState): void {
+export function closeRevokedConnections(node: NodeState): void {
   for (const [conn, { side, proof }] of node.connections.conns)
-    if (proof !== null && !mayStay(node, side, proof)) node.effects.push({ kind: "close", conn });
+    if (proof !== null && !isConnectionAuthorised(node, side, proof))
+      node.effects.push({ kind: "close", conn });
 }
 
 /**
@@ -28,7 +29,8 @@ export function endRevoked(node: NodeState): void {
  *
  * @param before the time of the previous round
  */
-export function endExpired(node: NodeState, before: Now): void {
+export function closeExpiredConnections(node: NodeState, before: Now): void {
   const { wall } = node.runtime.clock;
-  if (node.auth.keys.ending.some(({ until }) => before.wall <= until && until < wall)) endRevoked(node);
+  if (node.auth.keys.ending.some(({ until }) => before.wall <= until && until < wall))
+    closeRevokedConnections(node);
 }

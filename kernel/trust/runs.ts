@@ -4,31 +4,35 @@
  */
 import { setNewest } from "../bounded.ts";
 import type { Address } from "../ids.ts";
-import type { Seal } from "../security.ts";
-import type { Run, TrustState } from "./state.ts";
+import type { DatagramSeal } from "../security.ts";
+import type { ReplayWindow, AuthState } from "./state.ts";
 
 /**
  * Window size, in datagrams received. The numbers have gaps, because a sender uses one counter for all of its peers.
  */
-const COUNTS_MAX = 32;
+const WINDOW_SIZE = 32;
 /** Maximum number of tracked addresses: two for each entry of the largest peer list. */
-const RUNS_MAX = 20_000;
+const WINDOWS_MAX = 20_000;
 
 /**
  * Returns the replay window of the sending process, or null if it has not responded to a challenge from this address.
  */
-export function runAt({ replayWindows: runs }: TrustState, from: Address, { run: name }: Seal): Run | null {
-  const run = runs.get(from);
-  return run?.name === name ? run : null;
+export function replayWindowAt(
+  { replayWindows }: AuthState,
+  from: Address,
+  { run: name }: DatagramSeal,
+): ReplayWindow | null {
+  const replayWindow = replayWindows.get(from);
+  return replayWindow?.name === name ? replayWindow : null;
 }
 
 /** Records a sequence number. Returns false if it is a duplicate or is older than the window. */
-export function isNew(run: Run, count: number): boolean {
-  const { counts } = run;
-  if (count <= run.floor || counts.includes(count)) return false;
+export function acceptSequenceNumber(replayWindow: ReplayWindow, count: number): boolean {
+  const { counts } = replayWindow;
+  if (count <= replayWindow.floor || counts.includes(count)) return false;
   const later = counts.findIndex((each) => each > count);
   counts.splice(later < 0 ? counts.length : later, 0, count);
-  if (counts.length > COUNTS_MAX) run.floor = counts.shift() ?? 0;
+  if (counts.length > WINDOW_SIZE) replayWindow.floor = counts.shift() ?? 0;
   return true;
 }
 
@@ -38,9 +42,13 @@ export function isNew(run: Run, count: number): boolean {
  *
  * @returns false if this response has already arrived from another address of the same server
  */
-export function answeredFrom({ replayWindows: runs }: TrustState, from: Address, { run: name, count }: Seal): boolean {
-  const known = [...runs.values()].find((run) => run.name === name);
-  if (known !== undefined && !isNew(known, count)) return false;
-  setNewest(runs, from, known ?? { name, floor: count, counts: [] }, RUNS_MAX);
+export function openReplayWindow(
+  { replayWindows }: AuthState,
+  from: Address,
+  { run: name, count }: DatagramSeal,
+): boolean {
+  const known = [...replayWindows.values()].find((replayWindow) => replayWindow.name === name);
+  if (known !== undefined && !acceptSequenceNumber(known, count)) return false;
+  setNewest(replayWindows, from, known ?? { name, floor: count, counts: [] }, WINDOWS_MAX);
   return true;
 }

@@ -10,25 +10,25 @@
 import type { KeyRing } from "../config.ts";
 import type { Address, MonoMs, UnixMs } from "../ids.ts";
 import { type KeyedMode, type KeyId, SEAL_BYTES, type Security, type SecurityMode } from "../security.ts";
-import { envelopeBytes, shortIds } from "./envelope.ts";
+import { envelopeBytes, shortKeyIds } from "./envelope.ts";
 
-export type TrustState = {
+export type AuthState = {
   /** The users' public keys. The whole set is replaced when the operator changes them. */
   keys: KeyRing;
   /** The short IDs of this server's cluster keys, which every sealed datagram that it sends carries. */
   accepts: string;
   /** For each address, the replay window of the process that last responded to a challenge from there. */
-  readonly replayWindows: Map<Address, Run>;
+  readonly replayWindows: Map<Address, ReplayWindow>;
   /** True if, in mixed mode, a server has authenticated from an address that is not in the peer list. */
   hasUnlistedSender: boolean;
   /** The outstanding challenges, keyed by the address to which they were sent, oldest first. */
-  readonly challenges: Map<Address, Challenge>;
+  readonly challenges: Map<Address, AuthChallenge>;
   /** The servers that have authenticated with a cluster key, keyed by their listed address. */
-  readonly authenticated: Map<Address, Proved>;
+  readonly authenticated: Map<Address, AuthenticatedPeer>;
   /** The servers whose datagrams we are rejecting, keyed by their listed address. */
-  readonly rejected: Map<Address, Doubted>;
+  readonly rejected: Map<Address, RejectedPeer>;
   /** The security mode that each server has reported, keyed by its listed address. */
-  readonly modes: Map<Address, ToldMode>;
+  readonly modes: Map<Address, PeerSecurityMode>;
   /** When each listed server was last queried for its security mode. */
   readonly modeQueriedAt: Map<Address, MonoMs>;
   /** The number of mode queries in flight. */
@@ -54,11 +54,11 @@ export type TrustState = {
  * The replay window of one process. Sequence numbers up to `floor` are too old, and `counts` holds the received ones,
  * sorted.
  */
-export type Run = { readonly name: string; floor: number; readonly counts: number[] };
+export type ReplayWindow = { readonly name: string; floor: number; readonly counts: number[] };
 
-export type Challenge = { readonly nonce: string; readonly since: MonoMs; sentAt: MonoMs };
+export type AuthChallenge = { readonly nonce: string; readonly since: MonoMs; sentAt: MonoMs };
 
-export type Proved = {
+export type AuthenticatedPeer = {
   /** The cluster key with which the peer sealed its last datagram. */
   uses: KeyId;
   /** The short IDs of the cluster keys that the peer accepts. */
@@ -66,7 +66,7 @@ export type Proved = {
   heardAt: MonoMs;
 };
 
-export type ToldMode = {
+export type PeerSecurityMode = {
   /** The peer's mode, or null if its datagrams do not carry it and its status page has not arrived yet. */
   mode: SecurityMode | null;
   /** True if the peer's datagrams carry its mode. Older releases report it only on their status page. */
@@ -76,9 +76,9 @@ export type ToldMode = {
   differsSince: UnixMs | null;
 };
 
-export type TrustWaiting = { readonly kind: "mode"; readonly address: Address };
+export type AuthOperation = { readonly kind: "mode"; readonly address: Address };
 
-export type Doubted = {
+export type RejectedPeer = {
   readonly since: MonoMs;
   at: MonoMs;
   /**
@@ -88,12 +88,12 @@ export type Doubted = {
 };
 
 /** Maximum number of responses to unlisted addresses per gossip round, because source addresses can be forged. */
-export const SPARE = 64;
+export const UNLISTED_RESPONSES_MAX = 64;
 
-export function createTrust({ keys, follows }: Security): TrustState {
+export function createAuthState({ keys, follows }: Security): AuthState {
   return {
     keys: { master: [], named: new Map(), ending: [] },
-    accepts: shortIds(keys),
+    accepts: shortKeyIds(keys),
     replayWindows: new Map(),
     hasUnlistedSender: false,
     challenges: new Map(),
@@ -104,26 +104,26 @@ export function createTrust({ keys, follows }: Security): TrustState {
     modeQueriesInFlight: 0,
     isPeerListResolved: false,
     quiet: follows === true ? { until: null } : null,
-    unlistedBudget: SPARE,
+    unlistedBudget: UNLISTED_RESPONSES_MAX,
     refused: { plain: 0, unproved: 0, repeated: 0, misdirected: 0, unopened: 0 },
   };
 }
 
 /** Replaces the users' keys after the operator's key files have changed. */
-export function putKeys(trust: TrustState, keys: KeyRing): void {
-  trust.keys = keys;
+export function setUserKeys(auth: AuthState, keys: KeyRing): void {
+  auth.keys = keys;
 }
 
-export function listResolved(trust: TrustState, isWhole: boolean): void {
-  trust.isPeerListResolved = isWhole;
+export function setPeerListResolved(auth: AuthState, isResolved: boolean): void {
+  auth.isPeerListResolved = isResolved;
 }
 
 /** Returns the mode to announce in sealed datagrams, or null in open mode. */
-export function modeToTell({ mode }: Security): KeyedMode | null {
+export function announcedMode({ mode }: Security): KeyedMode | null {
   return mode === "open" ? null : mode;
 }
 
 /** Returns the overhead in bytes of sealing a packet. The overhead of a plaintext packet in mixed mode is smaller. */
-export function sealBytes({ mode, keys }: Security): number {
-  return mode === "open" ? 0 : SEAL_BYTES + envelopeBytes(shortIds(keys));
+export function sealOverheadBytes({ mode, keys }: Security): number {
+  return mode === "open" ? 0 : SEAL_BYTES + envelopeBytes(shortKeyIds(keys));
 }

@@ -1,41 +1,43 @@
 /** CBOR encoding of a canary plan, as embedded in messages and state files. */
 import { SIGNATURES_MAX } from "./limits.ts";
 import type { Cbor } from "./cbor.ts";
-import type { CanaryPlan, Retreat } from "../canary-plan.ts";
+import type { CanaryPlan, PresignedRollback } from "../canary-plan.ts";
 import type { MachineId } from "../ids.ts";
 import { fromHex, toHex } from "../text.ts";
-import { cborOfSignatures, readImageId, readMembers, readSignatureBytes, readUnsigned } from "./shape.ts";
+import { cborOfSignatures, readImageId, readCborFields, readSignatureBytes, readUnsigned } from "./shape.ts";
 
 /** Limits on the number of steps in a canary plan, and on the total number of servers in them. */
 export const STEPS_MAX = 16;
 export const CANARIES_MAX = 10_000;
 
-export function cborOfPlan({ steps, retreat }: CanaryPlan): Cbor {
+export function cborOfCanaryPlan({ steps, retreat: rollback }: CanaryPlan): Cbor {
   return new Map<string, Cbor>([
     ["steps", steps.map((machines) => fromHex(machines.join("")))],
     [
       "retreat",
-      retreat === null
+      rollback === null
         ? null
         : new Map<string, Cbor>([
-            ["image", fromHex(retreat.image)],
-            ["timestamp", retreat.timestamp],
-            ["signatures", cborOfSignatures(retreat.signatures)],
+            ["image", fromHex(rollback.image)],
+            ["timestamp", rollback.timestamp],
+            ["signatures", cborOfSignatures(rollback.signatures)],
           ]),
     ],
   ]);
 }
 
 /** Decodes a canary plan. Returns null if the field is absent, and undefined if it is malformed. */
-export function readPlan(value: unknown): CanaryPlan | null | undefined {
+export function readCanaryPlan(value: unknown): CanaryPlan | null | undefined {
   if (value === undefined || value === null) return null;
-  const members = readMembers(value);
-  const steps = members?.get("steps");
-  const retreat = readRetreat(members?.get("retreat"));
-  if (!Array.isArray(steps) || steps.length > STEPS_MAX || retreat === undefined) return undefined;
+  const fields = readCborFields(value);
+  const steps = fields?.get("steps");
+  const rollback = readRollback(fields?.get("retreat"));
+  if (!Array.isArray(steps) || steps.length > STEPS_MAX || rollback === undefined) return undefined;
   const machines = steps.map(readMachines);
-  const isWhole = machines.every((step) => step !== null);
-  return isWhole && machines.flat().length <= CANARIES_MAX ? { steps: machines, retreat } : undefined;
+  const isValid = machines.every((step) => step !== null);
+  return isValid && machines.flat().length <= CANARIES_MAX
+    ? { steps: machines, retreat: rollback }
+    : undefined;
 }
 
 /** Decodes a byte string of concatenated 16-byte machine IDs. */
@@ -47,11 +49,11 @@ function readMachines(value: unknown): readonly MachineId[] | null {
 }
 const MACHINE_BYTES = 16;
 
-function readRetreat(value: unknown): Retreat | null | undefined {
+function readRollback(value: unknown): PresignedRollback | null | undefined {
   if (value === null) return null;
-  const members = readMembers(value);
-  const [image, timestamp] = [readImageId(members?.get("image")), readUnsigned(members?.get("timestamp"))];
-  const list = members?.get("signatures");
+  const fields = readCborFields(value);
+  const [image, timestamp] = [readImageId(fields?.get("image")), readUnsigned(fields?.get("timestamp"))];
+  const list = fields?.get("signatures");
   if (image === null || timestamp === null || !Array.isArray(list) || list.length > SIGNATURES_MAX)
     return undefined;
   const signatures = list.map(readSignatureBytes);

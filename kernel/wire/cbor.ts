@@ -4,11 +4,11 @@
  */
 import { Encoder, type Options } from "cbor-x/index-no-eval";
 import { assert } from "../assert.ts";
-import { type Result, accepted, refused } from "../result.ts";
+import { type Result, okResult, errorResult } from "../result.ts";
 import { toHex } from "../text.ts";
-import { type CborRefusal, guardCbor } from "./guard.ts";
+import { type CborError, validateCbor } from "./guard.ts";
 import { CBOR_ITEMS_MAX } from "./limits.ts";
-import { closeStrings } from "./open-strings.ts";
+import { makeStringsDefinite } from "./open-strings.ts";
 
 const options: Options & { readonly useTag259ForMaps: boolean } = {
   useRecords: false,
@@ -30,7 +30,7 @@ export type Cbor =
   | ReadonlyMap<string | Uint8Array, Cbor>;
 
 export function encodeCbor(value: Cbor): Uint8Array<ArrayBuffer> {
-  return new Uint8Array(codec.encode(isWide(value) ? widened(value) : value));
+  return new Uint8Array(codec.encode(hasLargeInteger(value) ? withBigInts(value) : value));
 }
 
 /**
@@ -70,14 +70,14 @@ function headOfBytes(length: number): readonly number[] {
 }
 
 /** Returns true if `value` contains an integer of 2^32 or more, which cbor-x would encode as a float. */
-function isWide(value: Cbor): boolean {
+function hasLargeInteger(value: Cbor): boolean {
   if (typeof value === "number") {
     assert(Number.isSafeInteger(value) && value >= 0, "only unsigned integers are sent");
     return value > 0xffff_ffff;
   }
-  if (Array.isArray(value)) return value.some(isWide);
+  if (Array.isArray(value)) return value.some(hasLargeInteger);
   if (value instanceof Map) {
-    for (const each of (value as ReadonlyMap<unknown, Cbor>).values()) if (isWide(each)) return true;
+    for (const each of (value as ReadonlyMap<unknown, Cbor>).values()) if (hasLargeInteger(each)) return true;
   }
   return false;
 }
@@ -85,10 +85,10 @@ function isWide(value: Cbor): boolean {
 /**
  * Converts integers of 2^32 or more to bigints, so that they are not encoded as floats. Bigints always take nine bytes.
  */
-function widened(value: Cbor): unknown {
+function withBigInts(value: Cbor): unknown {
   if (typeof value === "number") return value > 0xffff_ffff ? BigInt(value) : value;
-  if (Array.isArray(value)) return value.map(widened);
-  if (value instanceof Map) return new Map(Array.from(value, ([key, each]) => [key, widened(each)]));
+  if (Array.isArray(value)) return value.map(withBigInts);
+  if (value instanceof Map) return new Map(Array.from(value, ([key, each]) => [key, withBigInts(each)]));
   return value;
 }
 
@@ -100,20 +100,20 @@ export function decodeCbor(
   bytes: Uint8Array,
   trailing: "refuse" | "ignore",
   itemsMax = CBOR_ITEMS_MAX,
-): Result<unknown, CborRefusal> {
-  const guarded = guardCbor(bytes, trailing, itemsMax);
-  if (!guarded.ok) return guarded;
+): Result<unknown, CborError> {
+  const validated = validateCbor(bytes, trailing, itemsMax);
+  if (!validated.ok) return validated;
   let value: unknown;
   try {
     // Decode a fresh view, because cbor-x adds a property to the array that it is given.
-    const item = bytes.subarray(0, guarded.value.end);
-    value = codec.decode(guarded.value.hasIndefiniteStrings ? closeStrings(item) : item);
+    const item = bytes.subarray(0, validated.value.end);
+    value = codec.decode(validated.value.hasIndefiniteStrings ? makeStringsDefinite(item) : item);
   } catch (error) {
-    return refused("cbor_malformed", error instanceof Error ? error.message : "");
+    return errorResult("cbor_malformed", error instanceof Error ? error.message : "");
   }
-  return distinctEntries(value) === guarded.value.mapEntries
-    ? accepted(value)
-    : refused("cbor_duplicate_key");
+  return distinctEntries(value) === validated.value.mapEntries
+    ? okResult(value)
+    : errorResult("cbor_duplicate_key");
 }
 
 /**

@@ -7,10 +7,10 @@
  *
  * Source: RFC 8949.
  */
-import { type Result, accepted, refused } from "../result.ts";
+import { type Result, okResult, errorResult } from "../result.ts";
 import { CBOR_DEPTH_MAX } from "./limits.ts";
 
-export type CborRefusal =
+export type CborError =
   | "cbor_malformed" // an invalid header, or a type that no message uses
   | "cbor_truncated" // a declared length exceeds the remaining input
   | "cbor_too_deep"
@@ -29,7 +29,7 @@ const MAJOR_SIMPLE = 7;
 const BREAK = 0xff;
 const INDEFINITE = 31;
 
-export type Guarded = {
+export type ValidatedCbor = {
   /** The offset at which the first top-level item ends. */
   readonly end: number;
   /** Total number of entries in all maps. Comparing it with the decoded value reveals duplicate keys. */
@@ -39,20 +39,30 @@ export type Guarded = {
 };
 
 /** Validates CBOR and returns the first error found. Runs in linear time and does not allocate. */
-export function guardCbor(
+export function validateCbor(
   bytes: Uint8Array,
   trailing: "refuse" | "ignore",
   itemsMax: number,
-): Result<Guarded, CborRefusal> {
-  const walk: Walk = { bytes, at: 0, itemsLeft: itemsMax, mapEntries: 0, hasIndefiniteStrings: false };
-  const trouble = skipItem(walk, CBOR_DEPTH_MAX);
-  if (trouble !== null) return refused(trouble, `at byte ${walk.at}`);
-  if (walk.at !== bytes.length && trailing === "refuse")
-    return refused("cbor_trailing", `at byte ${walk.at}`);
-  return accepted({ end: walk.at, mapEntries: walk.mapEntries, hasIndefiniteStrings: walk.hasIndefiniteStrings });
+): Result<ValidatedCbor, CborError> {
+  const cursor: CborCursor = {
+    bytes,
+    at: 0,
+    itemsLeft: itemsMax,
+    mapEntries: 0,
+    hasIndefiniteStrings: false,
+  };
+  const error = skipItem(cursor, CBOR_DEPTH_MAX);
+  if (error !== null) return errorResult(error, `at byte ${cursor.at}`);
+  if (cursor.at !== bytes.length && trailing === "refuse")
+    return errorResult("cbor_trailing", `at byte ${cursor.at}`);
+  return okResult({
+    end: cursor.at,
+    mapEntries: cursor.mapEntries,
+    hasIndefiniteStrings: cursor.hasIndefiniteStrings,
+  });
 }
 
-type Walk = {
+type CborCursor = {
   readonly bytes: Uint8Array;
   at: number;
   itemsLeft: number;
@@ -61,16 +71,16 @@ type Walk = {
 };
 
 /** Validates and skips one item. `depth` limits the recursion, whatever the input. */
-function skipItem(walk: Walk, depth: number): CborRefusal | null {
-  const { bytes } = walk;
+function skipItem(cursor: CborCursor, depth: number): CborError | null {
+  const { bytes } = cursor;
   if (depth === 0) return "cbor_too_deep";
-  if (--walk.itemsLeft < 0) return "cbor_too_many_items";
-  const head = bytes[walk.at];
+  if (--cursor.itemsLeft < 0) return "cbor_too_many_items";
+  const head = bytes[cursor.at];
   if (head === undefined) return "cbor_truncated";
   const major = head >> 5;
   const info = head & 31;
   if (major === MAJOR_SIMPLE) {
-    walk.at += 1;
+    cursor.at += 1;
     // The only simple values allowed are false, true and null.
     return head === 0xf4 || head === 0xf5 || head === 0xf6 ? null : "cbor_malformed";
   }
@@ -84,65 +94,67 @@ function skipItem(walk: Walk, depth: number): CborRefusal | null {
     return "cbor_malformed"; // negative integers and tags are not allowed
   }
   if (info === INDEFINITE)
-    return major === MAJOR_UNSIGNED ? "cbor_malformed" : skipIndefinite(walk, major, depth);
-  const length = readArgument(walk, info);
+    return major === MAJOR_UNSIGNED ? "cbor_malformed" : skipIndefinite(cursor, major, depth);
+  const length = readArgument(cursor, info);
   if (length === null) return info > 27 ? "cbor_malformed" : "cbor_truncated";
   if (major === MAJOR_UNSIGNED) return null;
-  const left = bytes.length - walk.at;
+  const left = bytes.length - cursor.at;
   if (major === MAJOR_BYTES || major === MAJOR_TEXT) {
     if (length > left) return "cbor_truncated";
-    const start = walk.at;
-    walk.at += length;
+    const start = cursor.at;
+    cursor.at += length;
     if (major !== MAJOR_TEXT) return null;
-    return isMarked(bytes, start, walk.at) || !isUtf8(bytes, start, walk.at) ? "cbor_bad_utf8" : null;
+    return startsWithBom(bytes, start, cursor.at) || !isUtf8(bytes, start, cursor.at)
+      ? "cbor_bad_utf8"
+      : null;
   }
   // Every item takes at least one byte, so reject an impossible count before iterating over it.
   if (length > left || (major === MAJOR_MAP && length * 2 > left)) return "cbor_truncated";
-  if (major === MAJOR_MAP) walk.mapEntries += length;
+  if (major === MAJOR_MAP) cursor.mapEntries += length;
   for (let each = major === MAJOR_MAP ? length * 2 : length; each > 0; each--) {
-    const trouble = skipItem(walk, depth - 1);
-    if (trouble !== null) return trouble;
+    const error = skipItem(cursor, depth - 1);
+    if (error !== null) return error;
   }
   return null;
 }
 
-function skipIndefinite(walk: Walk, major: number, depth: number): CborRefusal | null {
-  walk.at += 1;
+function skipIndefinite(cursor: CborCursor, major: number, depth: number): CborError | null {
+  cursor.at += 1;
   const string = major === MAJOR_BYTES || major === MAJOR_TEXT;
-  walk.hasIndefiniteStrings ||= string;
+  cursor.hasIndefiniteStrings ||= string;
   for (let count = 0; ; count++) {
-    const head = walk.bytes[walk.at];
+    const head = cursor.bytes[cursor.at];
     if (head === undefined) return "cbor_truncated";
     if (head === BREAK) {
-      walk.at += 1;
-      if (major === MAJOR_MAP) walk.mapEntries += count >> 1;
+      cursor.at += 1;
+      if (major === MAJOR_MAP) cursor.mapEntries += count >> 1;
       return major === MAJOR_MAP && count % 2 === 1 ? "cbor_malformed" : null;
     }
     if (string && (head >> 5 !== major || (head & 31) === INDEFINITE)) return "cbor_malformed";
-    const trouble = skipItem(walk, depth - 1);
-    if (trouble !== null) return trouble;
+    const error = skipItem(cursor, depth - 1);
+    if (error !== null) return error;
   }
 }
 
 /** Consumes an item's header and returns its argument, or null if the header is truncated or uses a reserved value. */
-function readArgument(walk: Walk, info: number): number | null {
-  const { bytes } = walk;
+function readArgument(cursor: CborCursor, info: number): number | null {
+  const { bytes } = cursor;
   if (info < 24) {
-    walk.at += 1;
+    cursor.at += 1;
     return info;
   }
   if (info > 27) return null;
   const size = 1 << (info - 24);
-  if (walk.at + 1 + size > bytes.length) return null;
+  if (cursor.at + 1 + size > bytes.length) return null;
   let value = 0;
-  for (let byte = 1; byte <= size; byte++) value = value * 256 + (bytes[walk.at + byte] ?? 0);
-  walk.at += 1 + size;
+  for (let byte = 1; byte <= size; byte++) value = value * 256 + (bytes[cursor.at + byte] ?? 0);
+  cursor.at += 1 + size;
   // A value above 2^53 loses precision, but is rejected later: as a length by the caller, or as a number by
   // `readUnsigned`.
   return value;
 }
 
-function isMarked(bytes: Uint8Array, start: number, end: number): boolean {
+function startsWithBom(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start > 2 && bytes[start] === 0xef && bytes[start + 1] === 0xbb && bytes[start + 2] === 0xbf;
 }
 
@@ -154,7 +166,7 @@ function isUtf8(bytes: Uint8Array, start: number, end: number): boolean {
   for (let at = start; at < end; ) {
     const lead = bytes[at++] ?? 0;
     if (lead < 0x80) continue;
-    const more =
+    const continuationBytes =
       lead >= 0xc2 && lead <= 0xdf
         ? 1
         : lead >= 0xe0 && lead <= 0xef
@@ -162,13 +174,14 @@ function isUtf8(bytes: Uint8Array, start: number, end: number): boolean {
           : lead >= 0xf0 && lead <= 0xf4
             ? 3
             : 0;
-    if (more === 0 || at + more > end) return false;
+    if (continuationBytes === 0 || at + continuationBytes > end) return false;
     const second = bytes[at] ?? 0;
     if (lead === 0xe0 && second < 0xa0) return false;
     if (lead === 0xed && second > 0x9f) return false;
     if (lead === 0xf0 && second < 0x90) return false;
     if (lead === 0xf4 && second > 0x8f) return false;
-    for (const last = at + more; at < last; at++) if (((bytes[at] ?? 0) & 0xc0) !== 0x80) return false;
+    for (const last = at + continuationBytes; at < last; at++)
+      if (((bytes[at] ?? 0) & 0xc0) !== 0x80) return false;
   }
   return true;
 }

@@ -6,35 +6,43 @@
  */
 import type { ImageId, VPath } from "../ids.ts";
 import { type Cbor, decodeCbor, encodeCbor } from "./cbor.ts";
-import type { Floor } from "./floor-file.ts";
+import type { VersionRef } from "./floor-file.ts";
 import { fromHex } from "../text.ts";
-import { readImageId, readMembers, readText, readUnsigned } from "./shape.ts";
+import { readImageId, readCborFields, readText, readUnsigned } from "./shape.ts";
 
-export type HookMark = {
+export type PersistedHookState = {
   /** Versions whose `after` hook is still pending, oldest first. The file format calls them `owed`. */
-  readonly owed: readonly Owed[];
-  readonly refused: Trouble | null;
+  readonly owed: readonly PendingAfterHook[];
+  readonly refused: HookFailureRecord | null;
   /** The committed version, if its `after` hook failed. */
-  readonly failed: Trouble | null;
+  readonly failed: HookFailureRecord | null;
 };
 /** A version on which a hook failed. `why` is the message for the operator, which older releases did not store. */
-export type Trouble = Floor & { readonly why?: string };
+export type HookFailureRecord = VersionRef & { readonly why?: string };
 /**
  * A version whose `after` hook is pending. `old` is the image it replaced, or an earlier one if that image's hook never
  * ran.
  */
-export type Owed = Floor & { readonly old: ImageId | null };
+export type PendingAfterHook = VersionRef & { readonly old: ImageId | null };
 
-export type MarkAt = { readonly path: VPath; readonly mark: HookMark };
+export type PathHookState = { readonly path: VPath; readonly mark: PersistedHookState };
 
-export const NO_MARK: HookMark = { owed: [], refused: null, failed: null };
+export const EMPTY_HOOK_STATE: PersistedHookState = { owed: [], refused: null, failed: null };
 
-export function saysNothing({ owed, refused, failed }: HookMark): boolean {
-  return owed.length === 0 && refused === null && failed === null;
+export function isEmptyHookState({ owed: pending, refused, failed }: PersistedHookState): boolean {
+  return pending.length === 0 && refused === null && failed === null;
 }
 
-export function encodeMark({ owed, refused, failed }: HookMark): Uint8Array<ArrayBuffer> {
-  const of = ({ timestamp, image, why }: Trouble): readonly (readonly [string, Cbor])[] => [
+export function encodeHookState({
+  owed: pending,
+  refused,
+  failed,
+}: PersistedHookState): Uint8Array<ArrayBuffer> {
+  const versionFields = ({
+    timestamp,
+    image,
+    why,
+  }: HookFailureRecord): readonly (readonly [string, Cbor])[] => [
     ["timestamp", timestamp],
     ["image", fromHex(image)],
     ...(why === undefined ? [] : [["why", why] as const]),
@@ -43,39 +51,41 @@ export function encodeMark({ owed, refused, failed }: HookMark): Uint8Array<Arra
     new Map<string, Cbor>([
       [
         "owed",
-        owed.map((each) => new Map([...of(each), ["old", each.old === null ? null : fromHex(each.old)]])),
+        pending.map(
+          (each) => new Map([...versionFields(each), ["old", each.old === null ? null : fromHex(each.old)]]),
+        ),
       ],
-      ["refused", refused === null ? null : new Map(of(refused))],
-      ["failed", failed === null ? null : new Map(of(failed))],
+      ["refused", refused === null ? null : new Map(versionFields(refused))],
+      ["failed", failed === null ? null : new Map(versionFields(failed))],
     ]),
   );
 }
 
 /** Decodes a hook state file. Anything unreadable is treated as absent. */
-export function decodeMark(bytes: Uint8Array): HookMark {
+export function decodeHookState(bytes: Uint8Array): PersistedHookState {
   const decoded = decodeCbor(bytes, "refuse");
-  const members = decoded.ok ? readMembers(decoded.value) : null;
-  const owed = members?.get("owed");
+  const fields = decoded.ok ? readCborFields(decoded.value) : null;
+  const pending = fields?.get("owed");
   return {
-    owed: Array.isArray(owed) ? owed.map(readOwed).filter((each) => each !== null) : [],
-    refused: readTrouble(members?.get("refused")),
-    failed: readTrouble(members?.get("failed")),
+    owed: Array.isArray(pending) ? pending.map(readPendingHook).filter((each) => each !== null) : [],
+    refused: readFailure(fields?.get("refused")),
+    failed: readFailure(fields?.get("failed")),
   };
 }
 
-function readOwed(value: unknown): Owed | null {
+function readPendingHook(value: unknown): PendingAfterHook | null {
   const version = readVersion(value);
-  return version === null ? null : { ...version, old: readImageId(readMembers(value)?.get("old")) };
+  return version === null ? null : { ...version, old: readImageId(readCborFields(value)?.get("old")) };
 }
 
-function readTrouble(value: unknown): Trouble | null {
+function readFailure(value: unknown): HookFailureRecord | null {
   const version = readVersion(value);
-  const why = readText(readMembers(value)?.get("why"));
+  const why = readText(readCborFields(value)?.get("why"));
   return version === null || why === null ? version : { ...version, why };
 }
 
-function readVersion(value: unknown): Floor | null {
-  const members = readMembers(value);
-  const [timestamp, image] = [readUnsigned(members?.get("timestamp")), readImageId(members?.get("image"))];
+function readVersion(value: unknown): VersionRef | null {
+  const fields = readCborFields(value);
+  const [timestamp, image] = [readUnsigned(fields?.get("timestamp")), readImageId(fields?.get("image"))];
   return timestamp === null || image === null ? null : { timestamp, image };
 }

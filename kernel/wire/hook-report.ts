@@ -1,30 +1,30 @@
 /** CBOR encoding of hook results, as embedded in receipts and gossip messages. */
-import { byEvent, HOOK_EVENTS, wordsOfEvent } from "../hook-events.ts";
+import { byHookEvent, HOOK_EVENTS, hookEventLabels } from "../hook-events.ts";
 import type { HookReport } from "../hook-report.ts";
 import { utf8Decode, utf8Encode } from "../text.ts";
 import type { Cbor } from "./cbor.ts";
 import { HOOK_OUTPUT_LENGTH_MAX } from "./limits.ts";
-import { readMembers, readText, short } from "./shape.ts";
+import { readCborFields, readText, truncateText } from "./shape.ts";
 
-export function cborOfHooks(report: HookReport): Cbor {
+export function cborOfHookReport(report: HookReport): Cbor {
   return new Map<string, Cbor>(
     [...HOOK_EVENTS, ...(["how", "output"] as const)].map((name) => [name, report[name]]),
   );
 }
 
 /** Returns the end of a hook's output as a copy, because a V8 substring would keep the whole string alive. */
-function endOf(text: string): string {
+function outputTailOf(text: string): string {
   return utf8Decode(utf8Encode(text.slice(-HOOK_OUTPUT_LENGTH_MAX))) ?? "";
 }
 
 /** Decodes a hook report, or returns null if it is absent or not a map. Unknown outcomes are decoded as null. */
-export function readHooks(value: unknown): HookReport | null {
-  const members = readMembers(value);
-  if (members === null) return null;
-  const ends = byEvent((event) => {
-    const { succeeded, failed } = wordsOfEvent(event);
-    return [succeeded, failed].find((word) => word === members.get(event)) ?? null;
+export function readHookReport(value: unknown): HookReport | null {
+  const fields = readCborFields(value);
+  if (fields === null) return null;
+  const outcomes = byHookEvent((event) => {
+    const { succeeded, failed } = hookEventLabels(event);
+    return [succeeded, failed].find((outcome) => outcome === fields.get(event)) ?? null;
   });
-  const [how, output] = [readText(members.get("how")), readText(members.get("output"))];
-  return { ...ends, how: short(how ?? ""), output: endOf(output ?? "") } as HookReport;
+  const [how, output] = [readText(fields.get("how")), readText(fields.get("output"))];
+  return { ...outcomes, how: truncateText(how ?? ""), output: outputTailOf(output ?? "") } as HookReport;
 }

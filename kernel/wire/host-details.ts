@@ -8,13 +8,13 @@ import type { MachineId } from "../ids.ts";
 import { fromHex } from "../text.ts";
 import type { Cbor } from "./cbor.ts";
 import type { HostDetails } from "./message.ts";
-import { readHosts, readMachineId, readMembers, readUnsigned } from "./shape.ts";
+import { readHosts, readMachineId, readCborFields, readUnsigned } from "./shape.ts";
 
 const PORT_MAX = 65_535;
 
 /** Decodes the `details` field. It is only advisory, so a malformed value is treated as absent. */
 export function readHostDetails(value: unknown): { readonly details?: HostDetails } {
-  const fields = readMembers(value);
+  const fields = readCborFields(value);
   if (fields === null) return {};
   const machine = readMachineId(fields.get("machine_id"));
   const port = readUnsigned(fields.get("port")) ?? 0;

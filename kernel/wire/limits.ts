@@ -24,17 +24,17 @@ export const SIGNATURES_MAX = 16;
  */
 export const CREDIT_UNIT_BYTES = 32 * 1024;
 /** Maximum blocks per request. They are written by a single disk request, which delays all others. */
-export const BLOCKS_ASKED_MAX = 64;
+export const BLOCKS_PER_REQUEST_MAX = 64;
 /** Maximum block data per response: eight full blocks, which take two seconds on a 1 Mbit/s link. */
-export const BLOCKS_ANSWER_BYTES_MAX = 256 * 1024;
+export const BLOCKS_RESPONSE_BYTES_MAX = 256 * 1024;
 /** Maximum block data per response with the `long-answers` feature: 32 full blocks, or 8 ms at 1 Gbit/s. */
-export const LONG_ANSWER_BYTES_MAX = 1024 * 1024;
+export const LONG_RESPONSE_BYTES_MAX = 1024 * 1024;
 /** Blocks per `GetSums` response (64 KiB). This covers 256 MiB of a file, which a client reads in under a second. */
-export const SUMS_BLOCKS = 8_192;
+export const CHECKSUMS_PER_RESPONSE = 8_192;
 /** Entries per `GetTimes` response (256 KiB). A server can stat this many files in about a quarter of a second. */
-export const TIMES_ENTRIES = 32_768;
+export const MTIMES_PER_RESPONSE = 32_768;
 /** Maximum size of an index that a client pushes with its upload. Servers request larger ones themselves. */
-export const INDEX_SENT_BYTES_MAX = 64 * 1024;
+export const PUSHED_INDEX_BYTES_MAX = 64 * 1024;
 /** Maximum number of servers among which a client splits an upload. */
 export const PARTS_MAX = 64;
 /** Maximum number of entries in any list or map of a message, except a listing. */

@@ -5,13 +5,13 @@
 import { unreachable } from "../assert.ts";
 import { BLOCKS_MAX } from "../index/limits.ts";
 import { fromHex } from "../text.ts";
-import { cborOfPlan, readPlan } from "./canary-plan.ts";
+import { cborOfCanaryPlan, readCanaryPlan } from "./canary-plan.ts";
 import type { Cbor } from "./cbor.ts";
-import { cborOfHooks, readHooks } from "./hook-report.ts";
-import { DETAIL_LENGTH_MAX, INDEX_SENT_BYTES_MAX, PARTS_MAX } from "./limits.ts";
-import type { Have, Notification, Part, Receipt } from "./message.ts";
+import { cborOfHookReport, readHookReport } from "./hook-report.ts";
+import { DETAIL_LENGTH_MAX, PUSHED_INDEX_BYTES_MAX, PARTS_MAX } from "./limits.ts";
+import type { BlockAvailability, Notification, UploadShare, Receipt } from "./message.ts";
 import {
-  type Members,
+  type CborFields,
   bytesOfBlockNumbers,
   cborOfSignatures,
   readBlockNumbers,
@@ -22,80 +22,80 @@ import {
   readText,
   readUnsigned,
   readUpload,
-  short,
+  truncateText,
 } from "./shape.ts";
 
-type Refusal = "unknown_message" | "bad_field" | "bad_path" | "too_many_signatures";
+type NotificationError = "unknown_message" | "bad_field" | "bad_path" | "too_many_signatures";
 
-export function readNotification(type: string, members: Members): Notification | Refusal {
-  if (type === "Have" || type === "Unfollow") return readFollowed(type, members);
-  const image = readImageId(members.get("id"));
+export function readNotification(type: string, fields: CborFields): Notification | NotificationError {
+  if (type === "Have" || type === "Unfollow") return readFollowUpdate(type, fields);
+  const image = readImageId(fields.get("id"));
   if (image === null) return "bad_field";
   if (type === "PublishImage") {
-    const part = readPart(members);
+    const part = readPart(fields);
     if (part === undefined) return "bad_field";
     return part === null ? { type, image } : { type, image, part };
   }
   if (type === "Index") {
-    const text = readData(members.get("data"));
-    return text === null || text.length > INDEX_SENT_BYTES_MAX ? "bad_field" : { type, image, text };
+    const text = readData(fields.get("data"));
+    return text === null || text.length > PUSHED_INDEX_BYTES_MAX ? "bad_field" : { type, image, text };
   }
   if (type === "Follow") {
-    const number = readUnsigned(members.get("number"));
-    const upload = readUpload(members, "id");
-    const canary = readPlan(members.get("canary"));
+    const number = readUnsigned(fields.get("number"));
+    const upload = readUpload(fields, "id");
+    const canary = readCanaryPlan(fields.get("canary"));
     if (typeof upload === "string") return upload;
     if (number === null || canary === undefined) return "bad_field";
     return { type, number, ...upload, ...(canary === null ? {} : { canary }) };
   }
   if (type !== "ReceivedImage" && type !== "AbortedImage") return "unknown_message";
-  const path = readPath(members.get("path"));
-  const machine = readMachineId(members.get("machine_id"));
-  const hostname = readText(members.get("hostname"));
-  const forwarded = members.get("forwarded");
+  const path = readPath(fields.get("path"));
+  const machine = readMachineId(fields.get("machine_id"));
+  const hostname = readText(fields.get("hostname"));
+  const forwarded = fields.get("forwarded");
   if (path === null) return "bad_path";
   if (machine === null || hostname === null || typeof forwarded !== "boolean") return "bad_field";
-  const hooks = readHooks(members.get("hooks"));
+  const hooks = readHookReport(fields.get("hooks"));
   const receipt: Receipt = {
     image,
     path,
     machine,
-    hostname: short(hostname),
+    hostname: truncateText(hostname),
     forwarded,
     ...(hooks === null ? {} : { hooks }),
   };
   if (type === "ReceivedImage") return { type, ...receipt };
-  const reason = readText(members.get("reason"));
+  const reason = readText(fields.get("reason"));
   if (reason === null) return "bad_field";
-  const detail = readText(members.get("detail"));
+  const detail = readText(fields.get("detail"));
   return {
     type,
     ...receipt,
-    reason: short(reason),
-    ...(detail === null ? {} : { detail: short(detail, DETAIL_LENGTH_MAX) }),
+    reason: truncateText(reason),
+    ...(detail === null ? {} : { detail: truncateText(detail, DETAIL_LENGTH_MAX) }),
   };
 }
 
 /** Decodes a server's share of an upload. Returns null if the field is absent, and undefined if it is invalid. */
-function readPart(members: Members): Part | null | undefined {
-  if (!members.has("part")) return null;
-  const part = readUnsigned(members.get("part"));
-  const parts = readUnsigned(members.get("parts"));
+function readPart(fields: CborFields): UploadShare | null | undefined {
+  if (!fields.has("part")) return null;
+  const part = readUnsigned(fields.get("part"));
+  const parts = readUnsigned(fields.get("parts"));
   if (part === null || parts === null || part >= parts || parts > PARTS_MAX) return undefined;
   return { part, parts };
 }
 
-function readFollowed(type: "Have" | "Unfollow", members: Members): Notification | Refusal {
-  const number = readUnsigned(members.get("number"));
+function readFollowUpdate(type: "Have" | "Unfollow", fields: CborFields): Notification | NotificationError {
+  const number = readUnsigned(fields.get("number"));
   if (number === null) return "bad_field";
   if (type === "Unfollow") return { type, number };
-  if (members.get("whole") === true) return { type, number, have: { kind: "whole" } };
-  if (members.has("blocks")) {
-    const blocks = readBlockNumbers(members.get("blocks"));
+  if (fields.get("whole") === true) return { type, number, have: { kind: "whole" } };
+  if (fields.has("blocks")) {
+    const blocks = readBlockNumbers(fields.get("blocks"));
     return blocks === null ? "bad_field" : { type, number, have: { kind: "blocks", blocks } };
   }
-  const from = readUnsigned(members.get("first"));
-  const bits = readData(members.get("bits"));
+  const from = readUnsigned(fields.get("first"));
+  const bits = readData(fields.get("bits"));
   if (from === null || bits === null || from % 8 !== 0 || from + bits.length * 8 > BLOCKS_MAX)
     return "bad_field";
   return { type, number, have: { kind: "bits", from, bits } };
@@ -124,18 +124,20 @@ export function cborOfNotification(notification: Notification): Cbor {
         ["id", fromHex(notification.image)],
         ["timestamp", notification.timestamp],
         ["signatures", cborOfSignatures(notification.signatures)],
-        ...(notification.canary === undefined ? [] : [["canary", cborOfPlan(notification.canary)] as const]),
+        ...(notification.canary === undefined
+          ? []
+          : [["canary", cborOfCanaryPlan(notification.canary)] as const]),
       ]);
     case "Unfollow":
       return new Map<string, Cbor>([["number", notification.number]]);
     case "Have":
-      return new Map<string, Cbor>([["number", notification.number], ...membersOfHave(notification.have)]);
+      return new Map<string, Cbor>([["number", notification.number], ...fieldsOfHave(notification.have)]);
     default:
       return cborOfReceipt(notification);
   }
 }
 
-function membersOfHave(have: Have): readonly (readonly [string, Cbor])[] {
+function fieldsOfHave(have: BlockAvailability): readonly (readonly [string, Cbor])[] {
   switch (have.kind) {
     case "whole":
       return [["whole", true]];
@@ -160,7 +162,7 @@ function cborOfReceipt(
     ["machine_id", fromHex(notification.machine)],
     ["hostname", notification.hostname],
     ["forwarded", notification.forwarded],
-    ...(notification.hooks === undefined ? [] : [["hooks", cborOfHooks(notification.hooks)] as const]),
+    ...(notification.hooks === undefined ? [] : [["hooks", cborOfHookReport(notification.hooks)] as const]),
     ...(notification.type === "AbortedImage" ? ([["reason", notification.reason]] as const) : []),
     ...("detail" in notification && notification.detail !== undefined
       ? [["detail", notification.detail] as const]

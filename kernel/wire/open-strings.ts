@@ -6,7 +6,7 @@
  */
 import { assert } from "../assert.ts";
 
-export function closeStrings(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
+export function makeStringsDefinite(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
   // In the worst case, a 2-byte empty indefinite-length string grows to a 5-byte header.
   const out = new Uint8Array(Math.ceil(bytes.length * 2.5));
   let end = 0;

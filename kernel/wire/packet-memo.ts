@@ -9,9 +9,9 @@
  */
 import { dropOldest } from "../bounded.ts";
 import type { Digest, MachineId } from "../ids.ts";
-import { type Result, accepted } from "../result.ts";
+import { type Result, okResult } from "../result.ts";
 import { toHex, utf8Encode } from "../text.ts";
-import { type Packet, type PacketRefusal, decodePacket } from "./packet.ts";
+import { type Packet, type PacketError, decodePacket } from "./packet.ts";
 
 const MACHINE_BYTES = 16;
 const DIGEST_BYTES = 32;
@@ -26,14 +26,14 @@ const CONFIG_AT = MACHINE_AT + MACHINE_BYTES;
 const VALUE_AT = CONFIG_AT + CONFIG.length;
 const DIGEST_AT = VALUE_AT + DIGEST.length;
 
-const FAMILIAR_MAX = 128; // limits the cached bytes to 180 KB
+const CACHE_ENTRIES_MAX = 128; // limits the cached bytes to 180 KB
 const TAIL_BYTES_MAX = 1_400;
 
 /**
  * Decoded packets with their tail bytes and field count, keyed by a hash of the tail. The oldest entry is evicted
  * first.
  */
-const familiar = new Map<
+const cache = new Map<
   number,
   {
     readonly mapHeader: number;
@@ -47,68 +47,68 @@ const familiar = new Map<
  *
  * @param machine  the expected sender; this string and `config`, the expected digest, are reused if they match
  */
-export function readPacket(
+export function decodePacketCached(
   bytes: Uint8Array,
   machine: MachineId | null,
   config: Digest,
-): Result<Packet, PacketRefusal> {
+): Result<Packet, PacketError> {
   const from = tailOf(bytes);
   if (from === null || bytes.length - from > TAIL_BYTES_MAX) return decodePacket(bytes);
-  const sum = sumFrom(bytes, from);
-  const known = familiar.get(sum);
+  const hash = hashBytesFrom(bytes, from);
+  const cached = cache.get(hash);
   if (
-    known?.mapHeader === bytes[0] &&
-    known?.tail.length === bytes.length - from &&
-    isAt(known.tail, bytes, from)
+    cached?.mapHeader === bytes[0] &&
+    cached?.tail.length === bytes.length - from &&
+    matchesAt(cached.tail, bytes, from)
   )
-    return accepted({
+    return okResult({
       machine: hexAt(bytes, MACHINE_AT, MACHINE_BYTES, machine) as MachineId,
       yourConfig: bytes[VALUE_AT] === NULL ? null : (hexAt(bytes, DIGEST_AT, DIGEST_BYTES, config) as Digest),
-      ...known.content,
+      ...cached.content,
     });
   const decoded = decodePacket(bytes);
   if (!decoded.ok) return decoded;
   const { message, features, zone } = decoded.value;
-  const offered = {
+  const optionalFields = {
     ...(features === undefined ? {} : { features }),
     ...(zone === undefined ? {} : { zone }),
   };
-  const members = MAP_OF_3 + Object.keys(offered).length;
-  if (bytes[0] !== members) return decoded; // do not cache a packet with extra fields, which are meant only for us
-  dropOldest(familiar, FAMILIAR_MAX - 1); // make space for the new entry
-  familiar.set(sum, { mapHeader: members, tail: bytes.slice(from), content: { message, ...offered } });
+  const mapHeader = MAP_OF_3 + Object.keys(optionalFields).length;
+  if (bytes[0] !== mapHeader) return decoded; // do not cache a packet with extra fields, which are meant only for us
+  dropOldest(cache, CACHE_ENTRIES_MAX - 1); // make space for the new entry
+  cache.set(hash, { mapHeader, tail: bytes.slice(from), content: { message, ...optionalFields } });
   return decoded;
 }
 
 /** Returns the offset of the message after a standard packet header, or null if the header has any other layout. */
 function tailOf(bytes: Uint8Array): number | null {
-  const members = bytes[0] ?? 0;
-  if (members < MAP_OF_3 || members > MAP_OF_5) return null;
-  if (!isAt(MACHINE, bytes, 1) || !isAt(CONFIG, bytes, CONFIG_AT)) return null;
+  const mapHeader = bytes[0] ?? 0;
+  if (mapHeader < MAP_OF_3 || mapHeader > MAP_OF_5) return null;
+  if (!matchesAt(MACHINE, bytes, 1) || !matchesAt(CONFIG, bytes, CONFIG_AT)) return null;
   if (bytes[VALUE_AT] === NULL) return VALUE_AT + 1;
   const end = DIGEST_AT + DIGEST_BYTES;
-  return isAt(DIGEST, bytes, VALUE_AT) && bytes.length > end ? end : null;
+  return matchesAt(DIGEST, bytes, VALUE_AT) && bytes.length > end ? end : null;
 }
 
-function isAt(part: Uint8Array, bytes: Uint8Array, from: number): boolean {
+function matchesAt(part: Uint8Array, bytes: Uint8Array, from: number): boolean {
   for (let at = 0; at < part.length; at++) if (bytes[from + at] !== part[at]) return false;
   return true;
 }
 
 /** Hashes the bytes from `from` onwards. Collisions are easy to forge, so callers must still compare the bytes. */
-export function sumFrom(bytes: Uint8Array, from: number): number {
-  let sum = bytes.length - from;
-  for (let at = from; at < bytes.length; at++) sum = Math.imul(sum ^ (bytes[at] as number), 0x01000193);
-  return sum;
+export function hashBytesFrom(bytes: Uint8Array, from: number): number {
+  let hash = bytes.length - from;
+  for (let at = from; at < bytes.length; at++) hash = Math.imul(hash ^ (bytes[at] as number), 0x01000193);
+  return hash;
 }
 
 /** Encodes bytes as hex, returning the `expected` string without allocating if it matches. */
 function hexAt(bytes: Uint8Array, from: number, count: number, expected: string | null): string {
-  if (expected !== null && spells(expected, bytes, from, count)) return expected;
+  if (expected !== null && matchesHex(expected, bytes, from, count)) return expected;
   return toHex(bytes.subarray(from, from + count));
 }
 
-function spells(text: string, bytes: Uint8Array, from: number, count: number): boolean {
+function matchesHex(text: string, bytes: Uint8Array, from: number, count: number): boolean {
   for (let at = 0; at < count; at++) {
     const byte = bytes[from + at] as number;
     if (text.charCodeAt(2 * at) !== digit(byte >> 4) || text.charCodeAt(2 * at + 1) !== digit(byte & 15))

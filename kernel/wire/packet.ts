@@ -7,25 +7,25 @@
  */
 import { unreachable } from "../assert.ts";
 import type { Features } from "../features/feature.ts";
-import { parseOffer, printOffer } from "../features/offer.ts";
+import { parseFeaturesHeader, formatFeaturesHeader } from "../features/offer.ts";
 import { type Digest, type ImageId, type MachineId, type VPath, compareVPath, parseVPath } from "../ids.ts";
-import { type Result, accepted, refused } from "../result.ts";
+import { type Result, okResult, errorResult } from "../result.ts";
 import { fromHex, toHex } from "../text.ts";
 import { CHECK_REFUSED, type HookReport } from "../hook-report.ts";
 import { isZone } from "../zone.ts";
 import { type Cbor, decodeCbor, encodeCbor } from "./cbor.ts";
-import type { CborRefusal } from "./guard.ts";
-import { cborOfHooks, readHooks } from "./hook-report.ts";
+import type { CborError } from "./guard.ts";
+import { cborOfHookReport, readHookReport } from "./hook-report.ts";
 import { PACKET_ITEMS_MAX, PACKET_RECEIVE_BYTES_MAX } from "./limits.ts";
 import {
-  type Members,
+  type CborFields,
   readDigest,
   readImageId,
   readMachineId,
-  readMembers,
+  readCborFields,
   readText,
   readUnsigned,
-  short,
+  truncateText,
 } from "./shape.ts";
 
 /** In a progress mask, bits 0 to 14 mark the complete fifteenths of an image, and bit 15 marks its index. */
@@ -33,7 +33,7 @@ export const MASK_INDEX = 0x8000;
 export const MASK_WHOLE = 0xffff;
 
 /** The progress of one download, as gossiped by the server that runs it. */
-export type Progress = {
+export type GossipedProgress = {
   readonly image: ImageId;
   /** Progress mask: bits 0 to 14 mark the complete slices of the image, and bit 15 means that the index has arrived. */
   readonly mask: number;
@@ -46,7 +46,7 @@ export type Watches = ReadonlyMap<VPath, readonly MachineId[]>;
 
 export type BaseDirs = {
   readonly type: "BaseDirs";
-  readonly inProgress: ReadonlyMap<VPath, Progress>;
+  readonly inProgress: ReadonlyMap<VPath, GossipedProgress>;
   readonly watching: readonly VPath[];
   readonly deleted: readonly (readonly [VPath, ImageId])[];
   readonly baseDirs: ReadonlyMap<VPath, Digest>;
@@ -127,31 +127,34 @@ export type Packet = {
   readonly zone?: string;
 };
 
-export type PacketRefusal = CborRefusal | "packet_too_large" | "bad_field" | "unknown_message";
+export type PacketError = CborError | "packet_too_large" | "bad_field" | "unknown_message";
 
-export function decodePacket(bytes: Uint8Array): Result<Packet, PacketRefusal> {
-  if (bytes.length > PACKET_RECEIVE_BYTES_MAX) return refused("packet_too_large", `${bytes.length} bytes`);
+export function decodePacket(bytes: Uint8Array): Result<Packet, PacketError> {
+  if (bytes.length > PACKET_RECEIVE_BYTES_MAX)
+    return errorResult("packet_too_large", `${bytes.length} bytes`);
   const decoded = decodeCbor(bytes, "ignore", PACKET_ITEMS_MAX);
   if (!decoded.ok) return decoded;
-  const members = readMembers(decoded.value);
-  const machine = readMachineId(members?.get("machine_id"));
-  const yours = members?.get("your_config") ?? null;
-  const yourConfig = yours === null ? null : readDigest(yours);
-  const variant = members?.get("message");
-  if (machine === null || (yours !== null && yourConfig === null)) return refused("bad_field");
+  const fields = readCborFields(decoded.value);
+  const machine = readMachineId(fields?.get("machine_id"));
+  const rawYourConfig = fields?.get("your_config") ?? null;
+  const yourConfig = rawYourConfig === null ? null : readDigest(rawYourConfig);
+  const variant = fields?.get("message");
+  if (machine === null || (rawYourConfig !== null && yourConfig === null)) return errorResult("bad_field");
   if (!Array.isArray(variant) || variant.length !== 2 || typeof variant[0] !== "string")
-    return refused("bad_field");
-  const body = readMembers(variant[1]);
+    return errorResult("bad_field");
+  const body = readCborFields(variant[1]);
   const message = body === null ? "bad_field" : readMessage(variant[0], body);
-  if (typeof message === "string") return refused(message);
-  const ask = readToken(members?.get("ask"));
-  const told = members?.get("answers");
-  const answers = Array.isArray(told) ? told.map(readToken).filter((token) => token !== null) : [];
-  const config = readDigest(members?.get("config"));
-  const offer = members?.get("features");
-  const features = typeof offer === "string" ? parseOffer(offer) : [];
-  const zone = members?.get("zone");
-  return accepted({
+  if (typeof message === "string") return errorResult(message);
+  const ask = readNonce(fields?.get("ask"));
+  const rawAnswers = fields?.get("answers");
+  const answers = Array.isArray(rawAnswers)
+    ? rawAnswers.map(readNonce).filter((nonce) => nonce !== null)
+    : [];
+  const config = readDigest(fields?.get("config"));
+  const featuresText = fields?.get("features");
+  const features = typeof featuresText === "string" ? parseFeaturesHeader(featuresText) : [];
+  const zone = fields?.get("zone");
+  return okResult({
     machine,
     yourConfig,
     message,
@@ -163,13 +166,13 @@ export function decodePacket(bytes: Uint8Array): Result<Packet, PacketRefusal> {
   });
 }
 
-const TOKEN_BYTES = 8;
+const NONCE_BYTES = 8;
 
-function readToken(value: unknown): string | null {
-  return value instanceof Uint8Array && value.length === TOKEN_BYTES ? toHex(value) : null;
+function readNonce(value: unknown): string | null {
+  return value instanceof Uint8Array && value.length === NONCE_BYTES ? toHex(value) : null;
 }
 
-function readMessage(type: string, body: Members): GossipMessage | PacketRefusal {
+function readMessage(type: string, body: CborFields): GossipMessage | PacketError {
   switch (type) {
     case "BaseDirs":
       return readBaseDirs(body) ?? "bad_field";
@@ -186,7 +189,7 @@ function readMessage(type: string, body: Members): GossipMessage | PacketRefusal
       const digest = readDigest(body.get("hash"));
       if (path === null || digest === null) return "bad_field";
       const watches = new Map<VPath, readonly MachineId[]>();
-      for (const [key, list] of readMembers(body.get("watches")) ?? []) {
+      for (const [key, list] of readCborFields(body.get("watches")) ?? []) {
         const watched = readPath(key);
         if (watched !== null) watches.set(watched, readMachines(list));
       }
@@ -195,7 +198,7 @@ function readMessage(type: string, body: Members): GossipMessage | PacketRefusal
     case "Complete": {
       const path = readPath(body.get("path"));
       const image = readImageId(body.get("image"));
-      const hooks = readHooks(body.get("hooks"));
+      const hooks = readHookReport(body.get("hooks"));
       const timestamp = readUnsigned(body.get("timestamp"));
       return path === null || image === null
         ? "bad_field"
@@ -210,10 +213,10 @@ function readMessage(type: string, body: Members): GossipMessage | PacketRefusal
     case "Refused": {
       const path = readPath(body.get("path"));
       const image = readImageId(body.get("image"));
-      const hooks = readHooks(body.get("hooks"));
+      const hooks = readHookReport(body.get("hooks"));
       if (path === null || image === null || hooks === null) return "bad_field";
       const timestamp = readUnsigned(body.get("timestamp"));
-      const reason = short(readText(body.get("reason")) ?? CHECK_REFUSED);
+      const reason = truncateText(readText(body.get("reason")) ?? CHECK_REFUSED);
       return { type, path, image, timestamp, reason, hooks };
     }
     case "Canary": {
@@ -240,22 +243,22 @@ function readMessage(type: string, body: Members): GossipMessage | PacketRefusal
 }
 
 /** Decodes a `BaseDirs` message. Returns null unless all five of its fields are present. */
-function readBaseDirs(body: Members): BaseDirs | null {
-  const downloads = readMembers(body.get("in_progress"));
+function readBaseDirs(body: CborFields): BaseDirs | null {
+  const downloads = readCborFields(body.get("in_progress"));
   const watching = readPaths(body.get("watching"));
-  const gone = body.get("deleted");
-  const dirs = readMembers(body.get("base_dirs"));
-  const done = readMembers(body.get("complete"));
-  if (downloads === null || watching === null || !Array.isArray(gone) || dirs === null || done === null)
+  const rawDeleted = body.get("deleted");
+  const dirs = readCborFields(body.get("base_dirs"));
+  const done = readCborFields(body.get("complete"));
+  if (downloads === null || watching === null || !Array.isArray(rawDeleted) || dirs === null || done === null)
     return null;
-  const inProgress = new Map<VPath, Progress>();
+  const inProgress = new Map<VPath, GossipedProgress>();
   for (const [key, value] of downloads) {
     const path = readPath(key);
     const progress = readProgress(value);
     if (path !== null && progress !== null) inProgress.set(path, progress);
   }
   const deleted: (readonly [VPath, ImageId])[] = [];
-  for (const value of gone as readonly unknown[]) {
+  for (const value of rawDeleted as readonly unknown[]) {
     if (!Array.isArray(value) || value.length !== 2) continue;
     const path = readPath(value[0]);
     const image = readImageId(value[1]);
@@ -271,7 +274,7 @@ function readBaseDirs(body: Members): BaseDirs | null {
   };
 }
 
-function readProgress(value: unknown): Progress | null {
+function readProgress(value: unknown): GossipedProgress | null {
   if (!Array.isArray(value) || value.length !== 4) return null;
   const image = readImageId(value[0]);
   const mask = readMask(value[1]);
@@ -281,9 +284,9 @@ function readProgress(value: unknown): Progress | null {
   return { image, mask, source, stalled };
 }
 
-function readPathMap<T>(members: Members, read: (value: unknown) => T | null): ReadonlyMap<VPath, T> {
+function readPathMap<T>(fields: CborFields, read: (value: unknown) => T | null): ReadonlyMap<VPath, T> {
   const map = new Map<VPath, T>();
-  for (const [key, value] of members) {
+  for (const [key, value] of fields) {
     const path = readPath(key);
     const each = read(value);
     if (path !== null && each !== null) map.set(path, each);
@@ -313,17 +316,19 @@ export function encodePacket(packet: Packet): Uint8Array<ArrayBuffer> {
     new Map<string, Cbor>([
       ["machine_id", fromHex(packet.machine)],
       ["your_config", packet.yourConfig === null ? null : fromHex(packet.yourConfig)],
-      ["message", [packet.message.type, new Map(membersOf(packet.message))]],
+      ["message", [packet.message.type, new Map(fieldsOf(packet.message))]],
       ...(packet.ask === undefined ? [] : [["ask", fromHex(packet.ask)] as const]),
       ...(packet.answers === undefined ? [] : [["answers", packet.answers.map(fromHex)] as const]),
       ...(packet.config === undefined ? [] : [["config", fromHex(packet.config)] as const]),
-      ...(packet.features === undefined ? [] : [["features", printOffer(packet.features)] as const]),
+      ...(packet.features === undefined
+        ? []
+        : [["features", formatFeaturesHeader(packet.features)] as const]),
       ...(packet.zone === undefined ? [] : [["zone", packet.zone] as const]),
     ]),
   );
 }
 
-function membersOf(message: GossipMessage): readonly (readonly [string, Cbor])[] {
+function fieldsOf(message: GossipMessage): readonly (readonly [string, Cbor])[] {
   switch (message.type) {
     case "BaseDirs":
       return [
@@ -361,7 +366,7 @@ function membersOf(message: GossipMessage): readonly (readonly [string, Cbor])[]
       return [
         ["path", message.path],
         ["image", fromHex(message.image)],
-        ...(message.hooks === undefined ? [] : [["hooks", cborOfHooks(message.hooks)] as const]),
+        ...(message.hooks === undefined ? [] : [["hooks", cborOfHookReport(message.hooks)] as const]),
         ...(message.timestamp === undefined ? [] : [["timestamp", message.timestamp] as const]),
       ];
     case "Refused":
@@ -370,7 +375,7 @@ function membersOf(message: GossipMessage): readonly (readonly [string, Cbor])[]
         ["image", fromHex(message.image)],
         ["timestamp", message.timestamp],
         ["reason", message.reason],
-        ["hooks", cborOfHooks(message.hooks)],
+        ["hooks", cborOfHookReport(message.hooks)],
       ];
     case "Canary":
       return [

@@ -11,20 +11,20 @@ const TRUE = 0xf5;
 const OFFER = Uint8Array.of(0x60 + NAME.length, ...utf8Encode(NAME), TRUE);
 /** A CBOR map with fewer than 24 fields stores its field count in its first byte. */
 const MAP = 0xa0;
-const MEMBERS_MAX = 23;
+const FIELDS_MAX = 23;
 
 /** Appends the `sealed` flag to an encoded packet. */
-export function withOffer(packet: Uint8Array): Uint8Array {
-  const members = (packet[0] ?? 0) - MAP;
-  if (members < 0 || members >= MEMBERS_MAX) return packet;
+export function withEncryptionOffer(packet: Uint8Array): Uint8Array {
+  const fieldCount = (packet[0] ?? 0) - MAP;
+  if (fieldCount < 0 || fieldCount >= FIELDS_MAX) return packet;
   const bytes = new Uint8Array(packet.length + OFFER.length);
   bytes.set(packet);
   bytes.set(OFFER, packet.length);
-  bytes[0] = MAP + members + 1;
+  bytes[0] = MAP + fieldCount + 1;
   return bytes;
 }
 
-export function hasOffer(packet: Uint8Array): boolean {
+export function hasEncryptionOffer(packet: Uint8Array): boolean {
   const from = packet.length - OFFER.length;
   return from > 0 && OFFER.every((byte, at) => packet[from + at] === byte);
 }

@@ -17,16 +17,22 @@ import {
   parseVPath,
   type VPath,
 } from "../ids.ts";
-import { ownBytes, utf8Decode, utf8Encode } from "../text.ts";
-import { BLOCKS_ASKED_MAX, ENTRIES_MAX, SIGNATURES_MAX, TEXT_LENGTH_MAX, TIMESTAMP_MAX } from "./limits.ts";
+import { copyOfBytes, utf8Decode, utf8Encode } from "../text.ts";
+import {
+  BLOCKS_PER_REQUEST_MAX,
+  ENTRIES_MAX,
+  SIGNATURES_MAX,
+  TEXT_LENGTH_MAX,
+  TIMESTAMP_MAX,
+} from "./limits.ts";
 import type { Cbor } from "./cbor.ts";
 import type { Upload } from "./message.ts";
 import type { Signature, SignedState } from "./signed-state.ts";
 
 /** The fields of a message, by name. Unknown fields are ignored, as in ciruela 0.6.12. */
-export type Members = ReadonlyMap<unknown, unknown>;
+export type CborFields = ReadonlyMap<unknown, unknown>;
 
-export function readMembers(value: unknown): Members | null {
+export function readCborFields(value: unknown): CborFields | null {
   return value instanceof Map ? value : null;
 }
 
@@ -64,7 +70,7 @@ export function readText(value: unknown): string | null {
 }
 
 /** Truncates untrusted text. The result is a copy, because a V8 substring would keep the whole string alive. */
-export function short(text: string, lengthMax = TEXT_LENGTH_MAX): string {
+export function truncateText(text: string, lengthMax = TEXT_LENGTH_MAX): string {
   if (text.length <= lengthMax) return text;
   return utf8Decode(utf8Encode(text.slice(0, lengthMax))) ?? "";
 }
@@ -78,7 +84,7 @@ export function readData(value: unknown): Uint8Array | null {
 /** Decodes a non-empty list of block numbers, packed as 32-bit big-endian integers. */
 export function readBlockNumbers(value: unknown): readonly number[] | null {
   if (!(value instanceof Uint8Array) || value.length % 4 !== 0) return null;
-  if (value.length === 0 || value.length > BLOCKS_ASKED_MAX * 4) return null;
+  if (value.length === 0 || value.length > BLOCKS_PER_REQUEST_MAX * 4) return null;
   const view = new DataView(value.buffer, value.byteOffset, value.length);
   const blocks: number[] = [];
   for (let at = 0; at < value.length; at += 4) blocks.push(view.getUint32(at));
@@ -101,13 +107,13 @@ export function bytesOfBlockNumbers(blocks: readonly number[]): Uint8Array {
 /** Decodes a map from machine IDs to host names. An absent field is an empty map. */
 export function readHosts(value: unknown): ReadonlyMap<MachineId, string> | null {
   if (value === undefined) return new Map();
-  const members = readMembers(value);
-  if (members === null || members.size > ENTRIES_MAX) return null;
+  const fields = readCborFields(value);
+  if (fields === null || fields.size > ENTRIES_MAX) return null;
   const hosts = new Map<MachineId, string>();
-  for (const [id, name] of members) {
+  for (const [id, name] of fields) {
     const machine = readMachineId(id);
     if (machine === null || typeof name !== "string") return null;
-    hosts.set(machine, short(name));
+    hosts.set(machine, truncateText(name));
   }
   return hosts;
 }
@@ -124,19 +130,19 @@ export function readSignature(value: unknown): Signature | null {
 export function readSignatureBytes(value: unknown): Uint8Array | null {
   if (!Array.isArray(value) || value.length !== 2 || value[0] !== "ssh-ed25519") return null;
   const bytes = readBytes(value[1], 64);
-  return bytes === null ? null : ownBytes(bytes);
+  return bytes === null ? null : copyOfBytes(bytes);
 }
 
 /** Decodes an upload's path, image, timestamp and signatures. `imageName` is the field that holds the image ID. */
 export function readUpload(
-  members: Members,
+  fields: CborFields,
   imageName: "image" | "id",
 ): Upload | "bad_path" | "bad_field" | "too_many_signatures" {
-  const path = readPath(members.get("path"));
+  const path = readPath(fields.get("path"));
   if (path === null) return "bad_path";
-  const image = readImageId(members.get(imageName));
-  const timestamp = readUnsigned(members.get("timestamp"));
-  const list = members.get("signatures");
+  const image = readImageId(fields.get(imageName));
+  const timestamp = readUnsigned(fields.get("timestamp"));
+  const list = fields.get("signatures");
   if (image === null || timestamp === null || !Array.isArray(list)) return "bad_field";
   if (list.length > SIGNATURES_MAX) return "too_many_signatures";
   const signatures = list.map(readSignatureBytes);
@@ -152,9 +158,9 @@ export function cborOfSignatures(signatures: readonly Uint8Array[]): Cbor {
  * list, so we accept a long list here. Conflict resolution later keeps at most `SIGNATURES_MAX`.
  */
 export function readSignedState(value: unknown): SignedState | null {
-  const members = readMembers(value);
-  const image = readImageId(members?.get("image"));
-  const list = members?.get("signatures");
+  const fields = readCborFields(value);
+  const image = readImageId(fields?.get("image"));
+  const list = fields?.get("signatures");
   if (image === null || !Array.isArray(list) || list.length < 1 || list.length > ENTRIES_MAX) return null;
   const signatures = list.map(readSignature);
   return signatures.every((each) => each !== null) ? { image, signatures } : null;

@@ -6,15 +6,15 @@
  */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { type Digest, parseVPath, type VPath } from "../ids.ts";
-import { type Result, accepted, refused } from "../result.ts";
+import { type Result, okResult, errorResult } from "../result.ts";
 import { compareText, equalBytes, fromHex, toHex, utf8Encode } from "../text.ts";
 import type { CanaryPlan } from "../canary-plan.ts";
-import { cborOfPlan, readPlan } from "./canary-plan.ts";
+import { cborOfCanaryPlan, readCanaryPlan } from "./canary-plan.ts";
 import { type Cbor, decodeCbor, encodeCbor } from "./cbor.ts";
 import {
   cborOfSignatures,
   readBytes,
-  readMembers,
+  readCborFields,
   readSignatureBytes,
   readSignedState,
   readText,
@@ -23,13 +23,13 @@ import {
 import type { Listing, SignedState, Signing } from "./signed-state.ts";
 
 /** The extra fields of an upload record: the tag of its staging directory, and the upload mode. */
-export type PromiseMembers = { readonly stage: string; readonly mode: string };
+export type UploadRecordFields = { readonly stage: string; readonly mode: string };
 export type StateFile = {
   readonly state: SignedState;
   /**
    * The unvalidated fields of a pending upload. Null for a committed version, and in files written by ciruela 0.6.12.
    */
-  readonly pending: PromiseMembers | null;
+  readonly pending: UploadRecordFields | null;
   /**
    * The path that the file was written for, to detect a misplaced copy without a key. Null in files of ciruela 0.6.12.
    */
@@ -45,13 +45,13 @@ export type StateFile = {
 export function encodeState(
   path: VPath,
   state: SignedState,
-  promise: PromiseMembers | null = null,
+  pending: UploadRecordFields | null = null,
   canary?: CanaryPlan,
 ): Uint8Array<ArrayBuffer> {
-  const members = new Map(membersOf(state, promise));
-  if (canary !== undefined) members.set("canary", cborOfPlan(canary));
-  if (state.first !== undefined) members.set("first", cborOfSigning(state.first));
-  return encodeCbor(members.set("path", path).set("check", checkOf(state, promise)));
+  const fields = new Map(fieldsOf(state, pending));
+  if (canary !== undefined) fields.set("canary", cborOfCanaryPlan(canary));
+  if (state.first !== undefined) fields.set("first", cborOfSigning(state.first));
+  return encodeCbor(fields.set("path", path).set("check", checksumOf(state, pending)));
 }
 
 /**
@@ -60,23 +60,23 @@ export function encodeState(
  */
 export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_invalid"> {
   const decoded = decodeCbor(bytes, "refuse");
-  if (!decoded.ok) return refused("state_invalid", decoded.code);
+  if (!decoded.ok) return errorResult("state_invalid", decoded.code);
   const state = readSignedState(decoded.value);
-  if (state === null) return refused("state_invalid", "not an image with signatures");
-  const members = readMembers(decoded.value);
-  const [stage, mode] = [readText(members?.get("stage")), readText(members?.get("mode"))];
-  const promise = stage === null ? null : { stage, mode: mode ?? "" };
-  if (members?.has("check") === true) {
-    const check = readBytes(members.get("check"), CHECK_BYTES);
-    if (check === null || !equalBytes(check, checkOf(state, promise)))
-      return refused("state_invalid", "damaged");
+  if (state === null) return errorResult("state_invalid", "not an image with signatures");
+  const fields = readCborFields(decoded.value);
+  const [stage, mode] = [readText(fields?.get("stage")), readText(fields?.get("mode"))];
+  const pending = stage === null ? null : { stage, mode: mode ?? "" };
+  if (fields?.has("check") === true) {
+    const checksum = readBytes(fields.get("check"), CHECKSUM_BYTES);
+    if (checksum === null || !equalBytes(checksum, checksumOf(state, pending)))
+      return errorResult("state_invalid", "damaged");
   }
-  const path = parseVPath(readText(members?.get("path")) ?? "");
-  if (path === null && members?.has("path") === true) return refused("state_invalid", "damaged");
+  const path = parseVPath(readText(fields?.get("path")) ?? "");
+  if (path === null && fields?.has("path") === true) return errorResult("state_invalid", "damaged");
   // The checksum excludes `first` and `canary`, so that releases that do not know them can still verify the file.
-  const first = readSigning(members?.get("first"));
-  const canary = readPlan(members?.get("canary")) ?? null;
-  return accepted({ state: first === null ? state : { ...state, first }, pending: promise, path, canary });
+  const first = readSigning(fields?.get("first"));
+  const canary = readCanaryPlan(fields?.get("canary")) ?? null;
+  return okResult({ state: first === null ? state : { ...state, first }, pending, path, canary });
 }
 
 function cborOfSigning({ timestamp, signatures }: Signing): Cbor {
@@ -87,9 +87,9 @@ function cborOfSigning({ timestamp, signatures }: Signing): Cbor {
 }
 
 function readSigning(value: unknown): Signing | null {
-  const members = readMembers(value);
-  const timestamp = readUnsigned(members?.get("timestamp"));
-  const list = members?.get("signatures");
+  const fields = readCborFields(value);
+  const timestamp = readUnsigned(fields?.get("timestamp"));
+  const list = fields?.get("signatures");
   const signatures = Array.isArray(list) ? list.map(readSignatureBytes) : [];
   return timestamp !== null && signatures.length > 0 && signatures.every((each) => each !== null)
     ? { timestamp, signatures }
@@ -98,13 +98,13 @@ function readSigning(value: unknown): Signing | null {
 
 export function decodeState(bytes: Uint8Array): Result<SignedState, "state_invalid"> {
   const file = decodeStateFile(bytes);
-  return file.ok ? accepted(file.value.state) : file;
+  return file.ok ? okResult(file.value.state) : file;
 }
 
-const CHECK_BYTES = 16; // the checksum detects corruption, not tampering
+const CHECKSUM_BYTES = 16; // the checksum detects corruption, not tampering
 
-function checkOf(state: SignedState, promise: PromiseMembers | null): Uint8Array {
-  return blake2b(encodeCbor(membersOf(state, promise)), { dkLen: CHECK_BYTES });
+function checksumOf(state: SignedState, pending: UploadRecordFields | null): Uint8Array {
+  return blake2b(encodeCbor(fieldsOf(state, pending)), { dkLen: CHECKSUM_BYTES });
 }
 
 /**
@@ -151,16 +151,16 @@ export function headOfListing(entries: number): Uint8Array {
   return out.bytes.subarray(0, out.at);
 }
 
-const encoded = new WeakMap<Listing, Uint8Array>();
+const encodedListings = new WeakMap<Listing, Uint8Array>();
 
 /**
  * Like `encodeListing`, but memoised per listing object for repeated responses. Never modify or transfer the result.
  */
-export function encodedListing(listing: Listing): Uint8Array {
-  const known = encoded.get(listing);
-  if (known !== undefined) return known;
+export function encodeListingCached(listing: Listing): Uint8Array {
+  const cached = encodedListings.get(listing);
+  if (cached !== undefined) return cached;
   const bytes = encodeListing(listing);
-  encoded.set(listing, bytes);
+  encodedListings.set(listing, bytes);
   return bytes;
 }
 
@@ -182,15 +182,15 @@ export const SIGNATURES_KEY = Uint8Array.of(0x6a, ...utf8Encode("signatures"));
 /** The CBOR prefix of a signature: a two-element array and the algorithm name. The signature bytes follow. */
 export const SIGNATURE_HEAD = Uint8Array.of(0x82, 0x6b, ...utf8Encode("ssh-ed25519"));
 
-type Out = { readonly bytes: Uint8Array<ArrayBuffer>; at: number };
+type ByteWriter = { readonly bytes: Uint8Array<ArrayBuffer>; at: number };
 
-function put(out: Out, bytes: Uint8Array): void {
+function put(out: ByteWriter, bytes: Uint8Array): void {
   out.bytes.set(bytes, out.at);
   out.at += bytes.length;
 }
 
 /** Writes a CBOR header with the shortest encoding of `value` (RFC 8949, section 3). */
-function putHead(out: Out, major: number, value: number): void {
+function putHead(out: ByteWriter, major: number, value: number): void {
   const size = value < 24 ? 0 : value < 0x100 ? 1 : value < 0x1_0000 ? 2 : value <= 0xffff_ffff ? 4 : 8;
   out.bytes[out.at] = major + (size === 0 ? value : 24 + Math.log2(size));
   let rest = value;
@@ -241,11 +241,11 @@ export function digestOfKeepList(names: readonly string[]): Digest {
   return digestOf(encodeCbor([...new Set(names)].toSorted(compareText)));
 }
 
-function membersOf(state: SignedState, promise: PromiseMembers | null): ReadonlyMap<string, Cbor> {
+function fieldsOf(state: SignedState, pending: UploadRecordFields | null): ReadonlyMap<string, Cbor> {
   return new Map<string, Cbor>([
     ["image", fromHex(state.image)],
     ["signatures", state.signatures.map(({ timestamp, bytes }) => [timestamp, ["ssh-ed25519", bytes]])],
-    ...Object.entries(promise ?? {}),
+    ...Object.entries(pending ?? {}),
   ]);
 }
 

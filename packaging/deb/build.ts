@@ -21,9 +21,9 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join, relative } from "node:path";
 import { gzipSync } from "node:zlib";
 import { layOut, librariesOf, licences } from "../layout.ts";
-import { warningOfNode } from "./node-end.ts";
+import { nodeEndOfLifeWarning } from "./node-end.ts";
 
-const OWN = import.meta.dirname;
+const SCRIPT_DIRECTORY = import.meta.dirname;
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: "amd64", arm64: "arm64" };
 const COMPLETIONS = {
   bash: "usr/share/bash-completion/completions/ciruela",
@@ -45,7 +45,7 @@ Builds a Debian package in DIRECTORY (by default, the current directory). It con
 Set DEBFULLNAME and DEBEMAIL to specify the maintainer.
 `;
 
-function buildPackage(folder: string): string {
+function buildPackage(directory: string): string {
   const architecture = ARCHITECTURES[process.arch];
   if (architecture === undefined)
     throw new Error(`cannot build a package for the architecture ${process.arch}`);
@@ -64,7 +64,7 @@ function buildPackage(folder: string): string {
     layOut(root, process.execPath);
     cpSync("packaging/etc", join(root, "etc/ciruela"), { recursive: true });
     mkdirSync(join(root, "etc/ciruela/keys"), { recursive: true });
-    put("etc/default/ciruela-server", readFileSync(join(OWN, "default")));
+    put("etc/default/ciruela-server", readFileSync(join(SCRIPT_DIRECTORY, "default")));
     put("usr/lib/systemd/system/ciruela-server.service", readFileSync("packaging/ciruela-server.service"));
     for (const page of readdirSync("packaging/man"))
       put(
@@ -93,13 +93,13 @@ function buildPackage(folder: string): string {
         .map((file) => `/${file}\n`)
         .join(""),
     );
-    put("DEBIAN/templates", readFileSync(join(OWN, "templates")));
+    put("DEBIAN/templates", readFileSync(join(SCRIPT_DIRECTORY, "templates")));
     for (const script of SCRIPTS) {
-      copyFileSync(join(OWN, script), join(root, "DEBIAN", script));
+      copyFileSync(join(SCRIPT_DIRECTORY, script), join(root, "DEBIAN", script));
       chmodSync(join(root, "DEBIAN", script), 0o755);
     }
     execFileSync("chmod", ["-R", "u=rwX,go=rX", root]);
-    const file = join(folder, `ciruela_${debianVersion(version)}_${architecture}.deb`);
+    const file = join(directory, `ciruela_${debianVersion(version)}_${architecture}.deb`);
     execFileSync("dpkg-deb", ["--root-owner-group", "-Zxz", "-z1", "--build", root, file], {
       stdio: ["ignore", "ignore", "inherit"],
     });
@@ -149,8 +149,8 @@ Description: deploy a directory to every server of a cluster
 `;
 }
 
-function filesIn(root: string, folder: string): readonly string[] {
-  return readdirSync(join(root, folder), { recursive: true, withFileTypes: true })
+function filesIn(root: string, directory: string): readonly string[] {
+  return readdirSync(join(root, directory), { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map((entry) => relative(root, join(entry.parentPath, entry.name)))
     .toSorted((a, b) => (a < b ? -1 : 1));
@@ -160,10 +160,10 @@ function sizeOf(root: string): number {
   return Number(/^\d+/.exec(execFileSync("du", ["-sk", root], { encoding: "utf8" }))?.[0]);
 }
 
-const [folder = "."] = process.argv.slice(2);
+const [directory = "."] = process.argv.slice(2);
 try {
-  process.stdout.write(folder.startsWith("-") ? HELP : `${buildPackage(folder)}\n`);
-  const warning = folder.startsWith("-") ? null : warningOfNode(process.versions.node, new Date());
+  process.stdout.write(directory.startsWith("-") ? HELP : `${buildPackage(directory)}\n`);
+  const warning = directory.startsWith("-") ? null : nodeEndOfLifeWarning(process.versions.node, new Date());
   if (warning !== null) process.stderr.write(`${warning}\n`);
 } catch (error) {
   process.stderr.write(`error: ${error instanceof Error ? error.message : String(error)}\n`);

@@ -4,7 +4,7 @@
  */
 
 /** The last day of security support for each major version, from the schedule in nodejs/Release. */
-const ENDS: Readonly<Record<string, string>> = {
+const END_OF_LIFE: Readonly<Record<string, string>> = {
   20: "2026-04-30",
   21: "2024-06-01",
   22: "2027-04-30",
@@ -15,9 +15,9 @@ const ENDS: Readonly<Record<string, string>> = {
 };
 
 /** Returns a warning, or null if this version is still supported or is newer than the table. */
-export function warningOfNode(version: string, now: Date): string | null {
+export function nodeEndOfLifeWarning(version: string, now: Date): string | null {
   const [major = ""] = version.split(".");
-  const end = ENDS[major];
+  const end = END_OF_LIFE[major];
   if (end === undefined || now.toISOString().slice(0, end.length) <= end) return null;
   return `warning: the package contains Node ${version}, which has had no security fixes since ${end}: build it with a newer Node from nodejs.org`;
 }

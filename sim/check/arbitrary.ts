@@ -1,10 +1,10 @@
 /** A fast-check arbitrary for simulator scripts. It shrinks towards fewer lines, earlier times and smaller numbers. */
 import * as fc from "fast-check";
 import { FEATURES } from "../../kernel/features/feature.ts";
-import { TRAFFIC } from "../network/network.ts";
+import { TRAFFIC_KINDS } from "../network/network.ts";
 import {
-  type Deed,
-  DEFAULT_DEADLINE,
+  type ScriptAction,
+  DEFAULT_DEADLINE_MICROS,
   FAILING_CALLS,
   FAILING_CODES,
   type Line,
@@ -27,17 +27,17 @@ export type ScriptBounds = {
 
 const DEFAULT_BOUNDS: ScriptBounds = { nodesMax: 5, linesMax: 12, lengthMs: 20_000 };
 
-const whole = (min: number, max: number): fc.Arbitrary<number> => fc.integer({ min, max });
-const time = (msMax: number): fc.Arbitrary<number> => fc.nat(msMax).map(toMicros);
-const named = (letter: string, min: number, max: number): fc.Arbitrary<string> =>
-  whole(min, max).map((number) => `${letter}${number}`);
+const integerBetween = (min: number, max: number): fc.Arbitrary<number> => fc.integer({ min, max });
+const arbitraryTime = (msMax: number): fc.Arbitrary<number> => fc.nat(msMax).map(toMicros);
+const hostName = (letter: string, min: number, max: number): fc.Arbitrary<string> =>
+  integerBetween(min, max).map((number) => `${letter}${number}`);
 const anyCall = fc.constantFrom("*", ...FAILING_CALLS);
 
-function verbOf<const Kind extends string, Fields>(
+function verbRecord<const Kind extends string, Fields>(
   kind: Kind,
   fields: { [Name in keyof Fields]: fc.Arbitrary<Fields[Name]> },
 ): fc.Arbitrary<{ kind: Kind } & Fields> {
-  return fc.record(fields).map((drawn) => ({ kind, ...(drawn as Fields) }));
+  return fc.record(fields).map((generated) => ({ kind, ...(generated as Fields) }));
 }
 
 export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbitrary<Script> {
@@ -45,7 +45,7 @@ export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbit
   return fc
     .record({
       seed: fc.nat(),
-      nodes: whole(1, nodesMax),
+      nodes: integerBetween(1, nodesMax),
       append: fc.boolean(),
       disk: fc.constantFrom("weak", "ordered"),
       lines: fc.array(arbitraryLine(nodesMax, lengthMs), { maxLength: linesMax }),
@@ -54,26 +54,26 @@ export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbit
       seed,
       cluster: { nodes, levels: 1, append, disk },
       lines: lines
-        .map(({ at, verb }) => ({ at, verb: within(withMode(verb, append), nodesMax, nodes) }))
+        .map(({ at, verb }) => ({ at, verb: fitToCluster(withUploadMode(verb, append), nodesMax, nodes) }))
         .toSorted((a, b) => a.at - b.at),
     }))
-    .map(withText);
+    .map(withScriptPrinter);
 }
 
 /**
  * Makes fast-check print the script in the syntax that `replay` accepts. The method is not enumerable, so copies and
  * comparisons ignore it.
  */
-function withText(script: Script): Script {
+function withScriptPrinter(script: Script): Script {
   const text = (): string => `\n${printScript(script)}`;
   return Object.defineProperty({ ...script }, fc.toStringMethod, { value: text, enumerable: false });
 }
 
 function arbitraryLine(nodesMax: number, lengthMs: number): fc.Arbitrary<Line> {
-  return fc.record({ at: time(lengthMs), verb: arbitraryVerb(nodesMax) });
+  return fc.record({ at: arbitraryTime(lengthMs), verb: arbitraryVerb(nodesMax) });
 }
 
-function withMode(verb: Verb, append: boolean): Verb {
+function withUploadMode(verb: Verb, append: boolean): Verb {
   if (verb.kind === "when" && verb.deed.kind === "upload")
     return { ...verb, deed: { ...verb.deed, mode: append ? "append" : "replace" } };
   return verb.kind === "upload" ? { ...verb, mode: append ? "append" : "replace" } : verb;
@@ -84,51 +84,51 @@ function withMode(verb: Verb, append: boolean): Verb {
  * peers. Otherwise the cluster could never converge, because a server would have an empty peer file or an upload would
  * reach only a server that no peer lists.
  */
-function within(verb: Verb, nodesMax: number, nodes: number): Verb {
-  const folded = (names: readonly string[]): readonly string[] => [
+function fitToCluster(verb: Verb, nodesMax: number, nodes: number): Verb {
+  const mapToExisting = (names: readonly string[]): readonly string[] => [
     ...new Set(names.map((name) => `n${((Number(name.slice(1)) - 1) % nodes) + 1}`)),
   ];
-  if (verb.kind === "upload") return { ...verb, to: folded(verb.to) };
+  if (verb.kind === "upload") return { ...verb, to: mapToExisting(verb.to) };
   if (verb.kind === "when" && verb.deed.kind === "upload")
-    return { ...verb, deed: { ...verb.deed, to: folded(verb.deed.to) } };
+    return { ...verb, deed: { ...verb.deed, to: mapToExisting(verb.deed.to) } };
   if (verb.kind !== "join") return verb;
   const number = Number(verb.host.slice(1)) - nodesMax + nodes;
-  return { ...verb, host: `n${number}`, peers: folded(verb.peers) };
+  return { ...verb, host: `n${number}`, peers: mapToExisting(verb.peers) };
 }
 
 function arbitraryVerb(nodesMax: number): fc.Arbitrary<Verb> {
-  const deed = arbitraryDeed(nodesMax);
-  const when = verbOf("when", {
-    host: named("n", 1, nodesMax),
+  const action = arbitraryAction(nodesMax);
+  const when = verbRecord("when", {
+    host: hostName("n", 1, nodesMax),
     phase: fc.constantFrom(...WHEN_PHASES),
-    nth: whole(1, 3),
-    call: fc.option(fc.record({ name: anyCall, nth: whole(1, 20) })),
-    delay: time(2_000),
+    nth: integerBetween(1, 3),
+    call: fc.option(fc.record({ name: anyCall, nth: integerBetween(1, 20) })),
+    delay: arbitraryTime(2_000),
     // Exclude `join`: a trigger fires at an unknown time, and later lines must not depend on whether the new server
     // exists yet.
-    deed: deed.filter((each) => each.kind !== "join"),
+    deed: action.filter((each) => each.kind !== "join"),
   });
-  return fc.oneof({ weight: 5, arbitrary: deed }, { weight: 1, arbitrary: when });
+  return fc.oneof({ weight: 5, arbitrary: action }, { weight: 1, arbitrary: when });
 }
 
-function arbitraryDeed(nodesMax: number): fc.Arbitrary<Deed> {
-  const node = named("n", 1, nodesMax);
-  const end = fc.oneof(node, fc.constant("*"));
-  const some = fc.uniqueArray(node, { minLength: 1, maxLength: 3 });
-  const upload: fc.Arbitrary<UploadVerb> = verbOf("upload", {
-    client: named("c", 1, 3),
+function arbitraryAction(nodesMax: number): fc.Arbitrary<ScriptAction> {
+  const node = hostName("n", 1, nodesMax);
+  const endpoint = fc.oneof(node, fc.constant("*"));
+  const nodeSubset = fc.uniqueArray(node, { minLength: 1, maxLength: 3 });
+  const upload: fc.Arbitrary<UploadVerb> = verbRecord("upload", {
+    client: hostName("c", 1, 3),
     path: fc.constantFrom("/site/current", "/site/other"),
-    content: whole(1, 9),
+    content: integerBetween(1, 9),
     files: fc.nat(8),
     bytes: fc.constantFrom(200, 20_000, 100_000),
     mode: fc.constantFrom("replace", "append"),
-    skew: whole(-10_000, 10_000).map(toMicros),
+    skew: integerBetween(-10_000, 10_000).map(toMicros),
     frozen: fc.boolean(),
     key: fc.constantFrom("known", "second"),
     old: fc.constant(null),
-    to: some,
+    to: nodeSubset,
   });
-  const read: fc.Arbitrary<ReadVerb> = verbOf("read", {
+  const read: fc.Arbitrary<ReadVerb> = verbRecord("read", {
     client: fc.constantFrom("c8", "c9"),
     path: fc.constantFrom("/site/current", "/site/other"),
     wanted: fc.constantFrom(
@@ -139,57 +139,76 @@ function arbitraryDeed(nodesMax: number): fc.Arbitrary<Deed> {
     ),
     isSigned: fc.boolean(),
     asksOthers: fc.boolean(),
-    deadline: fc.constantFrom(SECOND, DEFAULT_DEADLINE),
-    from: some,
+    deadline: fc.constantFrom(SECOND, DEFAULT_DEADLINE_MICROS),
+    from: nodeSubset,
   });
   return fc.oneof(
     { weight: 3, arbitrary: upload },
     read,
-    fc.record({ kind: fc.constantFrom("cut", "heal"), from: end, to: end, oneWay: fc.boolean() }),
-    verbOf("cut", { from: end, to: end, oneWay: fc.boolean(), only: fc.constantFrom(...TRAFFIC) }),
-    verbOf("freeze", { host: node, lasting: time(5_000) }),
-    verbOf("crash", { host: node, disk: fc.constantFrom("weak", "ordered", "kept") }),
-    fc.record({ kind: fc.constantFrom("pause", "resume", "restart"), host: node }),
-    verbOf("start", { host: node, machine: fc.constant(null) }),
-    verbOf("flap", { from: end, to: end, every: whole(50, 2_000).map(toMicros), lasting: time(5_000) }),
-    verbOf("split", { from: some, to: some }),
-    verbOf("hang", { host: node, call: anyCall, lasting: time(5_000) }),
-    verbOf("join", { host: named("n", nodesMax + 1, nodesMax + 2), peers: some, machine: fc.constant(null) }),
-    fc
-      .record({ from: end, to: end, fields: linkFields })
-      .map(({ from, to, fields }) => ({ kind: "link" as const, from, to, ...fields })),
-    verbOf("rate", { host: node, up: whole(2_000, 100_000), down: whole(2_000, 100_000) }),
-    verbOf("clock", {
-      host: node,
-      step: whole(-120_000, 120_000).map(toMicros),
-      drift: whole(-1_000, 1_000).map((ppm) => (ppm === 0 ? 0 : ppm)),
+    fc.record({ kind: fc.constantFrom("cut", "heal"), from: endpoint, to: endpoint, oneWay: fc.boolean() }),
+    verbRecord("cut", {
+      from: endpoint,
+      to: endpoint,
+      oneWay: fc.boolean(),
+      only: fc.constantFrom(...TRAFFIC_KINDS),
     }),
-    verbOf("fail", {
+    verbRecord("freeze", { host: node, lasting: arbitraryTime(5_000) }),
+    verbRecord("crash", { host: node, disk: fc.constantFrom("weak", "ordered", "kept") }),
+    fc.record({ kind: fc.constantFrom("pause", "resume", "restart"), host: node }),
+    verbRecord("start", { host: node, machine: fc.constant(null) }),
+    verbRecord("flap", {
+      from: endpoint,
+      to: endpoint,
+      every: integerBetween(50, 2_000).map(toMicros),
+      lasting: arbitraryTime(5_000),
+    }),
+    verbRecord("split", { from: nodeSubset, to: nodeSubset }),
+    verbRecord("hang", { host: node, call: anyCall, lasting: arbitraryTime(5_000) }),
+    verbRecord("join", {
+      host: hostName("n", nodesMax + 1, nodesMax + 2),
+      peers: nodeSubset,
+      machine: fc.constant(null),
+    }),
+    fc
+      .record({ from: endpoint, to: endpoint, fields: linkFields })
+      .map(({ from, to, fields }) => ({ kind: "link" as const, from, to, ...fields })),
+    verbRecord("rate", {
+      host: node,
+      up: integerBetween(2_000, 100_000),
+      down: integerBetween(2_000, 100_000),
+    }),
+    verbRecord("clock", {
+      host: node,
+      step: integerBetween(-120_000, 120_000).map(toMicros),
+      drift: integerBetween(-1_000, 1_000).map((ppm) => (ppm === 0 ? 0 : ppm)),
+    }),
+    verbRecord("fail", {
       host: node,
       call: anyCall,
       code: fc.constantFrom(...FAILING_CODES),
-      count: whole(1, 3),
+      count: integerBetween(1, 3),
     }),
-    verbOf("disable", {
+    verbRecord("disable", {
       host: fc.oneof(node, fc.constantFrom("c1", "c2")),
       features: fc.subarray([...FEATURES]),
     }),
-    verbOf("slow", { host: node, factor: whole(1, 200) }),
-    verbOf("lose", { host: node, isTold: fc.boolean() }),
+    verbRecord("slow", { host: node, factor: integerBetween(1, 200) }),
+    verbRecord("lose", { host: node, isTold: fc.boolean() }),
   );
 }
 
-const share = (most: number) => whole(0, most).map((hits) => ({ hits, outOf: 100 }));
+const probabilityUpTo = (maxPercent: number) =>
+  integerBetween(0, maxPercent).map((hits) => ({ hits, outOf: 100 }));
 
 const linkFields: fc.Arbitrary<LinkFields> = fc.record(
   {
-    loss: share(40),
-    dup: share(20),
-    flip: share(3),
-    burst: time(2_000),
-    late: time(20_000),
-    tail: share(5),
-    long: time(3_000),
+    loss: probabilityUpTo(40),
+    dup: probabilityUpTo(20),
+    flip: probabilityUpTo(3),
+    burst: arbitraryTime(2_000),
+    late: arbitraryTime(20_000),
+    tail: probabilityUpTo(5),
+    long: arbitraryTime(3_000),
     delay: fc.tuple(fc.nat(50_000), fc.nat(400_000)).map(([min, spread]) => ({ min, max: min + spread })),
   },
   { requiredKeys: [] },

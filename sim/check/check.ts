@@ -5,18 +5,18 @@
  * The report is plain data, because it is sent between processes. Many of its field names also appear in result files.
  */
 import type { Crypto } from "../digest/crypto.ts";
-import { countOf } from "./counts.ts";
-import { firstDifference, SHUFFLE } from "./difference.ts";
-import { type Failure, type Outcome, runScript } from "../run/run.ts";
-import type { Cast } from "../run/participants.ts";
-import type { Counts } from "../run/tally.ts";
+import { countOccurrences } from "./counts.ts";
+import { describeFirstDivergence, SHUFFLE_SEED } from "./difference.ts";
+import { type RunFailure, type RunOutcome, runScript } from "../run/run.ts";
+import type { ProtocolUnderTest } from "../run/participants.ts";
+import type { CoverageCounts } from "../run/tally.ts";
 import { printScript, type Script } from "../script/script.ts";
 import { shrinkScript } from "./shrink.ts";
-import type { Traffic } from "../measure/traffic.ts";
-import { printMoment, type TraceReader } from "../digest/trace.ts";
-import type { Recording } from "../view/recording.ts";
+import type { TrafficTotals } from "../measure/traffic.ts";
+import { formatTraceStep, type TraceListener } from "../digest/trace.ts";
+import type { RunRecording } from "../view/recording.ts";
 
-export type Finding = {
+export type RunReport = {
   readonly digest: string;
   readonly steps: number;
   /** Simulated duration of the run, in microseconds. */
@@ -24,16 +24,16 @@ export type Finding = {
   /** Number of paths exempt from the convergence check because faults made their newest version unavailable. */
   readonly excused: number;
   /** Number of exempt paths, by reason. */
-  readonly excuses: Counts;
+  readonly excuses: CoverageCounts;
   /** Simulated microseconds from the end of the faults to convergence, or null if the cluster never converged. */
   readonly convergedAfter: number | null;
   /** Number of occurrences of each trace event, and of each rare situation that the simulator observed. */
   readonly marks: Readonly<Record<string, number>>;
   /** Number of faults that took effect, by kind. `cells` breaks them down by the phase that the server was in. */
-  readonly faults: Counts;
-  readonly cells: Counts;
+  readonly faults: CoverageCounts;
+  readonly cells: CoverageCounts;
   /** Bytes sent. `efficiencies` holds the ratio of minimum to actual time for each upload over rate-limited links. */
-  readonly traffic: Traffic;
+  readonly traffic: TrafficTotals;
   readonly efficiencies: readonly number[];
   /** True if there was enough traffic before the first fault for the run to count towards the failure rate. */
   readonly isValid: boolean;
@@ -43,28 +43,28 @@ export type Finding = {
   readonly serverTime: number;
   readonly script: string;
   /** Present only if a custom protocol (`--cast`) was tested. */
-  readonly own?: Own;
+  readonly own?: CustomProtocolChecks;
   /** Datagram and byte counts, present only if `CheckOptions.sent` was set. */
-  readonly sent?: Sent;
+  readonly sent?: SentTotals;
   /** Digest of the events before the time `CheckOptions.past`. */
   readonly past?: string;
   readonly trace?: readonly string[];
   readonly story?: readonly string[];
-  readonly recording?: Recording;
+  readonly recording?: RunRecording;
   /** The invariant violation or nondeterminism that was found, or null if the run passed. */
-  readonly trouble: Trouble | null;
+  readonly trouble: CheckFailure | null;
 };
 
 /** The checks that ran on a custom protocol. `promises` lists the names of the invariants that it exports. */
-export type Own = { readonly promises: readonly string[]; readonly hasUploads: boolean };
+export type CustomProtocolChecks = { readonly promises: readonly string[]; readonly hasUploads: boolean };
 
 /** Number of datagrams sent, and total bytes of datagrams and frames, including those that were lost. */
-export type Sent = { readonly datagrams: number; readonly bytes: number };
+export type SentTotals = { readonly datagrams: number; readonly bytes: number };
 
-export type Trouble =
+export type CheckFailure =
   | {
       readonly kind: "violation";
-      readonly failure: Failure;
+      readonly failure: RunFailure;
       /** The last events before the violation, formatted for display. */
       readonly events: readonly string[];
       /** A smaller script that violates the same invariant, or null if none was found. */
@@ -89,7 +89,7 @@ export type CheckOptions = {
   readonly past?: number;
 };
 
-function ownOf({ own, speaks }: Cast): Pick<Finding, "own"> {
+function customProtocolChecksOf({ own, speaks }: ProtocolUnderTest): Pick<RunReport, "own"> {
   if (own === undefined || speaks) return {};
   const promises = (["check", "atEnd"] as const).filter((name) => own[name] !== undefined);
   return { own: { promises, hasUploads: own.hasUploads } };
@@ -97,12 +97,12 @@ function ownOf({ own, speaks }: Cast): Pick<Finding, "own"> {
 
 const EVENTS_SHOWN = 12;
 
-export function check(script: Script, cast: Cast, options: CheckOptions): Finding {
+export function checkScript(script: Script, cast: ProtocolUnderTest, options: CheckOptions): RunReport {
   const { crypto, twice, shrinkRunsMax, hashed = true } = options;
   const counted = !hashed && !twice;
   const marks: Record<string, number> = {};
-  const states = createStates();
-  const meter = createMeter();
+  const states = createStateChecksum();
+  const meter = createTrafficMeter();
   let past: string | null = null;
   const outcome = runScript(script, cast, {
     crypto,
@@ -119,7 +119,7 @@ export function check(script: Script, cast: Cast, options: CheckOptions): Findin
     },
   });
   // A failure report needs the last events and the digest, so repeat the run with hashing enabled.
-  if (counted && outcome.failure !== null) return check(script, cast, { ...options, hashed: true });
+  if (counted && outcome.failure !== null) return checkScript(script, cast, { ...options, hashed: true });
   const { digest, steps, time, convergedAfter } = outcome;
   return {
     digest,
@@ -127,7 +127,7 @@ export function check(script: Script, cast: Cast, options: CheckOptions): Findin
     time,
     convergedAfter,
     excused: outcome.excused.length,
-    excuses: countOf(outcome.excused.map(({ why }) => why)),
+    excuses: countOccurrences(outcome.excused.map(({ why }) => why)),
     faults: outcome.faults,
     cells: outcome.cells,
     traffic: outcome.traffic,
@@ -136,16 +136,18 @@ export function check(script: Script, cast: Cast, options: CheckOptions): Findin
     idle: outcome.idle,
     serverTime: time * outcome.servers,
     marks: cast.speaks ? { ...marks, ...outcome.sights } : marks,
-    ...ownOf(cast),
+    ...customProtocolChecksOf(cast),
     script: printScript(script),
     ...(options.sent === true ? { sent: meter.sent() } : {}),
     ...(past === null ? {} : { past }),
-    trouble: (twice ? difference(script, cast, crypto, digest, states.sum()) : null) ?? violation(outcome),
+    trouble:
+      (twice ? checkDeterminism(script, cast, crypto, digest, states.sum()) : null) ??
+      reportViolation(outcome),
   };
 
-  function violation({ failure, world }: Outcome): Trouble | null {
+  function reportViolation({ failure, world }: RunOutcome): CheckFailure | null {
     if (failure === null) return null;
-    const events = world.trace.recent().slice(-EVENTS_SHOWN).map(printMoment);
+    const events = world.trace.recent().slice(-EVENTS_SHOWN).map(formatTraceStep);
     const fails = (smaller: Script): boolean =>
       runScript(smaller, cast, { crypto, counted: true }).failure?.code === failure.code;
     const smaller = shrinkScript(script, fails, shrinkRunsMax);
@@ -158,36 +160,50 @@ export function check(script: Script, cast: Cast, options: CheckOptions): Findin
  * Runs the script again and returns a failure if the two runs differ. The second run shares no caches with the first,
  * which exposes state that leaks between runs. It also creates the servers in a different order.
  */
-function difference(script: Script, cast: Cast, first: Crypto, digest: string, sum: number): Trouble | null {
+function checkDeterminism(
+  script: Script,
+  cast: ProtocolUnderTest,
+  first: Crypto,
+  digest: string,
+  sum: number,
+): CheckFailure | null {
   const crypto = first.afresh();
-  const states = createStates();
-  const again = runScript(script, cast, { crypto, shuffle: SHUFFLE, reader: states.reader }).digest;
-  if (again === digest && states.sum() === sum) return null;
-  return { kind: "nondeterminism", again, where: firstDifference(script, cast, crypto) };
+  const states = createStateChecksum();
+  const secondDigest = runScript(script, cast, {
+    crypto,
+    shuffle: SHUFFLE_SEED,
+    reader: states.reader,
+  }).digest;
+  if (secondDigest === digest && states.sum() === sum) return null;
+  return {
+    kind: "nondeterminism",
+    again: secondDigest,
+    where: describeFirstDivergence(script, cast, crypto),
+  };
 }
 
 /**
  * Number of events between state samples. Sampling suffices, because a divergence persists in the state or appears in
  * an effect.
  */
-const STATE_EACH = 4;
+const STATE_SAMPLE_INTERVAL = 4;
 
 /** Returns a trace reader that folds periodic samples of the state machines' state into one checksum. */
-function createStates(): { readonly reader: TraceReader; sum(): number } {
+function createStateChecksum(): { readonly reader: TraceListener; sum(): number } {
   let sum = 0;
   let events = 0;
   return {
     reader: {
       state(digest) {
         events += 1;
-        if (events % STATE_EACH === 0) sum = (Math.imul(sum, 31) + digest()) >>> 0;
+        if (events % STATE_SAMPLE_INTERVAL === 0) sum = (Math.imul(sum, 31) + digest()) >>> 0;
       },
     },
     sum: () => sum,
   };
 }
 
-function createMeter(): { readonly reader: TraceReader; sent(): Sent } {
+function createTrafficMeter(): { readonly reader: TraceListener; sent(): SentTotals } {
   let datagrams = 0;
   let bytes = 0;
   return {

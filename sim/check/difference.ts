@@ -5,15 +5,15 @@ import type { Crypto } from "../digest/crypto.ts";
 import { runScript } from "../run/run.ts";
 import { printTime } from "../script/print-time.ts";
 import type { Script } from "../script/script.ts";
-import type { Cast } from "../run/participants.ts";
-import { type Known, stateCopy } from "../digest/state-digest.ts";
-import { type Moment, printMoment } from "../digest/trace.ts";
+import type { ProtocolUnderTest } from "../run/participants.ts";
+import { type InspectableState, copyState } from "../digest/state-digest.ts";
+import { type TraceStep, formatTraceStep } from "../digest/trace.ts";
 
 /** Shuffle seed for the second run of a determinism check. Any positive number works. */
-export const SHUFFLE = 1;
+export const SHUFFLE_SEED = 1;
 
-type Step = { readonly moment: Moment; readonly hash: number; readonly state: number };
-type Parting = { readonly at: number; readonly moment: Moment; readonly machineState: unknown };
+type RecordedStep = { readonly moment: TraceStep; readonly hash: number; readonly state: number };
+type Divergence = { readonly at: number; readonly moment: TraceStep; readonly machineState: unknown };
 
 /**
  * Runs the script twice, and compares each event, its effects and the resulting state. The second run creates and lists
@@ -21,24 +21,33 @@ type Parting = { readonly at: number; readonly moment: Moment; readonly machineS
  *
  * @returns a description of the first divergence, or null if the runs are identical
  */
-export function firstDifference(script: Script, cast: Cast, crypto: Crypto): string | null {
-  const first = stepsOf(script, cast, crypto);
-  const { parting, steps } = partingFrom(first, script, cast, crypto);
-  if (parting === null) {
+export function describeFirstDivergence(
+  script: Script,
+  cast: ProtocolUnderTest,
+  crypto: Crypto,
+): string | null {
+  const first = recordSteps(script, cast, crypto);
+  const { parting: divergence, steps } = findDivergence(first, script, cast, crypto);
+  if (divergence === null) {
     const last = first[steps];
-    return last === undefined ? null : `one run ends after ${steps} events:\n${printed(last.moment)}`;
+    return last === undefined
+      ? null
+      : `one run ends after ${steps} events:\n${formatIndentedEvent(last.moment)}`;
   }
-  const { at, moment } = parting;
+  const { at, moment } = divergence;
   const before = first[at]?.moment;
-  if (before === undefined) return `one run ends after ${at} events:\n${printed(moment)}`;
-  const seen = differenceOf(before, moment);
-  const field = seen === null ? fieldOfState(parting, script, cast, crypto) : seen.path.join(".");
+  if (before === undefined) return `one run ends after ${at} events:\n${formatIndentedEvent(moment)}`;
+  const eventDifference = findDifference(before, moment);
+  const field =
+    eventDifference === null
+      ? findDifferingStateField(divergence, script, cast, crypto)
+      : eventDifference.path.join(".");
   const where = `event ${moment.step} at ${printTime(moment.time)}`;
-  return `the runs diverge at ${where}, in ${field}:\n${printed(before)}\nand\n${printed(moment)}`;
+  return `the runs diverge at ${where}, in ${field}:\n${formatIndentedEvent(before)}\nand\n${formatIndentedEvent(moment)}`;
 }
 
-function stepsOf(script: Script, cast: Cast, crypto: Crypto): readonly Step[] {
-  const steps: Step[] = [];
+function recordSteps(script: Script, cast: ProtocolUnderTest, crypto: Crypto): readonly RecordedStep[] {
+  const steps: RecordedStep[] = [];
   let state = 0;
   runScript(script, cast, {
     crypto,
@@ -51,58 +60,69 @@ function stepsOf(script: Script, cast: Cast, crypto: Crypto): readonly Step[] {
 }
 
 /** Performs the second run, and records the first event that differs from the first run. */
-function partingFrom(first: readonly Step[], script: Script, cast: Cast, crypto: Crypto) {
-  let parting: Parting | null = null;
+function findDivergence(
+  first: readonly RecordedStep[],
+  script: Script,
+  cast: ProtocolUnderTest,
+  crypto: Crypto,
+) {
+  let divergence: Divergence | null = null;
   let steps = 0;
   let state = 0;
-  let known: Known | null = null;
+  let currentState: InspectableState | null = null;
   runScript(script, cast, {
     crypto,
-    shuffle: SHUFFLE,
+    shuffle: SHUFFLE_SEED,
     reader: {
       state(digest, now) {
-        [state, known] = [digest(), now];
+        [state, currentState] = [digest(), now];
       },
       moment(moment, hash) {
         const at = steps++;
         const other = first[at];
-        if (parting !== null || (other !== undefined && other.hash === hash && other.state === state)) return;
-        parting = { at, moment, machineState: known === null ? null : stateCopy(known) };
+        if (divergence !== null || (other !== undefined && other.hash === hash && other.state === state))
+          return;
+        divergence = { at, moment, machineState: currentState === null ? null : copyState(currentState) };
       },
     },
   });
-  return { parting: parting as Parting | null, steps };
+  return { parting: divergence as Divergence | null, steps };
 }
 
 /** Repeats the first run to capture its state at the divergence, and returns the name of the field that differs. */
-function fieldOfState({ at, machineState: knows }: Parting, script: Script, cast: Cast, crypto: Crypto): string {
+function findDifferingStateField(
+  { at, machineState }: Divergence,
+  script: Script,
+  cast: ProtocolUnderTest,
+  crypto: Crypto,
+): string {
   let steps = 0;
   let field = "earlier state that no event shows";
-  let known: Known | null = null;
+  let currentState: InspectableState | null = null;
   runScript(script, cast, {
     crypto,
     reader: {
-      state: (_, now) => void (known = now),
+      state: (_, now) => void (currentState = now),
       moment() {
-        if (steps++ !== at || known === null) return;
-        const found = differenceOf(stateCopy(known), knows);
+        if (steps++ !== at || currentState === null) return;
+        const found = findDifference(copyState(currentState), machineState);
         if (found === null) return;
-        field = `${["state", ...found.path].join(".")} (${shown(found.left)} and ${shown(found.right)})`;
+        field = `${["state", ...found.path].join(".")} (${formatValue(found.left)} and ${formatValue(found.right)})`;
       },
     },
   });
   return field;
 }
 
-function shown(value: unknown): string {
+function formatValue(value: unknown): string {
   return JSON.stringify(value) ?? "nothing";
 }
 
-function printed(moment: Moment): string {
-  return printMoment(moment).replace(/^/gm, "  ");
+function formatIndentedEvent(moment: TraceStep): string {
+  return formatTraceStep(moment).replace(/^/gm, "  ");
 }
 
-export type Difference = {
+export type ValueDifference = {
   readonly path: readonly string[];
   /** The two differing values found at `path`. */
   readonly left: unknown;
@@ -110,7 +130,7 @@ export type Difference = {
 };
 
 /** Returns the first difference between two values, or null if they are deeply equal. */
-export function differenceOf(left: unknown, right: unknown): Difference | null {
+export function findDifference(left: unknown, right: unknown): ValueDifference | null {
   if (Object.is(left, right)) return null;
   if (typeof left !== "object" || typeof right !== "object" || left === null || right === null) {
     return { path: [], left, right };
@@ -126,14 +146,14 @@ export function differenceOf(left: unknown, right: unknown): Difference | null {
         right: b?.[0] === name ? b[1] : undefined,
       };
     }
-    if (IGNORED.includes(name)) continue;
-    const inner = differenceOf(a[1], b[1]);
+    if (IGNORED_FIELDS.includes(name)) continue;
+    const inner = findDifference(a[1], b[1]);
     if (inner !== null) return { ...inner, path: [name, ...inner.path] };
   }
   return null;
 }
 
-const IGNORED = ["cause", "id"]; // event IDs are bookkeeping, not behaviour
+const IGNORED_FIELDS = ["cause", "id"]; // event IDs are bookkeeping, not behaviour
 
 function entriesOf(value: object): readonly (readonly [name: string, value: unknown])[] {
   if (value instanceof Map) return Array.from(value.entries(), ([key, each]) => [String(key), each]);

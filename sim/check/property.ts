@@ -10,15 +10,15 @@
 import * as fc from "fast-check";
 import { arbitraryScript, type ScriptBounds } from "./arbitrary.ts";
 import { createCrypto, type Crypto } from "../digest/crypto.ts";
-import { type Failure, runScript } from "../run/run.ts";
+import { type RunFailure, runScript } from "../run/run.ts";
 import { printScript, type Script } from "../script/script.ts";
-import type { Cast } from "../run/participants.ts";
+import type { ProtocolUnderTest } from "../run/participants.ts";
 
-export class BrokenPromise extends Error {
+export class InvariantViolationError extends Error {
   readonly script: Script;
-  readonly failure: Failure;
+  readonly failure: RunFailure;
 
-  constructor(script: Script, failure: Failure) {
+  constructor(script: Script, failure: RunFailure) {
     super(`${failure.detail}\n\n// fails: ${failure.code}\n${printScript(script)}`);
     this.name = "InvariantViolationError";
     this.script = script;
@@ -26,10 +26,10 @@ export class BrokenPromise extends Error {
   }
 }
 
-/** Runs the script, and throws `BrokenPromise` if it violates an invariant. */
-export function keepPromises(script: Script, cast: Cast, crypto?: Crypto): void {
+/** Runs the script, and throws `InvariantViolationError` if it violates an invariant. */
+export function assertInvariants(script: Script, cast: ProtocolUnderTest, crypto?: Crypto): void {
   const { failure } = runScript(script, cast, crypto === undefined ? {} : { crypto });
-  if (failure !== null) throw new BrokenPromise(script, failure);
+  if (failure !== null) throw new InvariantViolationError(script, failure);
 }
 
 /**
@@ -37,13 +37,13 @@ export function keepPromises(script: Script, cast: Cast, crypto?: Crypto): void 
  * digests.
  */
 export function scriptProperty(
-  cast: Cast,
+  cast: ProtocolUnderTest,
   { bounds, crypto = createCrypto() }: { readonly bounds?: ScriptBounds; readonly crypto?: Crypto } = {},
 ): fc.IProperty<[Script]> {
-  return fc.property(arbitraryScript(bounds), (script) => keepPromises(script, cast, crypto));
+  return fc.property(arbitraryScript(bounds), (script) => assertInvariants(script, cast, crypto));
 }
 
-export type Search = {
+export type PropertySearchOptions = {
   /** Maximum number of scripts to try. */
   readonly runs: number;
   /** Seed for fast-check. The same seed generates the same scripts. */
@@ -53,10 +53,13 @@ export type Search = {
 };
 
 /** Returns the shrunk failing script with its failure, or null if every script passes. */
-export function counterexampleOf(cast: Cast, { runs, seed, ...more }: Search): BrokenPromise | null {
+export function findCounterexample(
+  cast: ProtocolUnderTest,
+  { runs, seed, ...more }: PropertySearchOptions,
+): InvariantViolationError | null {
   const details = fc.check(scriptProperty(cast, more), { numRuns: runs, seed });
   if (!details.failed) return null;
   const { errorInstance } = details;
-  if (errorInstance instanceof BrokenPromise) return errorInstance;
+  if (errorInstance instanceof InvariantViolationError) return errorInstance;
   throw errorInstance; // a bug in the simulator itself
 }

@@ -3,7 +3,13 @@
  * then individually, then removes servers, then simplifies each line. It repeats these steps until none succeeds.
  */
 import { LIMIT_NAMES } from "../plan/knobs.ts";
-import { type Deed, DEFAULT_DEADLINE, type Line, type Script, type Verb } from "../script/script.ts";
+import {
+  type ScriptAction,
+  DEFAULT_DEADLINE_MICROS,
+  type Line,
+  type Script,
+  type Verb,
+} from "../script/script.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
 /**
@@ -13,7 +19,7 @@ import { MILLISECOND } from "../world/timeline.ts";
 export function shrinkScript(script: Script, fails: (smaller: Script) => boolean, runsMax: number): Script {
   let best = script;
   let runs = 0;
-  const accept = (smaller: Script): boolean => {
+  const acceptIfFailing = (smaller: Script): boolean => {
     if (runs >= runsMax) return false;
     runs += 1;
     if (!fails(smaller)) return false;
@@ -22,72 +28,72 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
   };
 
   /** Tries to remove each chunk of `size` lines. Returns true if any chunk was removed. */
-  function pass(size: number): boolean {
-    let shorter = false;
+  function removeChunks(size: number): boolean {
+    let hasShrunk = false;
     let from = 0;
     while (from < best.lines.length) {
       const lines = best.lines.filter((_, at) => at < from || at >= from + size);
-      if (accept({ ...best, lines })) shorter = true;
+      if (acceptIfFailing({ ...best, lines })) hasShrunk = true;
       else from += size;
     }
-    return shorter;
+    return hasShrunk;
   }
 
-  function fewerServers(): boolean {
-    let shorter = false;
+  function removeServers(): boolean {
+    let hasShrunk = false;
     while (best.cluster.nodes > 1) {
-      if (!accept({ ...best, cluster: { ...best.cluster, nodes: best.cluster.nodes - 1 } })) break;
-      shorter = true;
+      if (!acceptIfFailing({ ...best, cluster: { ...best.cluster, nodes: best.cluster.nodes - 1 } })) break;
+      hasShrunk = true;
     }
-    return shorter;
+    return hasShrunk;
   }
 
-  function lessBusy(): void {
+  function removeTurnOption(): void {
     const { turn, ...cluster } = best.cluster;
-    if (turn !== undefined) accept({ ...best, cluster });
+    if (turn !== undefined) acceptIfFailing({ ...best, cluster });
   }
 
   /** Tries to restore the default limits, first all at once and then one at a time. */
-  function usualLimits(): void {
+  function restoreDefaultLimits(): void {
     const { limits, ...cluster } = best.cluster;
-    if (limits === undefined || accept({ ...best, cluster })) return;
+    if (limits === undefined || acceptIfFailing({ ...best, cluster })) return;
     for (const name of LIMIT_NAMES) {
       const { [name]: value, ...others } = best.cluster.limits ?? {};
-      if (value !== undefined) accept({ ...best, cluster: { ...cluster, limits: others } });
+      if (value !== undefined) acceptIfFailing({ ...best, cluster: { ...cluster, limits: others } });
     }
   }
 
   /** Replaces each line with the first of its simpler variants that still fails. Returns true if any line changed. */
-  function simpler(): boolean {
-    let shorter = false;
+  function simplifyLines(): boolean {
+    let hasShrunk = false;
     for (let at = 0; at < best.lines.length; at++) {
       const line = best.lines[at];
       if (line === undefined) break;
-      for (const form of simplerForms(line)) {
+      for (const form of simplerVariants(line)) {
         const lines = best.lines
-          .map((each, place) => (place === at ? form : each))
+          .map((each, position) => (position === at ? form : each))
           .toSorted((a, b) => a.at - b.at);
-        if (!accept({ ...best, lines })) continue;
-        shorter = true;
+        if (!acceptIfFailing({ ...best, lines })) continue;
+        hasShrunk = true;
         break;
       }
     }
-    return shorter;
+    return hasShrunk;
   }
 
-  lessBusy();
-  usualLimits();
-  for (let size = Math.ceil(best.lines.length / 2); size > 1; size = Math.ceil(size / 2)) pass(size);
+  removeTurnOption();
+  restoreDefaultLimits();
+  for (let size = Math.ceil(best.lines.length / 2); size > 1; size = Math.ceil(size / 2)) removeChunks(size);
   // Repeat until nothing changes, because removing a server or simplifying a line can make other lines unnecessary.
-  for (let shorter = true; shorter; ) {
-    while (pass(1));
-    const fewer = fewerServers();
-    shorter = simpler() || fewer;
+  for (let hasShrunk = true; hasShrunk; ) {
+    while (removeChunks(1));
+    const removedServer = removeServers();
+    hasShrunk = simplifyLines() || removedServer;
   }
   return best;
 }
 
-function simplerForms({ at, verb }: Line): readonly Line[] {
+function simplerVariants({ at, verb }: Line): readonly Line[] {
   const forms: Line[] = simplerVerbs(verb).map((each) => ({ at, verb: each }));
   const rounded = Math.floor(at / (100 * MILLISECOND)) * 100 * MILLISECOND;
   if (rounded !== at) forms.push({ at: rounded, verb });
@@ -96,36 +102,36 @@ function simplerForms({ at, verb }: Line): readonly Line[] {
 
 function simplerVerbs(verb: Verb): readonly Verb[] {
   if (verb.kind === "config" || verb.kind === "run") return [];
-  if (verb.kind !== "when") return simplerDeeds(verb);
-  const { nth, call, delay, deed } = verb;
+  if (verb.kind !== "when") return simplerActions(verb);
+  const { nth, call, delay, deed: action } = verb;
   return [
     ...(nth > 1 ? [{ ...verb, nth: nth - 1 }] : []),
     ...(call === null ? [] : [{ ...verb, call: null }]),
     ...(delay > 0 ? [{ ...verb, delay: 0 }] : []),
-    ...simplerDeeds(deed).map((each) => ({ ...verb, deed: each })),
+    ...simplerActions(action).map((each) => ({ ...verb, deed: each })),
   ];
 }
 
-function simplerDeeds(verb: Deed): readonly Deed[] {
+function simplerActions(verb: ScriptAction): readonly ScriptAction[] {
   switch (verb.kind) {
     case "upload": {
-      const out: Deed[] = [];
+      const out: ScriptAction[] = [];
       if (verb.to.length > 1) for (const to of verb.to) out.push({ ...verb, to: [to] });
       if (verb.skew !== 0) out.push({ ...verb, skew: 0 });
       if (verb.old !== null) out.push({ ...verb, old: null });
-      out.push(...without(verb, "back", "isPart", "looks"));
+      out.push(...withoutEachOption(verb, "back", "isPart", "looks"));
       if (verb.files > 0) out.push({ ...verb, files: verb.files >> 1 });
       if (verb.bytes > 200) out.push({ ...verb, bytes: 200 });
       if (verb.bytes > 65_536) out.push({ ...verb, bytes: verb.bytes >> 1 });
       return out;
     }
     case "read": {
-      const out: Deed[] = [];
+      const out: ScriptAction[] = [];
       if (verb.from.length > 1) for (const from of verb.from) out.push({ ...verb, from: [from] });
       if (verb.isSigned) out.push({ ...verb, isSigned: false });
-      out.push(...without(verb, "key"));
+      out.push(...withoutEachOption(verb, "key"));
       if (!verb.asksOthers) out.push({ ...verb, asksOthers: true });
-      if (verb.deadline !== DEFAULT_DEADLINE) out.push({ ...verb, deadline: DEFAULT_DEADLINE });
+      if (verb.deadline !== DEFAULT_DEADLINE_MICROS) out.push({ ...verb, deadline: DEFAULT_DEADLINE_MICROS });
       return out;
     }
     case "fail":
@@ -142,9 +148,12 @@ function simplerDeeds(verb: Deed): readonly Deed[] {
 }
 
 /** Returns one copy of `verb` for each of the given options that it has, with that option removed. */
-function without<Of extends Deed>(verb: Of, ...options: readonly (keyof Of)[]): readonly Of[] {
+function withoutEachOption<Of extends ScriptAction>(
+  verb: Of,
+  ...options: readonly (keyof Of)[]
+): readonly Of[] {
   return options.flatMap((option) => {
-    const { [option]: value, ...plain } = verb;
-    return value === undefined ? [] : [plain as Of];
+    const { [option]: value, ...remaining } = verb;
+    return value === undefined ? [] : [remaining as Of];
   });
 }

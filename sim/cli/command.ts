@@ -3,7 +3,7 @@
  */
 
 /** An invalid command line, or a request that cannot be carried out. The process exits with status 64. */
-export class Usage extends Error {}
+export class SimUsageError extends Error {}
 
 /** Exit statuses, documented in `docs/dev/simulator.md`. */
 export const EXIT = {
@@ -16,14 +16,14 @@ export const EXIT = {
   closedPipe: 141,
 } as const;
 
-export function say(text: string): void {
+export function printLine(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
-/** Parses an option's value. Throws a `Usage` that names the option if the text is invalid. */
-export type Read<Value> = (option: string, text: string) => Value;
+/** Parses an option's value. Throws a `SimUsageError` that names the option if the text is invalid. */
+export type OptionParser<Value> = (option: string, text: string) => Value;
 
-export type Option<Value> = {
+export type SimOption<Value> = {
   /** Placeholder for the value in the help text, or null for a flag that takes no value. */
   readonly placeholder: string | null;
   readonly about: string;
@@ -32,42 +32,59 @@ export type Option<Value> = {
   readonly read: (option: string, text: string | undefined) => Value;
 };
 
-export function flag(about: string): Option<boolean> {
+export function flag(about: string): SimOption<boolean> {
   return { placeholder: null, about, read: (_, text) => text !== undefined };
 }
 
-export function optional<Value>(shown: string, read: Read<Value>, about: string): Option<Value | null> {
-  return { placeholder: shown, about, read: (option, text) => (text === undefined ? null : read(option, text)) };
+export function optional<Value>(
+  placeholder: string,
+  read: OptionParser<Value>,
+  about: string,
+): SimOption<Value | null> {
+  return { placeholder, about, read: (option, text) => (text === undefined ? null : read(option, text)) };
 }
 
 /** Declares an option with a default value, which is also displayed in the help text. */
-export function usually<Value>(shown: string, read: Read<Value>, about: string): Option<Value> {
+export function withDefault<Value>(
+  placeholder: string,
+  read: OptionParser<Value>,
+  about: string,
+): SimOption<Value> {
   return {
-    placeholder: shown,
-    about: `${about} (default: ${shown})`,
-    read: (option, text) => read(option, text ?? shown),
+    placeholder,
+    about: `${about} (default: ${placeholder})`,
+    read: (option, text) => read(option, text ?? placeholder),
   };
 }
 
-export function needed<Value>(shown: string, read: Read<Value>, about: string): Option<Value> {
-  const refuse = (option: string): never => {
-    throw new Usage(`${option} ${shown} is required: ${about}`);
+export function requiredOption<Value>(
+  placeholder: string,
+  read: OptionParser<Value>,
+  about: string,
+): SimOption<Value> {
+  const throwMissing = (option: string): never => {
+    throw new SimUsageError(`${option} ${placeholder} is required: ${about}`);
   };
-  return { placeholder: shown, about, isRequired: true, read: (option, text) => read(option, text ?? refuse(option)) };
+  return {
+    placeholder,
+    about,
+    isRequired: true,
+    read: (option, text) => read(option, text ?? throwMissing(option)),
+  };
 }
 
-type Options = Readonly<Record<`--${string}`, Option<unknown>>>;
+type OptionTable = Readonly<Record<`--${string}`, SimOption<unknown>>>;
 
 /** The parsed values of an option table: `--first` becomes `first`, and `words` holds the positional arguments. */
-export type Values<Table extends Options> = {
-  readonly [Key in keyof Table as Key extends `--${infer Name}` ? Name : never]: Table[Key] extends Option<
+export type OptionValues<Table extends OptionTable> = {
+  readonly [Key in keyof Table as Key extends `--${infer Name}` ? Name : never]: Table[Key] extends SimOption<
     infer Value
   >
     ? Value
     : never;
 } & { readonly words: readonly string[] };
 
-type Spec<Table extends Options> = {
+type SimCommandSpec<Table extends OptionTable> = {
   /** One line for the list of commands. */
   readonly summary: string;
   readonly about: string;
@@ -78,58 +95,58 @@ type Spec<Table extends Options> = {
   readonly options: Table;
 };
 
-export type Command = {
+export type SimCommand = {
   readonly summary: string;
   readonly examples: readonly string[];
   readonly usage: (name: string) => string;
-  /** Parses the arguments, and throws `Usage` if they are invalid. */
-  readonly prepare: (line: readonly string[], name: string) => Prepared;
+  /** Parses the arguments, and throws `SimUsageError` if they are invalid. */
+  readonly prepare: (argv: readonly string[], name: string) => PreparedCommand;
 };
 
-export type Prepared = { readonly asked: unknown; run(): Promise<number> };
+export type PreparedCommand = { readonly asked: unknown; run(): Promise<number> };
 
-export function command<Table extends Options, More extends object = object>(
-  spec: Spec<Table> & {
-    /** Computes values that depend on several options. Throws `Usage` if the options conflict. */
-    readonly derive?: (values: Values<Table>) => More;
+export function defineCommand<Table extends OptionTable, More extends object = object>(
+  spec: SimCommandSpec<Table> & {
+    /** Computes values that depend on several options. Throws `SimUsageError` if the options conflict. */
+    readonly derive?: (values: OptionValues<Table>) => More;
     /** Runs the command and returns its exit status. */
-    readonly run: (asked: Values<Table> & More) => Promise<number> | number;
+    readonly run: (args: OptionValues<Table> & More) => Promise<number> | number;
   },
-): Command {
+): SimCommand {
   return {
     summary: spec.summary,
     examples: spec.examples ?? [],
-    usage: (name) => usageOf(spec, name),
-    prepare(line, name) {
-      const values = valuesOf(spec, line, name) as Values<Table>;
-      const asked = { ...values, ...(spec.derive?.(values) as More) };
-      return { asked, run: async () => await spec.run(asked) };
+    usage: (name) => formatUsage(spec, name),
+    prepare(argv, name) {
+      const values = parseOptionValues(spec, argv, name) as OptionValues<Table>;
+      const args = { ...values, ...(spec.derive?.(values) as More) };
+      return { asked: args, run: async () => await spec.run(args) };
     },
   };
 }
 
-function valuesOf(
-  { options, words: [, least, most] = ["", 0, 0] }: Spec<Options>,
-  line: readonly string[],
+function parseOptionValues(
+  { options, words: [, min, max] = ["", 0, 0] }: SimCommandSpec<OptionTable>,
+  argv: readonly string[],
   name: string,
 ): object {
   const known = new Map(Object.entries(options));
   const given = new Map<string, string>();
   const words: string[] = [];
-  for (let at = 0; at < line.length; at++) {
-    const word = line[at] ?? "";
+  for (let at = 0; at < argv.length; at++) {
+    const word = argv[at] ?? "";
     const [option = "", ...joined] = word.split("=");
     if (known.get(word)?.placeholder === null) given.set(word, "");
     else if (known.get(option)?.placeholder != null) {
-      if (given.has(option)) throw new Usage(`${option} is given twice`);
-      const value = joined.length > 0 ? joined.join("=") : line[++at];
-      if (value === undefined || value === "") throw new Usage(`${option} needs a value`);
+      if (given.has(option)) throw new SimUsageError(`${option} is given twice`);
+      const value = joined.length > 0 ? joined.join("=") : argv[++at];
+      if (value === undefined || value === "") throw new SimUsageError(`${option} needs a value`);
       given.set(option, value);
-    } else if (word.startsWith("-") && word !== "-") throw new Usage(`${name} has no option ${word}`);
+    } else if (word.startsWith("-") && word !== "-") throw new SimUsageError(`${name} has no option ${word}`);
     else words.push(word);
   }
-  if (words.length < least) throw new Usage(`${name} is missing an argument`);
-  if (words.length > most) throw new Usage(`unexpected argument for ${name}: ${words[most]}`);
+  if (words.length < min) throw new SimUsageError(`${name} is missing an argument`);
+  if (words.length > max) throw new SimUsageError(`unexpected argument for ${name}: ${words[max]}`);
   const values = Array.from(
     known,
     ([option, { read }]) => [option.slice(2), read(option, given.get(option))] as const,
@@ -137,7 +154,10 @@ function valuesOf(
   return { ...Object.fromEntries(values), words };
 }
 
-function usageOf({ about, examples = [], words, options }: Spec<Options>, name: string): string {
+function formatUsage(
+  { about, examples = [], words, options }: SimCommandSpec<OptionTable>,
+  name: string,
+): string {
   const all = Object.entries(options).map(([option, each]) => ({
     ...each,
     written: each.placeholder === null ? option : `${option} ${each.placeholder}`,
@@ -146,7 +166,7 @@ function usageOf({ about, examples = [], words, options }: Spec<Options>, name: 
   const synopsis = [
     invocation,
     ...(words === undefined ? [] : [words[0]]),
-    ...all.filter(({ isRequired: isNeeded }) => isNeeded === true).map(({ written }) => written),
+    ...all.filter(({ isRequired }) => isRequired === true).map(({ written }) => written),
     ...(all.length === 0 ? [] : ["[OPTIONS]"]),
   ];
   const width = Math.max(...all.map(({ written }) => written.length));

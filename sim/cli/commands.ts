@@ -1,6 +1,6 @@
 /** The table of simulator commands, and the dispatcher that selects and runs one from the command line. */
 import { gaps, mutants } from "./bugs/mutants.ts";
-import { type Command, EXIT, helpSection, type Prepared, Usage } from "./command.ts";
+import { type SimCommand, EXIT, helpSection, type PreparedCommand, SimUsageError } from "./command.ts";
 import { compare } from "./compare.ts";
 import { demo } from "./demo.ts";
 import { keep, property, replay, shrink, why } from "./failure.ts";
@@ -14,27 +14,27 @@ import { sweep } from "./sweep.ts";
 import { verbs } from "./verbs.ts";
 
 /** The commands, grouped as in the help text. */
-const GROUPS: Readonly<Record<string, Readonly<Record<string, Command>>>> = {
+const COMMAND_GROUPS: Readonly<Record<string, Readonly<Record<string, SimCommand>>>> = {
   "Find failures": { demo, run, hunt, property, sweep },
   "Debug a failure": { replay, shrink, why, fork, keep, verbs },
   "Check coverage": { map, merge, mutants, gaps },
   "Measure performance": { compare, swarm, gossip, speed },
 };
 
-export const COMMANDS: ReadonlyMap<string, Command> = new Map(
-  Object.values(GROUPS).flatMap((group) => Object.entries(group)),
+export const COMMANDS: ReadonlyMap<string, SimCommand> = new Map(
+  Object.values(COMMAND_GROUPS).flatMap((group) => Object.entries(group)),
 );
 
 export type ParsedArguments =
-  | ({ readonly kind: "command"; readonly name: string } & Prepared)
+  | ({ readonly kind: "command"; readonly name: string } & PreparedCommand)
   | { readonly kind: "help"; readonly text: string }
   /** A usage error. `of` is the name of the command, or null if none was recognised. */
   | { readonly kind: "wrong"; readonly what: string; readonly of: string | null };
 
 /** Runs the command that the arguments select, and returns its exit status. */
-export async function runLine(line: readonly string[]): Promise<number> {
-  const parsed = parseArguments(line);
-  if (parsed.kind === "wrong") return refuse(parsed.what, parsed.of);
+export async function runCommandLine(argv: readonly string[]): Promise<number> {
+  const parsed = parseArguments(argv);
+  if (parsed.kind === "wrong") return reportUsageError(parsed.what, parsed.of);
   if (parsed.kind === "help") {
     process.stdout.write(parsed.text);
     return EXIT.ok;
@@ -42,42 +42,43 @@ export async function runLine(line: readonly string[]): Promise<number> {
   try {
     return await parsed.run();
   } catch (error) {
-    if (error instanceof Usage) return refuse(error.message, parsed.name);
+    if (error instanceof SimUsageError) return reportUsageError(error.message, parsed.name);
     process.stderr.write(`${String(error)}\n`);
     return EXIT.failed;
   }
 }
 
-function refuse(what: string, name: string | null): number {
+function reportUsageError(message: string, name: string | null): number {
   process.stderr.write(
-    `sim: ${what}\nRun \`npm run sim -- ${name === null ? "" : `${name} `}--help\` for usage.\n`,
+    `sim: ${message}\nRun \`npm run sim -- ${name === null ? "" : `${name} `}--help\` for usage.\n`,
   );
   return EXIT.usage;
 }
 
-export function parseArguments(line: readonly string[]): ParsedArguments {
-  const [first] = line;
-  const named = first !== undefined && !first.startsWith("-");
-  const name = named ? first : first === undefined ? "demo" : "run";
+export function parseArguments(argv: readonly string[]): ParsedArguments {
+  const [first] = argv;
+  const hasCommandName = first !== undefined && !first.startsWith("-");
+  const name = hasCommandName ? first : first === undefined ? "demo" : "run";
   const command = COMMANDS.get(name);
   if (command === undefined) {
     const what = `unknown command ${name}; the commands are ${[...COMMANDS.keys()].join(", ")}`;
     return { kind: "wrong", what, of: null };
   }
-  if (line.includes("--help") || line.includes("-h")) {
-    return { kind: "help", text: named ? `${command.usage(name)}\n` : helpText() };
+  if (argv.includes("--help") || argv.includes("-h")) {
+    return { kind: "help", text: hasCommandName ? `${command.usage(name)}\n` : helpText() };
   }
   try {
-    return { kind: "command", name, ...command.prepare(named ? line.slice(1) : line, name) };
+    return { kind: "command", name, ...command.prepare(hasCommandName ? argv.slice(1) : argv, name) };
   } catch (error) {
-    if (error instanceof Usage) return { kind: "wrong", what: error.message, of: named ? name : null };
+    if (error instanceof SimUsageError)
+      return { kind: "wrong", what: error.message, of: hasCommandName ? name : null };
     throw error;
   }
 }
 
 function helpText(): string {
   const width = Math.max(...Array.from(COMMANDS.keys(), (name) => name.length));
-  const groups = Object.entries(GROUPS).flatMap(([title, group]) =>
+  const groups = Object.entries(COMMAND_GROUPS).flatMap(([title, group]) =>
     helpSection(
       title,
       Object.entries(group).map(([name, { summary }]) => `${name.padEnd(width)}  ${summary}`),

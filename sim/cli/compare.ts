@@ -1,48 +1,66 @@
 /** The `compare` command: runs the same seeds with two sets of parameters, and prints paired statistics. */
 import { DEFAULT_LIMITS, type Limits } from "../../kernel/config.ts";
-import type { Finding } from "../check/check.ts";
-import { comparePairs, type Paired } from "../measure/paired.ts";
+import type { RunReport } from "../check/check.ts";
+import { comparePairs, type PairedComparison } from "../measure/paired.ts";
 import { NODES_MAX } from "../script/script.ts";
-import { command, EXIT, needed, optional, say, Usage, usually } from "./command.ts";
-import { findingsOf } from "./findings.ts";
-import { FAILED, type Measure, measuresOf, rowsOf, writeRows } from "./measures.ts";
-import { asList, asSeeds, asText, asWhole, JOBS, type Seeds } from "./options.ts";
-import { tableOf } from "./table.ts";
-import { tasksOf, workOf } from "./work.ts";
+import {
+  defineCommand,
+  EXIT,
+  requiredOption,
+  optional,
+  printLine,
+  SimUsageError,
+  withDefault,
+} from "./command.ts";
+import { runTasks } from "./findings.ts";
+import {
+  FAILURE_METRIC,
+  type ComparisonMetric,
+  comparisonMetrics,
+  toMetricsRows,
+  writeMetricsRows,
+} from "./measures.ts";
+import { asList, asSeeds, asText, asInteger, JOBS_OPTION, type SeedRange } from "./options.ts";
+import { formatAlignedTable } from "./table.ts";
+import { generateTasks, createWorkload } from "./work.ts";
 
 const LIMIT_MAX = 2 ** 40;
 
-export const compare = command({
+export const compare = defineCommand({
   summary: "Compare two sets of parameters on the same seeds",
   examples: ["--a gossipIntervalMs=1000 --b gossipIntervalMs=500 --seeds 1..100"],
   about: `Runs the same seeds with two sets of parameters and compares the failure rate, convergence time and traffic.
 A parameter is a limit from kernel/config.ts, nodes=N, mutant=NAME, kernel=DIR (the kernel of another
 checkout) or cast=FILE (another protocol).`,
   options: {
-    "--a": optional("NAME=VALUE,...", variantOf, "the first set of parameters (default: no changes)"),
-    "--b": needed("NAME=VALUE,...", variantOf, "the second set of parameters, such as gossipIntervalMs=500"),
-    "--seeds": usually("1..100", asSeeds, "the seeds to compare"),
+    "--a": optional("NAME=VALUE,...", parseVariant, "the first set of parameters (default: no changes)"),
+    "--b": requiredOption(
+      "NAME=VALUE,...",
+      parseVariant,
+      "the second set of parameters, such as gossipIntervalMs=500",
+    ),
+    "--seeds": withDefault("1..100", asSeeds, "the seeds to compare"),
     "--marks": optional("MARK,...", asList(asText), "also count these trace marks"),
     "--rows": optional(
       "FILE",
       asText,
       "write one row per seed: CSV if FILE ends in .csv, otherwise JSON lines",
     ),
-    ...JOBS,
+    ...JOBS_OPTION,
   },
   async run({ a, b, seeds, marks, rows, jobs }) {
-    const variants = [a ?? variantOf("--a", ""), b] as const;
+    const variants = [a ?? parseVariant("--a", ""), b] as const;
     // Bundle both variants before running any seed, so that an invalid variant is rejected immediately.
-    for (const variant of variants) await findingsOf(variant, []);
-    const found = [await measure(variants[0], seeds, jobs), await measure(b, seeds, jobs)] as const;
-    const measures = measuresOf(marks ?? []);
-    say(describeComparison(variants, found, seeds, measures));
-    if (rows !== null) await writeRows(rows, rowsOf(found, seeds.from, measures));
-    return found.flat().every(({ trouble }) => trouble === null) ? EXIT.ok : EXIT.violation;
+    for (const variant of variants) await runTasks(variant, []);
+    const reports = [await runVariant(variants[0], seeds, jobs), await runVariant(b, seeds, jobs)] as const;
+    const measures = comparisonMetrics(marks ?? []);
+    printLine(describeComparison(variants, reports, seeds, measures));
+    if (rows !== null) await writeMetricsRows(rows, toMetricsRows(reports, seeds.from, measures));
+    return reports.flat().every(({ trouble }) => trouble === null) ? EXIT.ok : EXIT.violation;
   },
 });
 
-export type Variant = {
+export type ComparisonVariant = {
   readonly text: string;
   readonly limits: Partial<Limits>;
   readonly nodes: number | null;
@@ -51,85 +69,97 @@ export type Variant = {
   readonly cast: string | null;
 };
 
-/** Parses `NAME=VALUE,...` into a set of parameters. Throws `Usage` if it is invalid. */
-export function variantOf(option: string, text: string): Variant {
+/** Parses `NAME=VALUE,...` into a set of parameters. Throws `SimUsageError` if it is invalid. */
+export function parseVariant(option: string, text: string): ComparisonVariant {
   const limits: Record<string, number> = {};
   let nodes: number | null = null;
-  const named = { mutant: null, kernel: null, cast: null } as Record<Named, string | null>;
+  const stringParameters = { mutant: null, kernel: null, cast: null } as Record<
+    StringParameter,
+    string | null
+  >;
   for (const part of text === "" ? [] : text.split(",")) {
-    const [name = "", value = "", more] = part.split("=");
-    if (value === "" || more !== undefined) throw new Usage(`${option} ${part} is not NAME=VALUE`);
-    if (name === "nodes") nodes = asWhole(1, NODES_MAX)(`${option} nodes`, value);
-    else if (isNamed(name)) named[name] = value;
+    const [name = "", value = "", extra] = part.split("=");
+    if (value === "" || extra !== undefined) throw new SimUsageError(`${option} ${part} is not NAME=VALUE`);
+    if (name === "nodes") nodes = asInteger(1, NODES_MAX)(`${option} nodes`, value);
+    else if (isStringParameter(name)) stringParameters[name] = value;
     else if (Object.hasOwn(DEFAULT_LIMITS, name))
-      limits[name] = asWhole(0, LIMIT_MAX)(`${option} ${name}`, value);
+      limits[name] = asInteger(0, LIMIT_MAX)(`${option} ${name}`, value);
     else {
-      const known = ["nodes", ...NAMED, ...Object.keys(DEFAULT_LIMITS)].join(", ");
-      throw new Usage(`${option} ${name} is not one of ${known}`);
+      const known = ["nodes", ...STRING_PARAMETERS, ...Object.keys(DEFAULT_LIMITS)].join(", ");
+      throw new SimUsageError(`${option} ${name} is not one of ${known}`);
     }
   }
   if (
-    named.cast !== null &&
-    (named.kernel !== null || named.mutant !== null || Object.keys(limits).length > 0)
+    stringParameters.cast !== null &&
+    (stringParameters.kernel !== null || stringParameters.mutant !== null || Object.keys(limits).length > 0)
   )
-    throw new Usage(
-      `${option}: limits, mutant= and kernel= apply only to Ciruela's protocol, not to ${named.cast}`,
+    throw new SimUsageError(
+      `${option}: limits, mutant= and kernel= apply only to Ciruela's protocol, not to ${stringParameters.cast}`,
     );
-  return { text: text === "" ? "defaults" : text, limits, nodes, ...named };
+  return { text: text === "" ? "defaults" : text, limits, nodes, ...stringParameters };
 }
 
-const NAMED = ["mutant", "kernel", "cast"] as const;
-type Named = (typeof NAMED)[number];
+const STRING_PARAMETERS = ["mutant", "kernel", "cast"] as const;
+type StringParameter = (typeof STRING_PARAMETERS)[number];
 
-function isNamed(name: string): name is Named {
-  return (NAMED as readonly string[]).includes(name);
+function isStringParameter(name: string): name is StringParameter {
+  return (STRING_PARAMETERS as readonly string[]).includes(name);
 }
 
-async function measure(variant: Variant, seeds: Seeds, jobs: number | null): Promise<readonly Finding[]> {
+async function runVariant(
+  variant: ComparisonVariant,
+  seeds: SeedRange,
+  jobs: number | null,
+): Promise<readonly RunReport[]> {
   const { limits, nodes } = variant;
-  const work = await workOf(seeds);
-  const tasks = tasksOf(work, () => ({ sent: true, limits, nodes }));
-  return await findingsOf({ ...variant, jobs }, tasks, { count: work.count, all: true });
+  const work = await createWorkload(seeds);
+  const tasks = generateTasks(work, () => ({ sent: true, limits, nodes }));
+  return await runTasks({ ...variant, jobs }, tasks, { count: work.count, all: true });
 }
 
-type Both<T> = readonly [a: T, b: T];
+type VariantPair<T> = readonly [a: T, b: T];
 
 export function describeComparison(
-  variants: Both<Variant>,
-  [left, right]: Both<readonly Finding[]>,
-  seeds: Seeds,
-  measures: readonly Measure[] = measuresOf([]),
+  variants: VariantPair<ComparisonVariant>,
+  [left, right]: VariantPair<readonly RunReport[]>,
+  seeds: SeedRange,
+  measures: readonly ComparisonMetric[] = comparisonMetrics([]),
 ): string {
   const pairs = left.flatMap((a, at) => {
     const b = right[at];
     return b === undefined || a.trouble !== null || b.trouble !== null ? [] : [[a, b] as const];
   });
-  const failed = (findings: readonly Finding[]): string => {
-    const names = findings.flatMap(({ trouble }, at) => (trouble === null ? [] : [String(seeds.from + at)]));
+  const describeFailedSeeds = (reports: readonly RunReport[]): string => {
+    const names = reports.flatMap(({ trouble }, at) => (trouble === null ? [] : [String(seeds.from + at)]));
     return names.length === 0 ? "" : `; ${names.length} seeds failed: ${names.join(", ")}`;
   };
-  const head = [`A: ${variants[0].text}${failed(left)}`, `B: ${variants[1].text}${failed(right)}`];
+  const head = [
+    `A: ${variants[0].text}${describeFailedSeeds(left)}`,
+    `B: ${variants[1].text}${describeFailedSeeds(right)}`,
+  ];
   const all = left.flatMap((one, at) => {
     const other = right[at];
-    return other === undefined ? [] : [[FAILED.of(one), FAILED.of(other)] as const];
+    return other === undefined ? [] : [[FAILURE_METRIC.of(one), FAILURE_METRIC.of(other)] as const];
   });
   if (pairs.length === 0) return [...head, "no seed passed with both sets of parameters"].join("\n");
   const titles = ["", "A", "B", "B - A", "95 %", "less", "same", "more", "sign test"];
   const rows = [
-    cellsOf(`${FAILED.name}, of ${all.length}`, comparePairs(all)),
-    ...measures.map(({ name, of }) => cellsOf(name, comparePairs(pairs.map(([a, b]) => [of(a), of(b)])))),
+    formatComparisonRow(`${FAILURE_METRIC.name}, of ${all.length}`, comparePairs(all)),
+    ...measures.map(({ name, of }) =>
+      formatComparisonRow(name, comparePairs(pairs.map(([a, b]) => [of(a), of(b)]))),
+    ),
   ];
   return [
     ...head,
     `means per run; except for the first row, over the ${pairs.length} seeds that passed with both sets:`,
-    tableOf(titles, rows),
+    formatAlignedTable(titles, rows),
   ].join("\n");
 }
 
-function cellsOf(name: string, paired: Paired): readonly string[] {
-  const { meanA, meanB, difference, margin, less, same, more, chance } = paired;
+function formatComparisonRow(name: string, paired: PairedComparison): readonly string[] {
+  const { meanA, meanB, difference, margin, less, same, more: extra, chance } = paired;
   const number = (value: number): string => value.toFixed(2);
-  const counts = [less, same, more].map(String);
+  const counts = [less, same, extra].map(String);
   return [
     name,
     number(meanA),

@@ -2,12 +2,12 @@
 import type { Profiler } from "node:inspector";
 
 /** Worker flags that enable coverage: of functions only, which has no overhead, or also of branches. */
-export const COUNTED = { functions: "--count-functions", branches: "--count-branches" } as const;
+export const COVERAGE_FLAGS = { functions: "--count-functions", branches: "--count-branches" } as const;
 /** The message that requests a worker's coverage. It is sent once, after the last task. */
-export const COVERAGE = "coverage";
+export const COVERAGE_REQUEST = "coverage";
 
 /**
  * V8 coverage of a bundle. The first range of each function spans the whole function, and the others are blocks within
  * it.
  */
-export type Covered = readonly Pick<Profiler.FunctionCoverage, "functionName" | "ranges">[];
+export type WorkerCoverage = readonly Pick<Profiler.FunctionCoverage, "functionName" | "ranges">[];

@@ -1,60 +1,65 @@
 /** The default command: applies a mutant, finds a failing seed, shrinks its script and explains the failure. */
-import { exitOf, linesIn, smallestIn } from "./code.ts";
-import { command, EXIT, say } from "./command.ts";
-import { findingOf, findingsOf, withWarmWorkers } from "./findings.ts";
+import { exitStatusOfRun, countScriptLines, smallestScriptOf } from "./code.ts";
+import { defineCommand, EXIT, printLine } from "./command.ts";
+import { runTask, runTasks, withWarmWorkers } from "./findings.ts";
 import { type Mutant, readMutant } from "./mutant.ts";
-import { JOBS } from "./options.ts";
-import { tasksOf, workOf } from "./work.ts";
+import { JOBS_OPTION } from "./options.ts";
+import { generateTasks, createWorkload } from "./work.ts";
 
-const MUTANT = "reported_early";
+const DEMO_MUTANT = "reported_early";
 const SEEDS = { kind: "seeds", from: 1, to: 12 } as const;
-const RUNS_MAX = 200;
-const MESSAGE = /^ *\S+ {2}(?:! .*|\S+ sends \w+(?: response)? to .*)$/;
+const SHRINK_RUNS_MAX = 200;
+const MESSAGE_LINE_PATTERN = /^ *\S+ {2}(?:! .*|\S+ sends \w+(?: response)? to .*)$/;
 
-export const demo = command({
+export const demo = defineCommand({
   summary: "Find, reduce and explain a planted bug (the default)",
   about:
     "Plants a bug, finds it, reduces the failing script and explains the failure. This is the default command.",
-  options: JOBS,
+  options: JOBS_OPTION,
   run({ jobs }) {
-    const bug = readMutant(MUTANT);
-    return withWarmWorkers([[bug]], () => show(bug, jobs));
+    const bug = readMutant(DEMO_MUTANT);
+    return withWarmWorkers([[bug]], () => runDemo(bug, jobs));
   },
 });
 
-async function show({ file, before, after }: Mutant, jobs: number | null): Promise<number> {
-  say(`The bug, in ${file}: a server confirms an image before it has finished committing it.\n`);
-  say(`${before.replace(/^/gm, "  - ")}\n${after.replace(/^/gm, "  + ")}\n`);
+async function runDemo({ file, before, after }: Mutant, jobs: number | null): Promise<number> {
+  printLine(`The bug, in ${file}: a server confirms an image before it has finished committing it.\n`);
+  printLine(`${before.replace(/^/gm, "  - ")}\n${after.replace(/^/gm, "  + ")}\n`);
 
-  say("Running seeds until one violates an invariant ...");
-  const work = await workOf(SEEDS);
-  const bugged = { mutant: MUTANT, jobs };
-  const findings = await findingsOf(bugged, tasksOf(work));
-  const last = findings.length - 1;
-  const found = findings[last];
+  printLine("Running seeds until one violates an invariant ...");
+  const work = await createWorkload(SEEDS);
+  const workerOptions = { mutant: DEMO_MUTANT, jobs };
+  const reports = await runTasks(workerOptions, generateTasks(work));
+  const last = reports.length - 1;
+  const found = reports[last];
   if (found?.trouble?.kind !== "violation") {
-    say("No seed found the planted bug. This is a bug in the simulator.");
+    printLine("No seed found the planted bug. This is a bug in the simulator.");
     return EXIT.violation;
   }
   const first = SEEDS.from + last;
-  say(`Seed ${first} fails, with a script of ${linesIn(found.script)} lines. Reducing the script ...`);
-  const small = smallestIn(
-    await findingOf(bugged, { of: { script: found.script }, shrinkRunsMax: RUNS_MAX }),
+  printLine(
+    `Seed ${first} fails, with a script of ${countScriptLines(found.script)} lines. Reducing the script ...`,
   );
-  const left = linesIn(small) === 1 ? "One line is" : `${linesIn(small)} lines are`;
-  say(`${left} enough to reproduce the failure:\n\n${small.replace(/^(?=.)/gm, "  ")}`);
+  const shrunkScript = smallestScriptOf(
+    await runTask(workerOptions, { of: { script: found.script }, shrinkRunsMax: SHRINK_RUNS_MAX }),
+  );
+  const lineCountText =
+    countScriptLines(shrunkScript) === 1 ? "One line is" : `${countScriptLines(shrunkScript)} lines are`;
+  printLine(`${lineCountText} enough to reproduce the failure:\n\n${shrunkScript.replace(/^(?=.)/gm, "  ")}`);
 
-  const told = await findingOf(bugged, { of: { script: small }, story: true });
-  const deeds = (told.story ?? []).filter((sentence) => !MESSAGE.test(sentence));
-  say(`What happened (* marks a script line; network messages are omitted):\n\n${deeds.join("\n")}\n`);
+  const explained = await runTask(workerOptions, { of: { script: shrunkScript }, story: true });
+  const traceLines = (explained.story ?? []).filter((sentence) => !MESSAGE_LINE_PATTERN.test(sentence));
+  printLine(
+    `What happened (* marks a script line; network messages are omitted):\n\n${traceLines.join("\n")}\n`,
+  );
 
-  const real = await findingOf({}, { of: { script: small } });
-  say(`Without the bug, the same script ${real.trouble === null ? "passes" : "also fails"}.\n`);
-  const seed = `--seed ${first} --mutant ${MUTANT}`;
-  say(`Next, search for a real bug:
+  const unmutated = await runTask({}, { of: { script: shrunkScript } });
+  printLine(`Without the bug, the same script ${unmutated.trouble === null ? "passes" : "also fails"}.\n`);
+  const seed = `--seed ${first} --mutant ${DEMO_MUTANT}`;
+  printLine(`Next, search for a real bug:
   npm run sim -- hunt --minutes 5
 or inspect this failure in a browser, with every message:
   npm run sim -- shrink ${seed} --html found.html
 All commands: npm run sim -- --help`);
-  return exitOf(real);
+  return exitStatusOfRun(unmutated);
 }

@@ -3,21 +3,21 @@
  *
  * One invariant can fail for several causes, so a group lists each of its runs with that run's own message.
  */
-import type { Result } from "./result.ts";
+import type { SeedResult } from "./result.ts";
 
 export type FailureGroup = {
   /** The code of the violated invariant, or `nondeterminism`. */
   readonly code: string;
   /** The failed runs, ordered by number of events, because the shortest is usually the easiest to analyse. */
-  readonly runs: readonly Result[];
+  readonly runs: readonly SeedResult[];
 };
 
 /** Stands in for the failure code in result files of earlier releases, which do not record it. */
 const UNKNOWN_CODE = "unknown";
 
 /** Groups failed runs by their failure code, with the largest group first. */
-export function groupFailures(results: readonly Result[]): readonly FailureGroup[] {
-  const runsByCode = new Map<string, Result[]>();
+export function groupFailures(results: readonly SeedResult[]): readonly FailureGroup[] {
+  const runsByCode = new Map<string, SeedResult[]>();
   for (const result of results) {
     if (result.trouble === null) continue;
     const code = result.code ?? UNKNOWN_CODE;
@@ -33,7 +33,7 @@ export function groupFailures(results: readonly Result[]): readonly FailureGroup
 /** @param shrinkCommandOf  returns the command that reduces a run to a minimal script */
 export function describeFailureGroups(
   groups: readonly FailureGroup[],
-  shrinkCommandOf: (run: Result) => string,
+  shrinkCommandOf: (run: SeedResult) => string,
 ): string {
   const describeGroup = ({ code, runs }: FailureGroup): readonly string[] => [
     `${code}: ${runs.length} ${runs.length === 1 ? "run" : "runs"}`,
@@ -44,6 +44,6 @@ export function describeFailureGroups(
 }
 
 /** Returns the name of a failed run and the first line of its message. */
-export function summarizeFailure({ name, trouble }: Result): string {
+export function summarizeFailure({ name, trouble }: SeedResult): string {
   return `${name}: ${trouble?.split("\n", 1)[0] ?? ""}`;
 }

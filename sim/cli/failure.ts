@@ -5,150 +5,175 @@
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
-import { codeOf, exitOf, smallestIn } from "./code.ts";
-import { command, EXIT, needed, type Read, say, Usage, usually } from "./command.ts";
-import { findingOf } from "./findings.ts";
-import { KEPT } from "./hunted.ts";
-import { asSeed, asWhole, FILE, MACHINES, MUTANT, ONE_RUN, refuse, SCRIPT, whatOf } from "./options.ts";
-import { isRecording, keepRecorded, replayRecorded } from "./recorded.ts";
-import { shellWord } from "./shell-word.ts";
-import { describeTrouble } from "./text.ts";
-import { HTML, showViews } from "./views.ts";
-import { workOf } from "./work.ts";
+import { failureCodeOf, exitStatusOfRun, smallestScriptOf } from "./code.ts";
+import {
+  defineCommand,
+  EXIT,
+  requiredOption,
+  type OptionParser,
+  printLine,
+  SimUsageError,
+  withDefault,
+} from "./command.ts";
+import { runTask } from "./findings.ts";
+import { REGRESSION_SCRIPTS_DIR } from "./hunted.ts";
+import {
+  asSeed,
+  asInteger,
+  FILE_ARGUMENT,
+  PROTOCOL_OPTIONS,
+  MUTANT_OPTION,
+  SINGLE_RUN_OPTIONS,
+  rejectOption,
+  SCRIPT_OPTION,
+  parseRunTarget,
+} from "./options.ts";
+import { isRecording, saveRegressionRecording, replayRecordingFile } from "./recorded.ts";
+import { quoteShellArgument } from "./shell-word.ts";
+import { describeRunFailure } from "./text.ts";
+import { HTML_OPTION, showViews } from "./views.ts";
+import { createWorkload } from "./work.ts";
 
-const RECORDINGS = new URL("../../test/recording/kept/", import.meta.url);
+const REGRESSION_RECORDINGS_DIR = new URL("../../test/recording/kept/", import.meta.url);
 const SHRINK_RUNS_MAX = 3_000;
-const DRAWN_MAX = 1_000_000;
+const PROPERTY_RUNS_MAX = 1_000_000;
 
-export const property = command({
+export const property = defineCommand({
   summary: "Generate and shrink scripts with fast-check",
   examples: ["--mutant reported_early"],
   about:
     "Generates scripts with fast-check until one fails, then shrinks that script and prints it to standard output.",
   options: {
-    "--runs": usually("100", asWhole(1, DRAWN_MAX), "maximum number of scripts"),
-    "--first": usually("1", asSeed, "the seed for fast-check"),
-    ...MACHINES,
+    "--runs": withDefault("100", asInteger(1, PROPERTY_RUNS_MAX), "maximum number of scripts"),
+    "--first": withDefault("1", asSeed, "the seed for fast-check"),
+    ...PROTOCOL_OPTIONS,
   },
-  async run(asked) {
-    const finding = await findingOf(asked, { of: { runs: asked.runs, drawnFrom: asked.first } });
-    const { trouble, script } = finding;
+  async run(args) {
+    const report = await runTask(args, { of: { runs: args.runs, drawnFrom: args.first } });
+    const { trouble, script } = report;
     const detail = trouble?.kind === "violation" ? trouble.failure.detail : "";
-    if (trouble === null) say(`// ${asked.runs} scripts passed`);
-    else process.stdout.write(`${detail.replace(/^/gm, "// ")}\n// fails: ${codeOf(finding)}\n${script}`);
-    return exitOf(finding);
+    if (trouble === null) printLine(`// ${args.runs} scripts passed`);
+    else
+      process.stdout.write(`${detail.replace(/^/gm, "// ")}\n// fails: ${failureCodeOf(report)}\n${script}`);
+    return exitStatusOfRun(report);
   },
 });
 
-export const replay = command({
+export const replay = defineCommand({
   summary: "Run a saved script, or a recording from a real server",
   examples: ["test/sim/scripts/client-dies.sim"],
   about: `Runs a saved script on the current code, and reports whether it still fails as its \`// fails:\` line says.
 FILE may also be a recording from the \`recordings\` directory of a real server's database. In that case the exit
 status is 1 if the current code fails, and 2 if it behaves differently from the recorded server.`,
-  words: FILE,
-  options: { ...SCRIPT, ...MACHINES, ...HTML },
-  derive: (values) => ({ what: whatOf(values) }),
-  async run({ what, ...asked }) {
+  words: FILE_ARGUMENT,
+  options: { ...SCRIPT_OPTION, ...PROTOCOL_OPTIONS, ...HTML_OPTION },
+  derive: (values) => ({ what: parseRunTarget(values) }),
+  async run({ what, ...args }) {
     if (what.kind === "script" && isRecording(what.file))
-      return await replayRecorded({ ...asked, file: what.file });
-    const work = await workOf(what);
+      return await replayRecordingFile({ ...args, file: what.file });
+    const work = await createWorkload(what);
     const [of, name] = [work.of(0), work.nameOf(0)];
-    const finding = await findingOf(asked, { of, twice: true });
-    const code = codeOf(finding);
-    say(describeTrouble(name, finding, { ...asked, what: work.argumentsOf(0) }));
-    if (code === null) for (const line of finding.idle) say(`had no effect: ${line}`);
+    const report = await runTask(args, { of, twice: true });
+    const code = failureCodeOf(report);
+    printLine(describeRunFailure(name, report, { ...args, what: work.argumentsOf(0) }));
+    if (code === null) for (const line of report.idle) printLine(`had no effect: ${line}`);
     const [, expected] = /^\/\/ fails: (\w+)/m.exec("script" in of ? of.script : "") ?? [];
     if (expected !== undefined) {
-      const now = code === expected ? "still does" : `now ${code === null ? "passes" : `fails with ${code}`}`;
-      say(`this script failed with ${expected} when it was saved, and ${now}`);
+      const outcome =
+        code === expected ? "still does" : `now ${code === null ? "passes" : `fails with ${code}`}`;
+      printLine(`this script failed with ${expected} when it was saved, and ${outcome}`);
     }
-    say(`digest ${finding.digest}`);
-    await showViews(asked, of, name);
-    return exitOf(finding);
+    printLine(`digest ${report.digest}`);
+    await showViews(args, of, name);
+    return exitStatusOfRun(report);
   },
 });
 
-export const shrink = command({
+export const shrink = defineCommand({
   summary: "Reduce a failure to a minimal script",
   examples: ["--seed 1 --mutant reported_early"],
   about: `Reduces a failing seed or script until every remaining line is needed to violate the same invariant.
 Prints the reduced script to standard output.`,
-  words: FILE,
-  options: { ...ONE_RUN, ...MACHINES, ...HTML },
-  derive: (values) => ({ what: whatOf(values) }),
-  async run(asked) {
-    const work = await workOf(asked.what);
-    const finding = await findingOf(asked, { of: work.of(0), shrinkRunsMax: SHRINK_RUNS_MAX });
-    if (finding.trouble === null) say("the run passed, so there is nothing to shrink");
+  words: FILE_ARGUMENT,
+  options: { ...SINGLE_RUN_OPTIONS, ...PROTOCOL_OPTIONS, ...HTML_OPTION },
+  derive: (values) => ({ what: parseRunTarget(values) }),
+  async run(args) {
+    const work = await createWorkload(args.what);
+    const report = await runTask(args, { of: work.of(0), shrinkRunsMax: SHRINK_RUNS_MAX });
+    if (report.trouble === null) printLine("the run passed, so there is nothing to shrink");
     else {
-      const script = smallestIn(finding);
-      const cast = asked.cast === null ? "" : `// cast: ${shellWord(asked.cast)}\n`;
-      process.stdout.write(`// fails: ${codeOf(finding)}\n${cast}${script}`);
-      await showViews(asked, { script }, `${work.nameOf(0)}, shrunk`);
+      const script = smallestScriptOf(report);
+      const cast = args.cast === null ? "" : `// cast: ${quoteShellArgument(args.cast)}\n`;
+      process.stdout.write(`// fails: ${failureCodeOf(report)}\n${cast}${script}`);
+      await showViews(args, { script }, `${work.nameOf(0)}, shrunk`);
     }
-    return exitOf(finding);
+    return exitStatusOfRun(report);
   },
 });
 
-export const why = command({
+export const why = defineCommand({
   summary: "Explain the events that led to a failure",
   examples: ["--seed 1 --mutant reported_early"],
   about: `Explains a failure by listing the events that led to it. The last line is the violated invariant.
 Lines with * come from the script, and lines with ! are messages that a fault affected.`,
-  words: FILE,
-  options: { ...ONE_RUN, ...MACHINES, ...HTML },
-  derive: (values) => ({ what: whatOf(values) }),
-  async run(asked) {
-    const work = await workOf(asked.what);
-    const finding = await findingOf(asked, { of: work.of(0), story: true });
-    if (finding.trouble === null) say(`${work.nameOf(0)}: passed, so there is nothing to explain`);
+  words: FILE_ARGUMENT,
+  options: { ...SINGLE_RUN_OPTIONS, ...PROTOCOL_OPTIONS, ...HTML_OPTION },
+  derive: (values) => ({ what: parseRunTarget(values) }),
+  async run(args) {
+    const work = await createWorkload(args.what);
+    const report = await runTask(args, { of: work.of(0), story: true });
+    if (report.trouble === null) printLine(`${work.nameOf(0)}: passed, so there is nothing to explain`);
     else {
-      say((finding.story ?? []).join("\n"));
-      await showViews(asked, work.of(0), work.nameOf(0));
+      printLine((report.story ?? []).join("\n"));
+      await showViews(args, work.of(0), work.nameOf(0));
     }
-    return exitOf(finding);
+    return exitStatusOfRun(report);
   },
 });
 
-const asName: Read<string> = (option, text) =>
-  /^[a-z0-9]+(-[a-z0-9]+)*$/.test(text) ? text : refuse(option, text, "not a name like late-join");
+const asName: OptionParser<string> = (option, text) =>
+  /^[a-z0-9]+(-[a-z0-9]+)*$/.test(text) ? text : rejectOption(option, text, "not a name like late-join");
 
-export const keep = command({
+export const keep = defineCommand({
   summary: "Save a failure as a regression test",
   examples: ["found.sim --name late-join"],
   about: `Reduces a failure and saves it as test/sim/scripts/WORDS.sim, which \`npm test\` then runs. If FILE is a recording
 of a real server that crashed, it is saved as test/recording/kept/WORDS.recording.`,
-  words: FILE,
+  words: FILE_ARGUMENT,
   options: {
-    ...ONE_RUN,
-    "--name": needed("WORDS", asName, "the name of the test, such as late-join"),
-    ...MUTANT,
+    ...SINGLE_RUN_OPTIONS,
+    "--name": requiredOption("WORDS", asName, "the name of the test, such as late-join"),
+    ...MUTANT_OPTION,
   },
-  derive: (values) => ({ what: whatOf(values) }),
+  derive: (values) => ({ what: parseRunTarget(values) }),
   async run({ what, name, mutant, seed }) {
     const recording = what.kind === "script" && isRecording(what.file) ? what.file : null;
     const file = fileURLToPath(
-      recording === null ? new URL(`${name}.sim`, KEPT) : new URL(`${name}.recording`, RECORDINGS),
+      recording === null
+        ? new URL(`${name}.sim`, REGRESSION_SCRIPTS_DIR)
+        : new URL(`${name}.recording`, REGRESSION_RECORDINGS_DIR),
     );
-    if (recording !== null && seed !== null) throw new Usage(`${recording} is a recording, and has no seed`);
-    if (existsSync(file)) throw new Usage(`${file} already exists`);
+    if (recording !== null && seed !== null)
+      throw new SimUsageError(`${recording} is a recording, and has no seed`);
+    if (existsSync(file)) throw new SimUsageError(`${file} already exists`);
     if (recording !== null) {
-      const now = (await keepRecorded(recording, file, mutant)) ? "still fails" : "does not fail";
-      say(`saved as ${file}, which npm test now replays; the current code ${now} on it`);
+      const outcome = (await saveRegressionRecording(recording, file, mutant))
+        ? "still fails"
+        : "does not fail";
+      printLine(`saved as ${file}, which npm test now replays; the current code ${outcome} on it`);
       return EXIT.ok;
     }
-    const work = await workOf(what);
-    const finding = await findingOf({ mutant }, { of: work.of(0), shrinkRunsMax: SHRINK_RUNS_MAX });
-    if (finding.trouble?.kind !== "violation")
-      throw new Usage(`${work.nameOf(0)} does not fail, so there is nothing to keep`);
-    const { detail, code } = finding.trouble.failure;
+    const work = await createWorkload(what);
+    const report = await runTask({ mutant }, { of: work.of(0), shrinkRunsMax: SHRINK_RUNS_MAX });
+    if (report.trouble?.kind !== "violation")
+      throw new SimUsageError(`${work.nameOf(0)} does not fail, so there is nothing to keep`);
+    const { detail, code } = report.trouble.failure;
     const found = `${work.nameOf(0)}${mutant === null ? "" : ` with ${mutant} planted`}`;
     await writeFile(
       file,
-      `// Found by ${found}: ${detail.split("\n")[0]}\n// fails: ${code}\n${smallestIn(finding)}`,
+      `// Found by ${found}: ${detail.split("\n")[0]}\n// fails: ${code}\n${smallestScriptOf(report)}`,
     );
-    say(`saved as ${file}, which npm test now runs`);
+    printLine(`saved as ${file}, which npm test now runs`);
     return EXIT.ok;
   },
 });

@@ -1,40 +1,40 @@
 /** The `fork` command: replays a run up to a given time, then continues it with different faults. */
-import type { Finding } from "../check/check.ts";
-import { plannedFuture, withFuture } from "../plan/future.ts";
+import type { RunReport } from "../check/check.ts";
+import { withGeneratedContinuation, withContinuation } from "../plan/future.ts";
 import { parseScript } from "../script/parse.ts";
-import { planScript } from "../plan/plan.ts";
+import { generateScript } from "../plan/plan.ts";
 import { printTime } from "../script/print-time.ts";
 import { printScript, type Script } from "../script/script.ts";
-import { codeOf } from "./code.ts";
-import { command, EXIT, needed, optional, say, Usage } from "./command.ts";
-import { findingsOf } from "./findings.ts";
+import { failureCodeOf } from "./code.ts";
+import { defineCommand, EXIT, requiredOption, optional, printLine, SimUsageError } from "./command.ts";
+import { runTasks } from "./findings.ts";
 import {
   asSeeds,
   asText,
   asTime,
-  FILE,
-  JOBS,
-  MUTANT,
-  ONE_RUN,
-  type Seeds,
-  type What,
-  whatOf,
+  FILE_ARGUMENT,
+  JOBS_OPTION,
+  MUTANT_OPTION,
+  SINGLE_RUN_OPTIONS,
+  type SeedRange,
+  type RunTarget,
+  parseRunTarget,
 } from "./options.ts";
 import { readScript } from "./work.ts";
 
-const FUTURES: Seeds = { kind: "seeds", from: 1, to: 32 };
+const DEFAULT_CONTINUATION_SEEDS: SeedRange = { kind: "seeds", from: 1, to: 32 };
 
-type Future = { readonly name: string; readonly script: Script };
+type Continuation = { readonly name: string; readonly script: Script };
 
-export const fork = command({
+export const fork = defineCommand({
   summary: "Continue a run from a given time with different faults",
   examples: ["--seed 7 --at 2s --lines 'crash n1 disk=weak; at 4s start n1'"],
   about: `Replays a run up to a given time, then continues it with different faults. Prints the digest of the shared
 prefix, the number of continuations that fail, and one script for each kind of failure.`,
-  words: FILE,
+  words: FILE_ARGUMENT,
   options: {
-    ...ONE_RUN,
-    "--at": needed("TIME", asTime, "the time of the fork, such as 2s or 1500ms"),
+    ...SINGLE_RUN_OPTIONS,
+    "--at": requiredOption("TIME", asTime, "the time of the fork, such as 2s or 1500ms"),
     "--lines": optional(
       "'LINE; LINE'",
       asText,
@@ -45,67 +45,77 @@ prefix, the number of continuations that fail, and one script for each kind of f
       asSeeds,
       "continue with the faults of these seeds and the original uploads (default: 1..32)",
     ),
-    ...MUTANT,
-    ...JOBS,
+    ...MUTANT_OPTION,
+    ...JOBS_OPTION,
   },
   derive(values) {
     if (values.lines !== null && values.futures !== null)
-      throw new Usage("give either --lines or --futures, not both");
-    return { what: whatOf(values) };
+      throw new SimUsageError("give either --lines or --futures, not both");
+    return { what: parseRunTarget(values) };
   },
-  async run({ what, at, lines, futures: seeds, ...hunters }) {
-    const script = await scriptOf(what);
-    const futures = lines === null ? plannedOf(script, at, seeds ?? FUTURES) : [givenOf(script, at, lines)];
+  async run({ what, at, lines, futures: seeds, ...workerOptions }) {
+    const script = await loadScript(what);
+    const futures =
+      lines === null
+        ? generateContinuations(script, at, seeds ?? DEFAULT_CONTINUATION_SEEDS)
+        : [parseContinuation(script, at, lines)];
     const tasks = futures.map((future) => ({ of: { script: printScript(future.script) }, past: at }));
-    const findings = await findingsOf(hunters, tasks, { count: tasks.length, all: true });
-    say(describeFork(futures, findings, at));
-    return findings.every(({ trouble }) => trouble === null) ? EXIT.ok : EXIT.violation;
+    const reports = await runTasks(workerOptions, tasks, { count: tasks.length, all: true });
+    printLine(describeFork(futures, reports, at));
+    return reports.every(({ trouble }) => trouble === null) ? EXIT.ok : EXIT.violation;
   },
 });
 
-async function scriptOf(what: What): Promise<Script> {
-  if (what.kind === "seeds") return planScript(what.from);
-  const parsed = parseScript(await readScript(what));
-  if (!parsed.ok) throw new Usage(`${what.file}:${parsed.line}: ${parsed.what}`);
-  return what.seeds === undefined ? parsed.script : { ...parsed.script, seed: what.seeds.from };
+async function loadScript(target: RunTarget): Promise<Script> {
+  if (target.kind === "seeds") return generateScript(target.from);
+  const parsed = parseScript(await readScript(target));
+  if (!parsed.ok) throw new SimUsageError(`${target.file}:${parsed.line}: ${parsed.what}`);
+  return target.seeds === undefined ? parsed.script : { ...parsed.script, seed: target.seeds.from };
 }
 
-function plannedOf(script: Script, at: number, { from, to }: Seeds): readonly Future[] {
+function generateContinuations(script: Script, at: number, { from, to }: SeedRange): readonly Continuation[] {
   return Array.from({ length: to - from + 1 }, (_, nth) => ({
     name: `future ${from + nth}`,
-    script: plannedFuture(script, at, from + nth),
+    script: withGeneratedContinuation(script, at, from + nth),
   }));
 }
 
-function givenOf(script: Script, at: number, lines: string): Future {
+function parseContinuation(script: Script, at: number, lines: string): Continuation {
   const text = lines
     .split(";")
     .map((line) => line.trim())
     .map((line) => (line === "" || line.startsWith("at ") ? line : `at ${printTime(at)} ${line}`));
   const parsed = parseScript(text.join("\n"));
-  if (!parsed.ok) throw new Usage(`--lines: line ${parsed.line}: ${parsed.what}`);
+  if (!parsed.ok) throw new SimUsageError(`--lines: line ${parsed.line}: ${parsed.what}`);
   const early = parsed.script.lines.find((line) => line.at < at);
-  if (early !== undefined) throw new Usage(`--lines: ${printTime(early.at)} is before ${printTime(at)}`);
-  return { name: "the other future", script: withFuture(script, at, parsed.script.lines) };
+  if (early !== undefined)
+    throw new SimUsageError(`--lines: ${printTime(early.at)} is before ${printTime(at)}`);
+  return { name: "the other future", script: withContinuation(script, at, parsed.script.lines) };
 }
 
-export function describeFork(futures: readonly Future[], findings: readonly Finding[], at: number): string {
-  const pasts = new Set(findings.map(({ past }) => past ?? "of a run that failed already"));
-  const failing = findings.filter(({ trouble }) => trouble !== null).length;
-  const kinds = [...new Set(findings.map((finding) => codeOf(finding) ?? ""))].filter((code) => code !== "");
-  const told = kinds.flatMap((code) => {
-    const places = findings.flatMap((finding, nth) => (codeOf(finding) === code ? [nth] : []));
-    const [first = 0] = places;
-    const [finding, future] = [findings[first], futures[first]];
-    if (finding === undefined || future === undefined) return [];
-    const names = places.map((nth) => futures[nth]?.name ?? "").join(", ");
-    const { trouble } = finding;
+export function describeFork(
+  futures: readonly Continuation[],
+  reports: readonly RunReport[],
+  at: number,
+): string {
+  const prefixDigests = new Set(reports.map(({ past }) => past ?? "of a run that failed already"));
+  const failing = reports.filter(({ trouble }) => trouble !== null).length;
+  const kinds = [...new Set(reports.map((report) => failureCodeOf(report) ?? ""))].filter(
+    (code) => code !== "",
+  );
+  const failureSections = kinds.flatMap((code) => {
+    const indices = reports.flatMap((report, nth) => (failureCodeOf(report) === code ? [nth] : []));
+    const [first = 0] = indices;
+    const [report, future] = [reports[first], futures[first]];
+    if (report === undefined || future === undefined) return [];
+    const names = indices.map((nth) => futures[nth]?.name ?? "").join(", ");
+    const { trouble } = report;
     const detail = trouble?.kind === "violation" ? trouble.failure.detail : code;
-    return [`\n${code}: ${places.length}: ${names}`, `${future.name}: ${detail}`, finding.script.trimEnd()];
+    return [`\n${code}: ${indices.length}: ${names}`, `${future.name}: ${detail}`, report.script.trimEnd()];
   });
   return [
-    `${findings.length} futures from ${printTime(at)}; the shared prefix has the digest ${[...pasts].join(" and ")}`,
-    `${findings.length - failing} passed, ${failing} failed`,
-    ...told,
+    `${reports.length} futures from ${printTime(at)}; the shared prefix has the digest ${[...prefixDigests].join(" and ")}`,
+    `${reports.length - failing} passed, ${failing} failed`,
+    ...failureSections,
   ].join("\n");
 }

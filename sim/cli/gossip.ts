@@ -3,60 +3,68 @@
  * it.
  */
 import { createCrypto } from "../digest/crypto.ts";
-import { type Histogram, histogramOf } from "../measure/histogram.ts";
-import { runSpread } from "../measure/spread.ts";
+import { type Histogram, createHistogram } from "../measure/histogram.ts";
+import { measurePropagation } from "../measure/spread.ts";
 import { kernelCast } from "../run/cast.ts";
 import { SECOND } from "../world/timeline.ts";
-import { command, EXIT, usually } from "./command.ts";
+import { defineCommand, EXIT, withDefault } from "./command.ts";
 import { createFastCrypto } from "./fast-crypto.ts";
-import { asList, asSeed, asWhole, SERVERS_MAX } from "./options.ts";
-import { type Column, startTable } from "./table.ts";
+import { asList, asSeed, asInteger, SERVERS_MAX } from "./options.ts";
+import { type TableColumn, startTable } from "./table.ts";
 
 const IMAGES_MAX = 1_000;
-const BOUNDS = [0.05, 0.1, 0.2, 0.5, 1, 2, 3, 5, 8];
-const UNTIL = {
+const BUCKET_BOUNDS = [0.05, 0.1, 0.2, 0.5, 1, 2, 3, 5, 8];
+const MILESTONES = {
   "one knows": "knows",
   "all know": "allKnow",
   "one has it": "has",
   "all have it": "allHave",
 } as const;
 
-type Row = {
+type GossipRow = {
   readonly servers: number;
   readonly loss: number;
   readonly until: string;
   readonly rounds: Histogram;
 };
 
-const COLUMNS: readonly Column<Row>[] = [
+const COLUMNS: readonly TableColumn<GossipRow>[] = [
   ["servers", 7, ({ servers }) => servers],
   ["loss %", 6, ({ loss }) => loss],
   ["values", 6, ({ rounds }) => rounds.count],
   ["rounds until", 13, ({ until }) => until],
   ...[50, 90, 99].map(
-    (at): Column<Row> => [`p${at}`, 6, ({ rounds }) => rounds.quantile(at / 100)?.toFixed(2) ?? "-"],
+    (at): TableColumn<GossipRow> => [
+      `p${at}`,
+      6,
+      ({ rounds }) => rounds.quantile(at / 100)?.toFixed(2) ?? "-",
+    ],
   ),
   ["max", 6, ({ rounds }) => rounds.max?.toFixed(2) ?? "-"],
-  ...[...BOUNDS.map((bound) => `<=${bound}`), `>${BOUNDS.at(-1)}`].map(
-    (title, at): Column<Row> => [title, 6, ({ rounds }) => rounds.between(BOUNDS)[at] ?? 0],
+  ...[...BUCKET_BOUNDS.map((bound) => `<=${bound}`), `>${BUCKET_BOUNDS.at(-1)}`].map(
+    (title, at): TableColumn<GossipRow> => [title, 6, ({ rounds }) => rounds.between(BUCKET_BOUNDS)[at] ?? 0],
   ),
 ];
 
-export const gossip = command({
+export const gossip = defineCommand({
   summary: "Measure how fast a small image spreads",
   examples: ["--nodes 3,10,30 --loss 0,5"],
   about: `Measures how many one-second gossip rounds pass between the first server accepting a small image and the other
 servers learning of it and storing it. Prints quantiles per server, and per image for the last server.`,
   options: {
-    "--nodes": usually("3,10,30,100,300,1000", asList(asWhole(2, SERVERS_MAX)), "cluster sizes"),
-    "--loss": usually(
+    "--nodes": withDefault("3,10,30,100,300,1000", asList(asInteger(2, SERVERS_MAX)), "cluster sizes"),
+    "--loss": withDefault(
       "0,1,5,20",
-      asList(asWhole(0, 99)),
+      asList(asInteger(0, 99)),
       "percentage of datagrams lost; connections retransmit instead",
     ),
-    "--images": usually("10", asWhole(1, IMAGES_MAX), "images uploaded to each cluster, one after another"),
-    "--seeds": usually("3", asWhole(1, IMAGES_MAX), "clusters for each size and loss rate"),
-    "--seed": usually("1", asSeed, "seed of the first cluster"),
+    "--images": withDefault(
+      "10",
+      asInteger(1, IMAGES_MAX),
+      "images uploaded to each cluster, one after another",
+    ),
+    "--seeds": withDefault("3", asInteger(1, IMAGES_MAX), "clusters for each size and loss rate"),
+    "--seed": withDefault("1", asSeed, "seed of the first cluster"),
   },
   async run({ nodes, loss: losses, images, seeds, seed }) {
     const crypto = createCrypto(await createFastCrypto());
@@ -66,11 +74,11 @@ servers learning of it and storing it. Prints quantiles per server, and per imag
       for (const loss of losses) {
         const before = process.cpuUsage();
         const spreads = Array.from({ length: seeds }, (_, nth) =>
-          runSpread({ seed: seed + nth, servers, lossPercent: loss, images }, kernelCast, crypto),
+          measurePropagation({ seed: seed + nth, servers, lossPercent: loss, images }, kernelCast, crypto),
         );
         const { user } = process.cpuUsage(before);
-        for (const [until, name] of Object.entries(UNTIL))
-          print({ servers, loss, until, rounds: histogramOf(spreads.flatMap((spread) => spread[name])) });
+        for (const [until, name] of Object.entries(MILESTONES))
+          print({ servers, loss, until, rounds: createHistogram(spreads.flatMap((spread) => spread[name])) });
         const missing = spreads.reduce((sum, each) => sum + each.missing, 0);
         complete &&= missing === 0;
         const note = missing === 0 ? "" : `; ${missing} servers did not get the image within two minutes`;

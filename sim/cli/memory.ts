@@ -3,34 +3,34 @@
  * cluster, and on a shared machine it varies from hour to hour. Simulator speeds are therefore comparable only together
  * with this figure.
  */
-import { below, keyed } from "../../kernel/prng.ts";
+import { randomBelow, keyedPrng } from "../../kernel/prng.ts";
 
-const LINE_WORDS = 16; // one 64-byte cache line
+const CACHE_LINE_WORDS = 16; // one 64-byte cache line
 const LOADS = 2_000_000;
 
 /** Returns the mean nanoseconds per load for a chain of dependent loads spread over `bytes` of memory. */
-export function loadNanos(bytes: number): number {
-  const lines = Math.floor(bytes / 4 / LINE_WORDS);
-  const next = new Int32Array(lines * LINE_WORDS);
+export function measureMemoryLatencyNs(bytes: number): number {
+  const lines = Math.floor(bytes / 4 / CACHE_LINE_WORDS);
+  const next = new Int32Array(lines * CACHE_LINE_WORDS);
   // Link all cache lines into one random cycle (Sattolo's algorithm), so that the CPU cannot prefetch them.
   const order = Int32Array.from({ length: lines }, (_, at) => at);
-  const stream = keyed("memory");
+  const stream = keyedPrng("memory");
   for (let at = lines - 1; at > 0; at--) {
-    const other = below(stream, at);
+    const other = randomBelow(stream, at);
     const moved = order[at] ?? 0;
     order[at] = order[other] ?? 0;
     order[other] = moved;
   }
-  for (let at = 0; at < lines; at++) next[at * LINE_WORDS] = (order[at] ?? 0) * LINE_WORDS;
-  let place = chase(next, 0, LOADS / 10);
-  const began = performance.now();
-  place = chase(next, place, LOADS);
-  const nanos = ((performance.now() - began) * 1e6) / LOADS;
-  return place < 0 ? 0 : nanos; // Use the final position, so that the compiler cannot optimise the loads away.
+  for (let at = 0; at < lines; at++) next[at * CACHE_LINE_WORDS] = (order[at] ?? 0) * CACHE_LINE_WORDS;
+  let position = chasePointers(next, 0, LOADS / 10);
+  const startedAt = performance.now();
+  position = chasePointers(next, position, LOADS);
+  const nanos = ((performance.now() - startedAt) * 1e6) / LOADS;
+  return position < 0 ? 0 : nanos; // Use the final position, so that the compiler cannot optimise the loads away.
 }
 
-function chase(next: Int32Array, from: number, loads: number): number {
-  let place = from;
-  for (let left = loads; left > 0; left--) place = next[place] ?? 0;
-  return place;
+function chasePointers(next: Int32Array, from: number, loads: number): number {
+  let position = from;
+  for (let left = loads; left > 0; left--) position = next[position] ?? 0;
+  return position;
 }

@@ -5,9 +5,9 @@
  * for it. `docs/dev/simulator.md` describes the file format.
  */
 import { readdirSync, readFileSync } from "node:fs";
-import { Usage } from "./command.ts";
+import { SimUsageError } from "./command.ts";
 
-export type Change = { readonly file: string; readonly before: string; readonly after: string };
+export type SourceChange = { readonly file: string; readonly before: string; readonly after: string };
 
 /**
  * How a mutant was chosen:
@@ -18,16 +18,16 @@ export type Change = { readonly file: string; readonly before: string; readonly 
  * - `fix`: reverts a real bug fix.
  * - `0.6.12`: reproduces a known bug of ciruela 0.6.12.
  */
-export const ORIGINS = ["simulator", "planted", "unseen", "fix", "0.6.12"] as const;
-export type Origin = (typeof ORIGINS)[number];
+export const MUTANT_ORIGINS = ["simulator", "planted", "unseen", "fix", "0.6.12"] as const;
+export type MutantOrigin = (typeof MUTANT_ORIGINS)[number];
 
 /** Identifies a test by its file and its title as written in the source, including placeholders. */
 export type NamedTest = { readonly file: string; readonly title: string };
 
-export type Mutant = Change & {
+export type Mutant = SourceChange & {
   readonly name: string;
   readonly why: string;
-  readonly origin: Origin;
+  readonly origin: MutantOrigin;
   /** A pattern that a script must match to reach the mutated code, or null if any script may reach it. */
   readonly needs: RegExp | null;
   /** Scripts that pass without the mutant, and fail with one of the listed oracle codes when it is applied. */
@@ -36,75 +36,84 @@ export type Mutant = Change & {
   readonly test: NamedTest | null;
 };
 
-export const MUTANTS = new URL("../../test/mutants/", import.meta.url);
+export const MUTANTS_DIR = new URL("../../test/mutants/", import.meta.url);
 const SUFFIX = ".mutant";
-const LINE = /^(?:(?:\/\/|origin|needs|file|-|\+|script|>|test) |$)/;
+const VALID_LINE_PATTERN = /^(?:(?:\/\/|origin|needs|file|-|\+|script|>|test) |$)/;
 
 /** Returns the names of all mutants, sorted. */
 export function mutantNames(): readonly string[] {
-  const names = readdirSync(MUTANTS).filter((name) => name.endsWith(SUFFIX));
+  const names = readdirSync(MUTANTS_DIR).filter((name) => name.endsWith(SUFFIX));
   return names.map((name) => name.slice(0, -SUFFIX.length)).toSorted((a, b) => (a < b ? -1 : 1));
 }
 
 export function allMutants(): readonly Mutant[] {
-  return mutantNames().map(fileOf);
+  return mutantNames().map(readMutantFile);
 }
 
-/** Reads a mutant by name. Throws `Usage` if it does not exist or no longer applies to the source. */
+/** Reads a mutant by name. Throws `SimUsageError` if it does not exist or no longer applies to the source. */
 export function readMutant(name: string): Mutant {
   const names = mutantNames();
-  if (!names.includes(name)) throw new Usage(`unknown mutant ${name}; the mutants are ${names.join(", ")}`);
-  return fitting(fileOf(name));
+  if (!names.includes(name))
+    throw new SimUsageError(`unknown mutant ${name}; the mutants are ${names.join(", ")}`);
+  return requireApplicable(readMutantFile(name));
 }
 
 /**
- * Throws `Usage` if the mutant no longer matches the source. It would otherwise change nothing, and its runs would
+ * Throws `SimUsageError` if the mutant no longer matches the source. It would otherwise change nothing, and its runs would
  * pass.
  */
-export function fitting(mutant: Mutant): Mutant {
+export function requireApplicable(mutant: Mutant): Mutant {
   try {
-    mutate(sourceOf(mutant.file), mutant);
+    mutate(readProjectSource(mutant.file), mutant);
     return mutant;
   } catch (error) {
-    throw new Usage(`test/mutants/${mutant.name}${SUFFIX} does not apply: ${(error as Error).message}`);
+    throw new SimUsageError(
+      `test/mutants/${mutant.name}${SUFFIX} does not apply: ${(error as Error).message}`,
+    );
   }
 }
 
-function fileOf(name: string): Mutant {
-  return parseMutant(name, readFileSync(new URL(`${name}${SUFFIX}`, MUTANTS), "utf8"));
+function readMutantFile(name: string): Mutant {
+  return parseMutant(name, readFileSync(new URL(`${name}${SUFFIX}`, MUTANTS_DIR), "utf8"));
 }
 
-/** Parses the text of a `.mutant` file. Throws `Usage` if it is malformed. */
-export function parseMutant(name: string, saved: string): Mutant {
-  const text = saved.replaceAll("\r\n", "\n");
-  const wrong = (what: string): Usage => new Usage(`test/mutants/${name}${SUFFIX} ${what}`);
-  const strange = text.split("\n").find((line) => !LINE.test(line));
-  if (strange !== undefined) throw wrong(`has an unrecognised line: ${strange}`);
-  const one = (mark: string): string | null => {
-    const [first = null, more] = linesOf(text, mark);
-    if (more !== undefined) throw wrong(`has two \`${mark}\` lines`);
+/** Parses the text of a `.mutant` file. Throws `SimUsageError` if it is malformed. */
+export function parseMutant(name: string, fileText: string): Mutant {
+  const text = fileText.replaceAll("\r\n", "\n");
+  const formatError = (problem: string): SimUsageError =>
+    new SimUsageError(`test/mutants/${name}${SUFFIX} ${problem}`);
+  const invalidLine = text.split("\n").find((line) => !VALID_LINE_PATTERN.test(line));
+  if (invalidLine !== undefined) throw formatError(`has an unrecognised line: ${invalidLine}`);
+  const singleValue = (prefix: string): string | null => {
+    const [first = null, more] = linesWithPrefix(text, prefix);
+    if (more !== undefined) throw formatError(`has two \`${prefix}\` lines`);
     return first;
   };
-  const [why, before, file] = [linesOf(text, "//").join(" "), linesOf(text, "-").join("\n"), one("file")];
-  if (why === "") throw wrong("needs a `//` line that says what goes wrong");
-  if (file === null || before === "") throw wrong("needs a `file` line, and `-` lines that it changes");
-  const [from] = (one("origin") ?? "simulator").split(": ");
-  const origin = ORIGINS.find((each) => each === from);
-  if (origin === undefined) throw wrong(`has an origin that is not one of ${ORIGINS.join(", ")}`);
-  const [needs, named] = [one("needs"), one("test")];
-  const test = named === null ? null : parseNamedTest(named);
-  if (test === null && (named !== null || origin === "0.6.12"))
-    throw wrong("needs a line `test FILE > title`");
+  const [why, before, file] = [
+    linesWithPrefix(text, "//").join(" "),
+    linesWithPrefix(text, "-").join("\n"),
+    singleValue("file"),
+  ];
+  if (why === "") throw formatError("needs a `//` line that says what goes wrong");
+  if (file === null || before === "") throw formatError("needs a `file` line, and `-` lines that it changes");
+  const [from] = (singleValue("origin") ?? "simulator").split(": ");
+  const origin = MUTANT_ORIGINS.find((each) => each === from);
+  if (origin === undefined)
+    throw formatError(`has an origin that is not one of ${MUTANT_ORIGINS.join(", ")}`);
+  const [needs, testReference] = [singleValue("needs"), singleValue("test")];
+  const test = testReference === null ? null : parseNamedTest(testReference);
+  if (test === null && (testReference !== null || origin === "0.6.12"))
+    throw formatError("needs a line `test FILE > title`");
   const scripts = Array.from(
     text.matchAll(/^script (.+)\n((?:> .*\n)+)/gm),
     ([, oracles = "", lines = ""]) => ({
       oracles: oracles.split(" "),
-      text: `${linesOf(lines, ">").join("\n")}\n`,
+      text: `${linesWithPrefix(lines, ">").join("\n")}\n`,
     }),
   );
-  if (scripts.length !== linesOf(text, "script").length)
-    throw wrong("needs `>` lines after each `script` line");
-  const after = linesOf(text, "+").join("\n");
+  if (scripts.length !== linesWithPrefix(text, "script").length)
+    throw formatError("needs `>` lines after each `script` line");
+  const after = linesWithPrefix(text, "+").join("\n");
   return {
     name,
     why,
@@ -119,10 +128,10 @@ export function parseMutant(name: string, saved: string): Mutant {
 }
 
 /** Returns the remainder of each line that starts with the given prefix and a space. */
-export function linesOf(text: string, mark: string): readonly string[] {
+export function linesWithPrefix(text: string, prefix: string): readonly string[] {
   return text
     .split("\n")
-    .flatMap((line) => (line.startsWith(`${mark} `) ? [line.slice(mark.length + 1)] : []));
+    .flatMap((line) => (line.startsWith(`${prefix} `) ? [line.slice(prefix.length + 1)] : []));
 }
 
 /** Parses a test reference of the form `FILE > title`. Returns null if it is malformed. */
@@ -131,12 +140,12 @@ export function parseNamedTest(text: string): NamedTest | null {
   return file === undefined || title === undefined ? null : { file, title };
 }
 
-export function sourceOf(file: string): string {
-  return readFileSync(new URL(`../../${file}`, MUTANTS), "utf8");
+export function readProjectSource(file: string): string {
+  return readFileSync(new URL(`../../${file}`, MUTANTS_DIR), "utf8");
 }
 
 /** Returns `text` with the change applied. Throws unless the text to replace occurs exactly once. */
-export function mutate(text: string, { file, before, after }: Change): string {
+export function mutate(text: string, { file, before, after }: SourceChange): string {
   const parts = text.split(before);
   if (parts.length !== 2)
     throw new Error(`${file} contains this text ${parts.length - 1} times instead of once: ${before}`);

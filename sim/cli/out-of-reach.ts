@@ -4,9 +4,9 @@
  */
 import { readFileSync } from "node:fs";
 import { assert } from "../../kernel/assert.ts";
-import type { Place } from "./reach.ts";
+import type { FunctionLocation } from "./reach.ts";
 
-export type OutOfReach = {
+export type CoverageExclusion = {
   readonly file: string;
   /** The excluded functions, or null if the whole file is excluded. */
   readonly names: readonly string[] | null;
@@ -14,33 +14,37 @@ export type OutOfReach = {
   readonly test: string | null;
 };
 
-const TEXT = readFileSync(new URL("./out-of-reach.txt", import.meta.url), "utf8");
+const EXCLUSIONS_TEXT = readFileSync(new URL("./out-of-reach.txt", import.meta.url), "utf8");
 
-export const OUT_OF_REACH: readonly OutOfReach[] = [...TEXT.matchAll(/^(\S.*)\n((?: {2}.+\n)+)/gm)].flatMap(
-  ([, reason = "", places = ""]) =>
-    places
-      .trimEnd()
-      .split("\n")
-      .map((line) => {
-        const [, file, names, test = null] = /^ {2}(\S+)(?: \((.+)\))?(?: by (\S+))?$/.exec(line) ?? [];
-        assert(file !== undefined, `each entry of out-of-reach.txt is well formed: ${line}`);
-        return { file, names: names?.split(", ") ?? null, reason, test };
-      }),
+export const COVERAGE_EXCLUSIONS: readonly CoverageExclusion[] = [
+  ...EXCLUSIONS_TEXT.matchAll(/^(\S.*)\n((?: {2}.+\n)+)/gm),
+].flatMap(([, reason = "", entries = ""]) =>
+  entries
+    .trimEnd()
+    .split("\n")
+    .map((line) => {
+      const [, file, names, test = null] = /^ {2}(\S+)(?: \((.+)\))?(?: by (\S+))?$/.exec(line) ?? [];
+      assert(file !== undefined, `each entry of out-of-reach.txt is well formed: ${line}`);
+      return { file, names: names?.split(", ") ?? null, reason, test };
+    }),
 );
 
-export function isOutOfReach(place: Place): boolean {
-  return OUT_OF_REACH.some((each) => covers(each, place));
+export function isExcludedFromCoverage(location: FunctionLocation): boolean {
+  return COVERAGE_EXCLUSIONS.some((exclusion) => matchesExclusion(exclusion, location));
 }
 
 /**
  * Returns true if the function is listed as unreachable, not merely rare. A run that enters it proves the list wrong.
  */
-export function isImpossible(place: Place): boolean {
-  return OUT_OF_REACH.some((each) => !each.reason.startsWith("seldom: ") && covers(each, place));
+export function isListedAsUnreachable(location: FunctionLocation): boolean {
+  return COVERAGE_EXCLUSIONS.some(
+    (exclusion) => !exclusion.reason.startsWith("seldom: ") && matchesExclusion(exclusion, location),
+  );
 }
 
-function covers({ file, names }: OutOfReach, place: Place): boolean {
+function matchesExclusion({ file, names }: CoverageExclusion, location: FunctionLocation): boolean {
   return (
-    place.file === file && (names === null || names.some((name) => [name, `in ${name}`].includes(place.name)))
+    location.file === file &&
+    (names === null || names.some((name) => [name, `in ${name}`].includes(location.name)))
   );
 }

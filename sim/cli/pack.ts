@@ -8,9 +8,9 @@ import { tmpdir } from "node:os";
 import { join, relative, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { build, type BuildFailure, type BuildOptions, type Plugin } from "esbuild";
-import type { Switches } from "./bugs/switches.ts";
-import { Usage } from "./command.ts";
-import { type Change, mutate } from "./mutant.ts";
+import type { MutantSwitches } from "./bugs/switches.ts";
+import { SimUsageError } from "./command.ts";
+import { type SourceChange, mutate } from "./mutant.ts";
 
 /**
  * V8 flags for running a bundle.
@@ -21,15 +21,15 @@ import { type Change, mutate } from "./mutant.ts";
  * - Node.js 20 optimises too eagerly (see `adapters/engine.ts`). A larger interrupt budget saves a third of the CPU
  *   time.
  */
-export const PACKED_FLAGS: readonly string[] = [
+export const BUNDLE_V8_FLAGS: readonly string[] = [
   "--max-semi-space-size=128",
   "--always-sparkplug",
   ...(process.versions.v8.startsWith("11.") ? ["--interrupt-budget=1000000"] : []),
 ];
 
-const PROJECT = fileURLToPath(new URL("../..", import.meta.url));
-const KERNEL = join(PROJECT, "kernel");
-const PLAYED = join(PROJECT, "sim/run/played.ts");
+const PROJECT_ROOT = fileURLToPath(new URL("../..", import.meta.url));
+const KERNEL_DIR = join(PROJECT_ROOT, "kernel");
+const PROTOCOL_MODULE_PATH = join(PROJECT_ROOT, "sim/run/played.ts");
 
 const runningBuilds = new Set<Promise<unknown>>();
 
@@ -46,71 +46,77 @@ export async function afterBuilds(action: () => void): Promise<void> {
 }
 
 /** The mutants to apply to a bundle: none, one, or several that do not overlap. */
-export type Planted = Change | readonly Change[] | null;
+export type MutantSelection = SourceChange | readonly SourceChange[] | null;
 
 /** A bundle in its own temporary directory, which is deleted by `remove` or when this process exits. */
-export type Packed = { readonly program: URL; readonly remove: () => void };
+export type BundleFile = { readonly program: URL; readonly remove: () => void };
 
-const PROGRAM: BuildOptions = { format: "esm", platform: "node", packages: "external" };
+const NODE_BUILD_OPTIONS: BuildOptions = { format: "esm", platform: "node", packages: "external" };
 
 /** Replacements for parts of this project's sources in a bundle. */
-export type Own = {
+export type SourceOverrides = {
   /** Path of a file that exports `cast`, a custom protocol to run instead of the kernel. */
   readonly cast?: string | null;
   /** Path of another checkout, or of its `kernel/` directory, to use instead of our kernel. */
   readonly kernel?: string | null;
   /** Rewrites functions into several variants, so that mutants can be switched on at run time. */
-  readonly switches?: Switches;
+  readonly switches?: MutantSwitches;
 };
 
-export async function pack(entry: URL, mutant: Planted, own: Own = {}): Promise<Packed> {
-  return unpacked(await bundled(entry, mutant, own.cast == null ? PROGRAM : mapped(), own));
+export async function createBundle(
+  entry: URL,
+  mutant: MutantSelection,
+  own: SourceOverrides = {},
+): Promise<BundleFile> {
+  return writeBundle(
+    await bundleToText(entry, mutant, own.cast == null ? NODE_BUILD_OPTIONS : sourceMapOptions(), own),
+  );
 }
 
 /**
  * Returns build options with a source map for stack traces. Source paths are relative to a sibling of the bundle's
  * directory.
  */
-function mapped(): BuildOptions {
+function sourceMapOptions(): BuildOptions {
   const outfile = join(realpathSync(tmpdir()), "ciruela-sim", "program.mjs");
-  return { ...PROGRAM, sourcemap: "inline", sourcesContent: false, outfile };
+  return { ...NODE_BUILD_OPTIONS, sourcemap: "inline", sourcesContent: false, outfile };
 }
 
 /** Bundles the entire kernel, including unused code, for coverage. Also returns the bundle's text and source map. */
-export async function packWhole(
+export async function createCoverageBundle(
   entry: URL,
-  mutant: Planted,
-): Promise<Packed & { readonly text: string; readonly map: string }> {
-  const files = (await readdir(KERNEL, { recursive: true })).filter((file) => file.endsWith(".ts"));
-  const sorted = files.toSorted((a, b) => (a < b ? -1 : 1)).map((file) => join(KERNEL, file));
+  mutant: MutantSelection,
+): Promise<BundleFile & { readonly text: string; readonly map: string }> {
+  const files = (await readdir(KERNEL_DIR, { recursive: true })).filter((file) => file.endsWith(".ts"));
+  const sorted = files.toSorted((a, b) => (a < b ? -1 : 1)).map((file) => join(KERNEL_DIR, file));
   const contents = [fileURLToPath(entry), ...sorted]
     .map((file) => `import ${JSON.stringify(file)};`)
     .join("\n");
-  const [map = "", text = ""] = await built(
+  const [map = "", text = ""] = await runEsbuild(
     mutant,
     {},
     {
-      ...PROGRAM,
-      stdin: { contents, resolveDir: PROJECT },
+      ...NODE_BUILD_OPTIONS,
+      stdin: { contents, resolveDir: PROJECT_ROOT },
       treeShaking: false,
       sourcemap: "external",
       // Nothing is written to this path. It only makes the source map's paths relative to the project root.
-      outfile: join(PROJECT, "program.mjs"),
+      outfile: join(PROJECT_ROOT, "program.mjs"),
     },
   );
-  return { ...unpacked(text), text, map };
+  return { ...writeBundle(text), text, map };
 }
 
-function unpacked(text: string): Packed {
-  const folder = mkdtempSync(join(tmpdir(), "ciruela-sim-"));
+function writeBundle(text: string): BundleFile {
+  const directory = mkdtempSync(join(tmpdir(), "ciruela-sim-"));
   const remove = (): void => {
     process.off("exit", remove);
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   };
   process.on("exit", remove);
   try {
-    symlinkSync(join(PROJECT, "node_modules"), join(folder, "node_modules"), "dir");
-    const file = join(folder, "program.mjs");
+    symlinkSync(join(PROJECT_ROOT, "node_modules"), join(directory, "node_modules"), "dir");
+    const file = join(directory, "program.mjs");
     writeFileSync(file, text);
     return { program: pathToFileURL(file), remove };
   } catch (error) {
@@ -120,80 +126,95 @@ function unpacked(text: string): Packed {
 }
 
 /** Returns the bundled text of an entry point and all its imports. */
-export async function bundled(
+export async function bundleToText(
   entry: URL,
-  mutant: Planted,
+  mutant: MutantSelection,
   options: BuildOptions,
-  own: Own = {},
+  own: SourceOverrides = {},
 ): Promise<string> {
-  const [text = ""] = await built(mutant, own, { ...options, entryPoints: [fileURLToPath(entry)] });
+  const [text = ""] = await runEsbuild(mutant, own, { ...options, entryPoints: [fileURLToPath(entry)] });
   return text;
 }
 
-async function built(mutant: Planted, own: Own, options: BuildOptions): Promise<readonly string[]> {
-  if (own.cast != null && !existsSync(own.cast)) throw new Usage(`${resolve(own.cast)}: no such file`);
+async function runEsbuild(
+  mutant: MutantSelection,
+  own: SourceOverrides,
+  options: BuildOptions,
+): Promise<readonly string[]> {
+  if (own.cast != null && !existsSync(own.cast))
+    throw new SimUsageError(`${resolve(own.cast)}: no such file`);
   const { outputFiles } = await trackedBuild({
     ...options,
-    absWorkingDir: PROJECT,
+    absWorkingDir: PROJECT_ROOT,
     bundle: true,
     write: false,
     target: "es2022",
     legalComments: "none",
     logLevel: "silent",
     tsconfigRaw: "{}", // ignore the per-directory tsconfig files
-    plugins: [sources(mutant, own)],
+    plugins: [createSourcePlugin(mutant, own)],
   }).catch((error: unknown) => {
     // If the user supplied a protocol or a kernel, a build error is in their code, so report it as a usage error.
     if (own.cast == null && own.kernel == null) throw error;
-    throw new Usage(`${own.cast ?? own.kernel} is not compatible with the simulator: ${firstOf(error)}`);
+    throw new SimUsageError(
+      `${own.cast ?? own.kernel} is not compatible with the simulator: ${firstBuildError(error)}`,
+    );
   });
   return outputFiles.map(({ text }) => text);
 }
 
-function firstOf(error: unknown): string {
+function firstBuildError(error: unknown): string {
   const [first] = (error as Partial<BuildFailure>).errors ?? [];
   if (first === undefined) return String(error);
   const { location, text } = first;
-  return location === null ? text : `${resolve(PROJECT, location.file)}:${location.line}: ${text}`;
+  return location === null ? text : `${resolve(PROJECT_ROOT, location.file)}:${location.line}: ${text}`;
 }
 
 /**
  * Returns the esbuild plugin that applies mutants and overrides, and preserves each source file's original
  * `import.meta.url`.
  */
-function sources(mutant: Planted, { cast = null, kernel = null, switches }: Own): Plugin {
-  const other = kernel === null ? null : kernelIn(kernel);
+function createSourcePlugin(
+  mutant: MutantSelection,
+  { cast = null, kernel = null, switches }: SourceOverrides,
+): Plugin {
+  const otherKernel = kernel === null ? null : findKernelDirectory(kernel);
   const bugs = mutant === null ? [] : [mutant].flat();
   // Load only these files through the plugin. esbuild reads the others natively, which is five times faster.
   const changed = [
     "sim/cli/.*",
     "adapters/.*",
-    relative(PROJECT, PLAYED),
+    relative(PROJECT_ROOT, PROTOCOL_MODULE_PATH),
     ...bugs.map(({ file }) => file),
     ...(switches?.files ?? []),
   ];
-  const filter = new RegExp(other === null ? `/(${changed.join("|")})$` : "\\.ts$");
+  const filter = new RegExp(otherKernel === null ? `/(${changed.join("|")})$` : "\\.ts$");
   return {
     name: "sources",
-    setup(plan) {
-      if (other !== null) {
-        plan.onResolve({ filter: /^\.\.?\// }, ({ path, resolveDir }) => {
-          const file = relative(KERNEL, resolve(resolveDir, path));
+    setup(pluginBuild) {
+      if (otherKernel !== null) {
+        pluginBuild.onResolve({ filter: /^\.\.?\// }, ({ path, resolveDir }) => {
+          const file = relative(KERNEL_DIR, resolve(resolveDir, path));
           if (file.startsWith("..")) return null;
-          const isThere = existsSync(join(other, file));
-          return isThere ? { path: join(other, file) } : { errors: [{ text: `it has no kernel/${file}` }] };
+          const exists = existsSync(join(otherKernel, file));
+          return exists
+            ? { path: join(otherKernel, file) }
+            : { errors: [{ text: `it has no kernel/${file}` }] };
         });
       }
-      plan.onLoad({ filter }, async ({ path }) => {
+      pluginBuild.onLoad({ filter }, async ({ path }) => {
         if (path.includes("node_modules") || !path.endsWith(".ts")) return null;
-        if (cast !== null && path === PLAYED) {
-          return { contents: playing(resolve(cast)), loader: "ts", resolveDir: PROJECT };
+        if (cast !== null && path === PROTOCOL_MODULE_PATH) {
+          return { contents: generateProtocolModule(resolve(cast)), loader: "ts", resolveDir: PROJECT_ROOT };
         }
         const text = await readFile(path, "utf8");
-        const place = other === null || !path.startsWith(other) ? path : join(KERNEL, relative(other, path));
-        const file = relative(PROJECT, place);
-        const planted = bugs.filter((bug) => bug.file === file).reduce(mutate, text);
-        const switched = switches?.files.includes(file) === true ? switches.rewrite(file, planted) : planted;
+        const projectPath =
+          otherKernel === null || !path.startsWith(otherKernel)
+            ? path
+            : join(KERNEL_DIR, relative(otherKernel, path));
+        const file = relative(PROJECT_ROOT, projectPath);
+        const mutated = bugs.filter((bug) => bug.file === file).reduce(mutate, text);
+        const switched = switches?.files.includes(file) === true ? switches.rewrite(file, mutated) : mutated;
         const own = JSON.stringify(pathToFileURL(path).href);
         return { contents: switched.replace(/\bimport\.meta\.url\b/g, own), loader: "ts" };
       });
@@ -201,7 +222,7 @@ function sources(mutant: Planted, { cast = null, kernel = null, switches }: Own)
   };
 }
 
-function playing(file: string): string {
+function generateProtocolModule(file: string): string {
   const from = JSON.stringify(file);
   return `import { cast } from ${from};
 import * as own from ${from};
@@ -211,10 +232,10 @@ export const castOf = () => (played ??= playedOf({ ...own, cast })).cast;
 export const suited = (script) => (castOf(), played.suited(script));`;
 }
 
-/** Returns the kernel directory of a checkout. Throws `Usage` if there is none. */
-function kernelIn(folder: string): string {
-  const found = [join(folder, "kernel"), folder].find((each) => existsSync(join(each, "node.ts")));
+/** Returns the kernel directory of a checkout. Throws `SimUsageError` if there is none. */
+function findKernelDirectory(directory: string): string {
+  const found = [join(directory, "kernel"), directory].find((each) => existsSync(join(each, "node.ts")));
   if (found === undefined)
-    throw new Usage(`${folder} has no kernel/node.ts: give the path of a Ciruela checkout`);
+    throw new SimUsageError(`${directory} has no kernel/node.ts: give the path of a Ciruela checkout`);
   return resolve(found);
 }

@@ -3,48 +3,49 @@
  * its code stays compiled.
  */
 import { type ChildProcess, fork } from "node:child_process";
-import { Usage } from "./command.ts";
-import { COVERAGE, type Covered } from "./covered.ts";
-import { type Packed, PACKED_FLAGS } from "./pack.ts";
-import type { Answer, Task } from "./worker.ts";
+import { SimUsageError } from "./command.ts";
+import { COVERAGE_REQUEST, type WorkerCoverage } from "./covered.ts";
+import { type BundleFile, BUNDLE_V8_FLAGS } from "./pack.ts";
+import type { SimTaskResponse, SimTask } from "./worker.ts";
 
-export type Pool = {
+export type SimWorkerPool = {
   /** Runs the task on an idle worker, or starts a new one. Rejects if the worker fails. */
-  run(task: Task): Promise<Extract<Answer, { readonly ok: true }>>;
+  run(task: SimTask): Promise<Extract<SimTaskResponse, { readonly ok: true }>>;
   /** Collects the code coverage of every worker. All workers must be idle. */
-  collectCoverage(): Promise<readonly Covered[]>;
+  collectCoverage(): Promise<readonly WorkerCoverage[]>;
   /** Kills the idle workers. */
   killIdleWorkers(): void;
   /** Kills all workers and deletes the bundle. */
   end(): void;
 };
 
-export class WorkerEnded extends Error {}
+export class WorkerExitedError extends Error {}
 
 /**
- * @param words command-line arguments for each worker
+ * @param args command-line arguments for each worker
  * @param flags additional flags for Node.js itself
  */
-export function createPool(
-  { program, remove }: Packed,
-  words: readonly string[] = [],
+export function createSimWorkerPool(
+  { program, remove }: BundleFile,
+  args: readonly string[] = [],
   flags: readonly string[] = [],
-): Pool {
+): SimWorkerPool {
   const all: ChildProcess[] = [];
-  const free: ChildProcess[] = [];
+  const idle: ChildProcess[] = [];
   return {
     async run(task) {
-      const child = free.pop() ?? fork(program, words, { execArgv: [...PACKED_FLAGS, ...flags] });
+      const child = idle.pop() ?? fork(program, args, { execArgv: [...BUNDLE_V8_FLAGS, ...flags] });
       if (!all.includes(child)) all.push(child);
-      const answer = (await ask(child, task)) as Answer;
-      free.push(child);
-      if (answer.ok) return answer;
-      if (answer.isMistake === true) throw new Usage(`invalid --cast file: ${answer.error}`);
-      throw new Error(`the simulator failed: ${answer.error}`);
+      const response = (await sendRequest(child, task)) as SimTaskResponse;
+      idle.push(child);
+      if (response.ok) return response;
+      if (response.isMistake === true) throw new SimUsageError(`invalid --cast file: ${response.error}`);
+      throw new Error(`the simulator failed: ${response.error}`);
     },
-    collectCoverage: () => Promise.all(free.map(async (child) => (await ask(child, COVERAGE)) as Covered)),
+    collectCoverage: () =>
+      Promise.all(idle.map(async (child) => (await sendRequest(child, COVERAGE_REQUEST)) as WorkerCoverage)),
     killIdleWorkers() {
-      for (const child of free.splice(0)) child.kill();
+      for (const child of idle.splice(0)) child.kill();
     },
     end() {
       for (const child of all) child.kill();
@@ -53,14 +54,14 @@ export function createPool(
   };
 }
 
-function ask(child: ChildProcess, task: Task | typeof COVERAGE): Promise<unknown> {
+function sendRequest(child: ChildProcess, task: SimTask | typeof COVERAGE_REQUEST): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    const gone = (code: number | null): void =>
-      reject(new WorkerEnded(`a worker exited with ${code ?? "a signal"}`));
-    child.once("exit", gone);
-    child.once("message", (answer) => {
-      child.off("exit", gone);
-      resolve(answer);
+    const onExit = (code: number | null): void =>
+      reject(new WorkerExitedError(`a worker exited with ${code ?? "a signal"}`));
+    child.once("exit", onExit);
+    child.once("message", (response) => {
+      child.off("exit", onExit);
+      resolve(response);
     });
     child.send(task, () => {}); // Ignore send errors, because the exit handler reports a dead worker.
   });

@@ -2,49 +2,51 @@
  * Formats the kernel coverage of a hunt as text or JSON: the totals, and the names of the functions that were never
  * entered.
  */
-import { isImpossible, isOutOfReach } from "./out-of-reach.ts";
-import type { Place, Reach } from "./reach.ts";
+import { isListedAsUnreachable, isExcludedFromCoverage } from "./out-of-reach.ts";
+import type { FunctionLocation, KernelCoverage } from "./reach.ts";
 
-export type ReachText = { readonly counts: readonly string[]; readonly lacking: readonly string[] };
+export type CoverageSummary = { readonly counts: readonly string[]; readonly lacking: readonly string[] };
 
-export function describeReach(reach: Reach): ReachText {
-  const { functions, entered, neverEntered } = reach;
-  const lacking = neverEntered.filter((place) => !isOutOfReach(place));
-  const wrong = entered.filter(isImpossible);
+export function describeKernelCoverage(coverage: KernelCoverage): CoverageSummary {
+  const { functions, entered, neverEntered } = coverage;
+  const lacking = neverEntered.filter((location) => !isExcludedFromCoverage(location));
+  const wronglyExcluded = entered.filter(isListedAsUnreachable);
   return {
     counts: [
       `kernel functions entered: ${entered.length} of ${functions}; ${neverEntered.length - lacking.length} of the others are unreachable (see sim/cli/out-of-reach.txt)`,
-      ...(wrong.length === 0
+      ...(wronglyExcluded.length === 0
         ? []
-        : [`entered, although sim/cli/out-of-reach.txt lists them as unreachable: ${printPlaces(wrong)}`]),
+        : [
+            `entered, although sim/cli/out-of-reach.txt lists them as unreachable: ${formatLocations(wronglyExcluded)}`,
+          ]),
     ],
     lacking:
       lacking.length === 0
         ? []
-        : [`  kernel functions never entered, ${lacking.length}:`, ...byFile(lacking)],
+        : [`  kernel functions never entered, ${lacking.length}:`, ...formatByFile(lacking)],
   };
 }
 
-export function reachObject({ functions, entered, neverEntered, neverTaken }: Reach): object {
+export function kernelCoverageJson({ functions, entered, neverEntered, neverTaken }: KernelCoverage): object {
   return {
     functions,
-    neverEntered: neverEntered.filter((place) => !isOutOfReach(place)),
-    neverTaken: neverTaken.filter((place) => !isOutOfReach(place)),
-    outOfReach: neverEntered.filter(isOutOfReach),
-    enteredAllTheSame: entered.filter(isImpossible),
+    neverEntered: neverEntered.filter((location) => !isExcludedFromCoverage(location)),
+    neverTaken: neverTaken.filter((location) => !isExcludedFromCoverage(location)),
+    outOfReach: neverEntered.filter(isExcludedFromCoverage),
+    enteredAllTheSame: entered.filter(isListedAsUnreachable),
   };
 }
 
-function byFile(places: readonly Place[]): readonly string[] {
-  const files = [...new Set(places.map(({ file }) => file))].toSorted((a, b) => (a < b ? -1 : 1));
+function formatByFile(locations: readonly FunctionLocation[]): readonly string[] {
+  const files = [...new Set(locations.map(({ file }) => file))].toSorted((a, b) => (a < b ? -1 : 1));
   return files.map((file) => {
-    const names = places
-      .filter((place) => place.file === file)
+    const names = locations
+      .filter((location) => location.file === file)
       .map(({ name, line }) => `${name === "" ? "unnamed" : name}:${line}`);
     return `    ${file}  ${names.join(", ")}`;
   });
 }
 
-function printPlaces(places: readonly Place[]): string {
-  return places.map(({ file, line, name }) => `${file}:${line} ${name}`).join(", ");
+function formatLocations(locations: readonly FunctionLocation[]): string {
+  return locations.map(({ file, line, name }) => `${file}:${line} ${name}`).join(", ");
 }

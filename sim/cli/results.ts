@@ -3,64 +3,66 @@
  * by line. If kernel coverage was collected, it is on the last line.
  */
 import { readFile, writeFile } from "node:fs/promises";
-import { Usage } from "./command.ts";
-import type { Place, Reach } from "./reach.ts";
-import type { Result } from "./result.ts";
+import { SimUsageError } from "./command.ts";
+import type { FunctionLocation, KernelCoverage } from "./reach.ts";
+import type { SeedResult } from "./result.ts";
 
-export type Results = {
-  readonly results: readonly Result[];
+export type ResultFile = {
+  readonly results: readonly SeedResult[];
   /** Kernel function coverage, or null if it was not collected. Result files do not store branch coverage. */
-  readonly reach: Reach | null;
+  readonly reach: KernelCoverage | null;
 };
-type Kernel = { readonly kernel: Pick<Reach, "entered" | "neverEntered"> };
+type CoverageLine = { readonly kernel: Pick<KernelCoverage, "entered" | "neverEntered"> };
 
-export async function writeLines(file: string, { results, reach }: Results): Promise<void> {
-  const lines: (Result | Kernel)[] = [...results];
+export async function writeResultFile(file: string, { results, reach }: ResultFile): Promise<void> {
+  const lines: (SeedResult | CoverageLine)[] = [...results];
   if (reach !== null) lines.push({ kernel: { entered: reach.entered, neverEntered: reach.neverEntered } });
   await writeFile(file, lines.map((line) => `${JSON.stringify(line)}\n`).join(""));
 }
 
 /** Reads and concatenates the results of several files, and merges their kernel coverage. */
-export async function readResults(files: readonly string[]): Promise<Results> {
-  const results: Result[] = [];
-  const kernels: Kernel["kernel"][] = [];
+export async function readResultFiles(files: readonly string[]): Promise<ResultFile> {
+  const results: SeedResult[] = [];
+  const coverages: CoverageLine["kernel"][] = [];
   for (const file of files) {
     const text = await readFile(file, "utf8").catch((error: unknown) => {
-      throw new Usage(`${file} cannot be read: ${String(error)}`);
+      throw new SimUsageError(`${file} cannot be read: ${String(error)}`);
     });
     for (const line of text.split("\n")) {
       if (line === "") continue;
-      const found = JSON.parse(line) as Result | Kernel;
-      if ("kernel" in found) kernels.push(found.kernel);
+      const found = JSON.parse(line) as SeedResult | CoverageLine;
+      if ("kernel" in found) coverages.push(found.kernel);
       else results.push(found);
     }
   }
-  return { results, reach: mergeReach(kernels) };
+  return { results, reach: mergeKernelCoverage(coverages) };
 }
 
 /**
  * Merges function coverage. Shards may list different functions, because each omits those nested in a function that it
  * never entered.
  */
-export function mergeReach(kernels: readonly Kernel["kernel"][]): Reach | null {
-  if (kernels.length === 0) return null;
-  const entered = placesOf(kernels.flatMap((each) => each.entered));
-  const never = placesOf(kernels.flatMap((each) => each.neverEntered));
+export function mergeKernelCoverage(coverages: readonly CoverageLine["kernel"][]): KernelCoverage | null {
+  if (coverages.length === 0) return null;
+  const entered = indexLocations(coverages.flatMap((each) => each.entered));
+  const never = indexLocations(coverages.flatMap((each) => each.neverEntered));
   for (const key of entered.keys()) never.delete(key);
   return {
     functions: entered.size + never.size,
-    entered: sorted(entered),
-    neverEntered: sorted(never),
+    entered: sortLocations(entered),
+    neverEntered: sortLocations(never),
     neverTaken: [],
   };
 }
 
-function placesOf(places: readonly Place[]): Map<string, Place> {
-  return new Map(places.map((place) => [`${place.file}:${place.line}:${place.name}`, place]));
+function indexLocations(locations: readonly FunctionLocation[]): Map<string, FunctionLocation> {
+  return new Map(
+    locations.map((location) => [`${location.file}:${location.line}:${location.name}`, location]),
+  );
 }
 
-function sorted(places: ReadonlyMap<string, Place>): readonly Place[] {
-  return [...places.values()].toSorted(
+function sortLocations(locations: ReadonlyMap<string, FunctionLocation>): readonly FunctionLocation[] {
+  return [...locations.values()].toSorted(
     (a, b) => (a.file < b.file ? -1 : a.file > b.file ? 1 : a.line - b.line) || (a.name < b.name ? -1 : 1),
   );
 }
@@ -69,17 +71,19 @@ function sorted(places: ReadonlyMap<string, Place>): readonly Place[] {
  * Deduplicates results by name, and sorts them so that the input order does not matter. Throws if duplicates differ in
  * digest.
  */
-export function mergeResults(all: readonly Result[]): readonly Result[] {
-  const byName = new Map<string, Result>();
+export function mergeResults(all: readonly SeedResult[]): readonly SeedResult[] {
+  const byName = new Map<string, SeedResult>();
   for (const each of all) {
-    const known = byName.get(each.name);
-    if (known !== undefined && known.digest !== each.digest)
-      throw new Usage(`${each.name} has two digests, ${known.digest} and ${each.digest}`);
+    const previous = byName.get(each.name);
+    if (previous !== undefined && previous.digest !== each.digest)
+      throw new SimUsageError(`${each.name} has two digests, ${previous.digest} and ${each.digest}`);
     byName.set(each.name, each);
   }
-  return [...byName.values()].toSorted((a, b) => order(a.name) - order(b.name) || (a.name < b.name ? -1 : 1));
+  return [...byName.values()].toSorted(
+    (a, b) => trailingSeedNumber(a.name) - trailingSeedNumber(b.name) || (a.name < b.name ? -1 : 1),
+  );
 }
 
-function order(name: string): number {
+function trailingSeedNumber(name: string): number {
   return Number(/\d+$/.exec(name)?.[0] ?? 0);
 }

@@ -2,7 +2,7 @@
 import { availableParallelism } from "node:os";
 
 /** @param jobs the number of concurrent lanes, or null for one per CPU */
-export async function sideBySide<Item>(
+export async function forEachInParallel<Item>(
   items: Iterable<Item>,
   jobs: number | null,
   work: (item: Item) => Promise<void>,

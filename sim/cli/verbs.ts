@@ -1,21 +1,23 @@
 /** The `verbs` command: prints the syntax of script lines. */
-import type { Form } from "../script/form.ts";
-import { CLUSTER, FAILING_CALLS, VERBS } from "../script/script.ts";
-import { command, EXIT, say, Usage } from "./command.ts";
+import type { LineGrammar } from "../script/form.ts";
+import { CLUSTER_GRAMMAR, FAILING_CALLS, VERBS } from "../script/script.ts";
+import { defineCommand, EXIT, printLine, SimUsageError } from "./command.ts";
 
-const FORMS: ReadonlyMap<string, Form<object>> = new Map(Object.entries({ cluster: CLUSTER, ...VERBS }));
+const VERB_SYNTAX: ReadonlyMap<string, LineGrammar<object>> = new Map(
+  Object.entries({ cluster: CLUSTER_GRAMMAR, ...VERBS }),
+);
 
-export const verbs = command({
+export const verbs = defineCommand({
   summary: "Print the script syntax",
   examples: ["upload"],
   about: "Prints the syntax and options of every script verb, or of one verb.",
   words: ["[VERB]", 0, 1],
   options: {},
-  run({ words: [asked] }) {
-    const texts = [...FORMS].filter(([name]) => (asked ?? name) === name).map(helpOf);
+  run({ words: [verb] }) {
+    const texts = [...VERB_SYNTAX].filter(([name]) => (verb ?? name) === name).map(formatVerbHelp);
     if (texts.length === 0)
-      throw new Usage(`unknown verb ${asked}; the verbs are ${[...FORMS.keys()].join(", ")}`);
-    say([...texts, ...(asked === undefined ? [NOTES] : [])].join("\n\n"));
+      throw new SimUsageError(`unknown verb ${verb}; the verbs are ${[...VERB_SYNTAX.keys()].join(", ")}`);
+    printLine([...texts, ...(verb === undefined ? [NOTES] : [])].join("\n\n"));
     return EXIT.ok;
   },
 });
@@ -29,9 +31,9 @@ run until TIME
 Put "at TIME" before a verb to schedule it; a line without a time runs at the start. Write a TIME as 2s, 5ms or 100us.
 A CALL is one of ${FAILING_CALLS.join(", ")}.`;
 
-function helpOf([name, { usage: shown, about, elements: pieces }]: readonly [string, Form<object>]): string {
-  const notes = pieces.flatMap((piece) =>
+function formatVerbHelp([name, { usage, about, elements }]: readonly [string, LineGrammar<object>]): string {
+  const notes = elements.flatMap((piece) =>
     piece.about === undefined ? [] : [`    ${piece.usage}  ${piece.about}`],
   );
-  return [`${name} ${shown}`, `  ${about}`, ...notes].join("\n");
+  return [`${name} ${usage}`, `  ${about}`, ...notes].join("\n");
 }

@@ -3,35 +3,41 @@ import { readFile } from "node:fs/promises";
 import { text as textOf } from "node:stream/consumers";
 import { parseScript } from "../script/parse.ts";
 import { printScript } from "../script/script.ts";
-import { Usage } from "./command.ts";
-import { type ScriptFile, type Seeds, type Shard, type What, WHOLE } from "./options.ts";
-import { shellWord } from "./shell-word.ts";
-import type { Task } from "./worker.ts";
+import { SimUsageError } from "./command.ts";
+import { type ScriptFile, type SeedRange, type Shard, type RunTarget, SINGLE_SHARD } from "./options.ts";
+import { quoteShellArgument } from "./shell-word.ts";
+import type { SimTask } from "./worker.ts";
 
-export type Of = Task["of"];
+export type RunInput = SimTask["of"];
 
 /**
  * An indexed list of runs. For each index it gives the input, a display name and the arguments that reproduce the run.
  */
-export type Work = {
+export type SimWorkload = {
   readonly name: string;
   readonly count: number;
-  readonly of: (at: number) => Of;
+  readonly of: (at: number) => RunInput;
   readonly nameOf: (at: number) => string;
   readonly argumentsOf: (at: number) => string;
 };
 
-export async function workOf(what: What, part: Shard | null = null): Promise<Work> {
-  const shard = part ?? WHOLE;
-  return what.kind === "seeds" ? seedsWork(what, shard) : await scriptWork(what, shard);
+export async function createWorkload(target: RunTarget, part: Shard | null = null): Promise<SimWorkload> {
+  const shard = part ?? SINGLE_SHARD;
+  return target.kind === "seeds" ? seedWorkload(target, shard) : await scriptWorkload(target, shard);
 }
 
-/** @param how returns the task options for the run at each index */
-export function* tasksOf(work: Work, how: (at: number) => Omit<Task, "of"> = () => ({})): Iterable<Task> {
-  for (let at = 0; at < work.count; at++) yield { of: work.of(at), ...how(at) };
+/** @param optionsAt returns the task options for the run at each index */
+export function* generateTasks(
+  workload: SimWorkload,
+  optionsAt: (at: number) => Omit<SimTask, "of"> = () => ({}),
+): Iterable<SimTask> {
+  for (let at = 0; at < workload.count; at++) yield { of: workload.of(at), ...optionsAt(at) };
 }
 
-function seedsWork({ from, to }: Seeds, shard: Shard): Work & { readonly seedAt: (at: number) => number } {
+function seedWorkload(
+  { from, to }: SeedRange,
+  shard: Shard,
+): SimWorkload & { readonly seedAt: (at: number) => number } {
   const seed = (at: number): number => from + shard.at + at * shard.of;
   return {
     seedAt: seed,
@@ -43,19 +49,19 @@ function seedsWork({ from, to }: Seeds, shard: Shard): Work & { readonly seedAt:
   };
 }
 
-async function scriptWork(what: ScriptFile, shard: Shard): Promise<Work> {
-  const { file, seeds } = what;
-  const script = await readScript(what);
+async function scriptWorkload(target: ScriptFile, shard: Shard): Promise<SimWorkload> {
+  const { file, seeds } = target;
+  const script = await readScript(target);
   const parsed = parseScript(script);
-  if (!parsed.ok) throw new Usage(`${file}:${parsed.line}: invalid script: ${parsed.what}`);
+  if (!parsed.ok) throw new SimUsageError(`${file}:${parsed.line}: invalid script: ${parsed.what}`);
   if (seeds !== undefined) {
-    const { name, count, nameOf, argumentsOf: wordsOf, seedAt } = seedsWork(seeds, shard);
+    const { name, count, nameOf, argumentsOf, seedAt } = seedWorkload(seeds, shard);
     return {
       name: `${file}, ${name}`,
       count,
       of: (at) => ({ script: printScript({ ...parsed.script, seed: seedAt(at) }) }),
       nameOf: (at) => `${file}, ${nameOf(at)}`,
-      argumentsOf: (at) => `--script ${shellWord(file)} ${wordsOf(at)}`,
+      argumentsOf: (at) => `--script ${quoteShellArgument(file)} ${argumentsOf(at)}`,
     };
   }
   return {
@@ -63,7 +69,7 @@ async function scriptWork(what: ScriptFile, shard: Shard): Promise<Work> {
     count: 1,
     of: () => ({ script }),
     nameOf: () => `${file}, seed ${parsed.script.seed}`,
-    argumentsOf: () => `--script ${shellWord(file)}`,
+    argumentsOf: () => `--script ${quoteShellArgument(file)}`,
   };
 }
 
@@ -73,10 +79,10 @@ async function scriptWork(what: ScriptFile, shard: Shard): Promise<Work> {
  */
 export async function readScript({ file, hasCast }: ScriptFile): Promise<string> {
   const script = await readText(file);
-  const found = /^\/\/ cast: (.+)/m.exec(script) ?? /^\/\/ fails: own_\w+/m.exec(script);
-  if (found === null || hasCast === true) return script;
-  throw new Usage(
-    `${file} is a script for another protocol (\`${found[0]}\`): pass --cast ${found[1] ?? "FILE"} to run, replay, shrink or why`,
+  const marker = /^\/\/ cast: (.+)/m.exec(script) ?? /^\/\/ fails: own_\w+/m.exec(script);
+  if (marker === null || hasCast === true) return script;
+  throw new SimUsageError(
+    `${file} is a script for another protocol (\`${marker[0]}\`): pass --cast ${marker[1] ?? "FILE"} to run, replay, shrink or why`,
   );
 }
 
@@ -85,6 +91,8 @@ async function readText(file: string): Promise<string> {
   try {
     return await readFile(file, "utf8");
   } catch (error) {
-    throw new Usage(`${file} cannot be read: ${error instanceof Error ? error.message : String(error)}`);
+    throw new SimUsageError(
+      `${file} cannot be read: ${error instanceof Error ? error.message : String(error)}`,
+    );
   }
 }

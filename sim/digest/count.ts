@@ -6,12 +6,12 @@
  */
 import { assert } from "../../kernel/assert.ts";
 import type { Timeline } from "../world/timeline.ts";
-import type { Moment, Trace } from "./trace.ts";
+import type { TraceStep, Trace } from "./trace.ts";
 
-export function createCount(timeline: Timeline): Trace {
+export function createCountingTrace(timeline: Timeline): Trace {
   let steps = 0;
   let ids = 0;
-  let last: Moment | null = null;
+  let last: TraceStep | null = null;
 
   return {
     record(host, event, effects) {

@@ -12,12 +12,12 @@ import type { HashName } from "../../kernel/index/packed.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { publicKeyOf, signWithSeed, verifySignature } from "../../kernel/signature/verify.ts";
 import { toHex } from "../../kernel/text.ts";
-import { createPieces, type Pieces } from "./pieces.ts";
+import { createByteInterner, type ByteInterner } from "./pieces.ts";
 
-const ANSWERS_MAX = 20_000;
+const CACHE_ENTRIES_MAX = 20_000;
 
 /** The underlying cryptographic functions. A faster platform library can replace the portable default. */
-export type Primitives = {
+export type CryptoPrimitives = {
   /** Returns the 32-byte BLAKE2b-256 hash. */
   blake2b(bytes: Uint8Array): Uint8Array;
   /** Returns the 32-byte SHA-512/256 hash. */
@@ -29,7 +29,7 @@ export type Primitives = {
   publicKeyOf(secret: Uint8Array): PublicKey;
 };
 
-export const PORTABLE: Primitives = {
+export const PORTABLE_PRIMITIVES: CryptoPrimitives = {
   blake2b: (bytes) => blake2b(bytes, { dkLen: 32 }),
   sha512: sha512_256,
   verify: verifySignature,
@@ -37,7 +37,7 @@ export const PORTABLE: Primitives = {
   publicKeyOf: (secret) => publicKeyOf(secret) as PublicKey,
 };
 
-export type Crypto = Pick<Pieces, "shared" | "pack" | "unpack"> & {
+export type Crypto = Pick<ByteInterner, "shared" | "pack" | "unpack"> & {
   /** Returns the BLAKE2b-256 hash in hexadecimal. */
   digest(bytes: Uint8Array): Digest;
   /** Returns a 32-byte hash. The array is shared, so callers must not modify it. */
@@ -49,21 +49,21 @@ export type Crypto = Pick<Pieces, "shared" | "pack" | "unpack"> & {
   afresh(): Crypto;
 };
 
-export function createCrypto(primitives: Primitives = PORTABLE): Crypto {
-  const verdicts = bounded<boolean>();
-  const signatures = bounded<Uint8Array>();
-  const publicKeys = bounded<PublicKey>();
-  const pieces = createPieces({
+export function createCrypto(primitives: CryptoPrimitives = PORTABLE_PRIMITIVES): Crypto {
+  const verdicts = createBoundedCache<boolean>();
+  const signatures = createBoundedCache<Uint8Array>();
+  const publicKeys = createBoundedCache<PublicKey>();
+  const interner = createByteInterner({
     "blake2b/256": (bytes) => primitives.blake2b(bytes),
     "sha512/256": (bytes) => primitives.sha512(bytes),
   });
 
   return {
-    digest: (bytes) => toHex(pieces.digest("blake2b/256", bytes)) as Digest,
-    digestBytes: (algorithm, bytes) => pieces.digest(algorithm, bytes),
-    shared: (bytes) => pieces.shared(bytes),
-    pack: (bytes) => pieces.pack(bytes),
-    unpack: (parcel) => pieces.unpack(parcel),
+    digest: (bytes) => toHex(interner.digest("blake2b/256", bytes)) as Digest,
+    digestBytes: (algorithm, bytes) => interner.digest(algorithm, bytes),
+    shared: (bytes) => interner.shared(bytes),
+    pack: (bytes) => interner.pack(bytes),
+    unpack: (packed) => interner.unpack(packed),
     verify({ payload, signature, publicKey }) {
       const key = toHex(publicKey) as PublicKey;
       return verdicts(`${key} ${toHex(signature)} ${toHex(payload)}`, () =>
@@ -77,15 +77,15 @@ export function createCrypto(primitives: Primitives = PORTABLE): Crypto {
   };
 }
 
-/** Creates a memoisation cache with string keys. The whole cache is cleared when it reaches `ANSWERS_MAX` entries. */
-function bounded<T>(): (name: string, make: () => T) => T {
-  const known = new Map<string, T>();
-  return (name, make) => {
-    const found = known.get(name);
-    if (found !== undefined) return found;
-    if (known.size >= ANSWERS_MAX) known.clear();
-    const made = make();
-    known.set(name, made);
-    return made;
+/** Creates a memoisation cache with string keys. The whole cache is cleared when it reaches `CACHE_ENTRIES_MAX` entries. */
+function createBoundedCache<T>(): (name: string, compute: () => T) => T {
+  const cache = new Map<string, T>();
+  return (name, compute) => {
+    const cached = cache.get(name);
+    if (cached !== undefined) return cached;
+    if (cache.size >= CACHE_ENTRIES_MAX) cache.clear();
+    const value = compute();
+    cache.set(name, value);
+    return value;
   };
 }

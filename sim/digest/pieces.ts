@@ -12,13 +12,13 @@
  */
 import type { HashName } from "../../kernel/index/packed.ts";
 
-type Piece = {
+type InternedBytes = {
   readonly bytes: Uint8Array;
   readonly digests: { [name in HashName]?: Uint8Array };
 };
 
 /** The interned arrays that were found in one buffer, keyed by byte offset. */
-type Met = Map<number, Piece>;
+type InternedByOffset = Map<number, InternedBytes>;
 
 /**
  * An in-flight message, split into a header and an interned payload (a trailing block or index).
@@ -26,97 +26,98 @@ type Met = Map<number, Piece>;
  * With a thousand servers, tens of thousands of messages are in flight. A long-lived buffer for each would force full
  * garbage collections.
  */
-export type Parcel = {
+export type PackedMessage = {
   readonly length: number;
   readonly head: Uint8Array;
   readonly payload: Uint8Array | null;
 };
 
-export type Pieces = {
+export type ByteInterner = {
   /** Returns the canonical array with this content, which is a copy of the first one seen. */
   shared(bytes: Uint8Array): Uint8Array;
   /** Returns the 32-byte hash of `bytes`, computing it only once for each content. */
   digest(name: HashName, bytes: Uint8Array): Uint8Array;
   /** Interns the trailing byte string of a long message. Other messages are wrapped unchanged. */
-  pack(bytes: Uint8Array): Parcel;
-  unpack(parcel: Parcel): Uint8Array;
+  pack(bytes: Uint8Array): PackedMessage;
+  unpack(packed: PackedMessage): Uint8Array;
 };
 
-const BYTES_MAX = 512 * 1024 * 1024; // Total size of the interned arrays above which the table is cleared.
+const INTERNED_BYTES_MAX = 512 * 1024 * 1024; // Total size of the interned arrays above which the table is cleared.
 const SAMPLES = 32;
 /** Maximum size of the fields (kind, name and number) that precede the payload of a response. */
-const HEAD_BYTES_MAX = 100;
-const MET_BYTES_MIN = 2_048; // For shorter arrays, comparing the content is faster than looking up the buffer.
+const HEADER_BYTES_MAX = 100;
+const BUFFER_LOOKUP_BYTES_MIN = 2_048; // For shorter arrays, comparing the content is faster than looking up the buffer.
 
-export function createPieces(
+export function createByteInterner(
   compute: { readonly [name in HashName]: (bytes: Uint8Array) => Uint8Array },
-): Pieces {
-  let bySketch = new Map<number, Piece[]>();
-  let byIdentity = new WeakMap<Uint8Array, Piece>();
-  let byBuffer = new WeakMap<ArrayBufferLike, Met>();
-  let held = 0;
+): ByteInterner {
+  let bySampleHash = new Map<number, InternedBytes[]>();
+  let byIdentity = new WeakMap<Uint8Array, InternedBytes>();
+  let byBuffer = new WeakMap<ArrayBufferLike, InternedByOffset>();
+  let totalBytes = 0;
 
-  function pieceOf(bytes: Uint8Array): Piece {
-    const known = byIdentity.get(bytes);
-    if (known !== undefined) return known;
-    if (bytes.length < MET_BYTES_MIN) return found(bytes);
-    const met = byBuffer.get(bytes.buffer)?.get(bytes.byteOffset);
-    if (met?.bytes.length === bytes.length) return met;
-    const piece = found(bytes);
+  function intern(bytes: Uint8Array): InternedBytes {
+    const interned = byIdentity.get(bytes);
+    if (interned !== undefined) return interned;
+    if (bytes.length < BUFFER_LOOKUP_BYTES_MIN) return internByContent(bytes);
+    const cached = byBuffer.get(bytes.buffer)?.get(bytes.byteOffset);
+    if (cached?.bytes.length === bytes.length) return cached;
+    const piece = internByContent(bytes);
     remember(bytes.buffer, bytes.byteOffset, piece);
     return piece;
   }
 
-  function remember(buffer: ArrayBufferLike, offset: number, piece: Piece): void {
-    const met = byBuffer.get(buffer);
-    if (met === undefined) byBuffer.set(buffer, new Map([[offset, piece]]));
-    else met.set(offset, piece);
+  function remember(buffer: ArrayBufferLike, offset: number, piece: InternedBytes): void {
+    const byOffset = byBuffer.get(buffer);
+    if (byOffset === undefined) byBuffer.set(buffer, new Map([[offset, piece]]));
+    else byOffset.set(offset, piece);
   }
 
-  function found(bytes: Uint8Array): Piece {
-    const name = sketch(bytes);
-    const alike = bySketch.get(name);
-    if (alike !== undefined) for (const piece of alike) if (equalWords(piece.bytes, bytes)) return piece;
-    if (held > BYTES_MAX) {
-      bySketch = new Map();
+  function internByContent(bytes: Uint8Array): InternedBytes {
+    const name = sampleHash(bytes);
+    const candidates = bySampleHash.get(name);
+    if (candidates !== undefined)
+      for (const piece of candidates) if (equalBytesFast(piece.bytes, bytes)) return piece;
+    if (totalBytes > INTERNED_BYTES_MAX) {
+      bySampleHash = new Map();
       byIdentity = new WeakMap();
       byBuffer = new WeakMap();
-      held = 0;
+      totalBytes = 0;
     }
-    const piece: Piece = { bytes: bytes.slice(), digests: {} };
-    held += bytes.length;
-    bySketch.set(name, [...(bySketch.get(name) ?? []), piece]);
+    const piece: InternedBytes = { bytes: bytes.slice(), digests: {} };
+    totalBytes += bytes.length;
+    bySampleHash.set(name, [...(bySampleHash.get(name) ?? []), piece]);
     byIdentity.set(piece.bytes, piece);
     return piece;
   }
 
   return {
-    shared: (bytes) => pieceOf(bytes).bytes,
+    shared: (bytes) => intern(bytes).bytes,
     digest(name, bytes) {
-      const piece = pieceOf(bytes);
+      const piece = intern(bytes);
       return (piece.digests[name] ??= compute[name](piece.bytes));
     },
     pack(bytes) {
-      const start = bytes.length < MET_BYTES_MIN ? -1 : startOfEnd(bytes);
+      const start = bytes.length < BUFFER_LOOKUP_BYTES_MIN ? -1 : trailingPayloadOffset(bytes);
       if (start < 0) return { length: bytes.length, head: bytes, payload: null };
-      const piece = pieceOf(bytes.subarray(start)).bytes;
-      return { length: bytes.length, head: bytes.slice(0, start), payload: piece };
+      const payload = intern(bytes.subarray(start)).bytes;
+      return { length: bytes.length, head: bytes.slice(0, start), payload };
     },
-    unpack({ length, head, payload: piece }) {
-      if (piece === null) return head;
+    unpack({ length, head, payload }) {
+      if (payload === null) return head;
       const bytes = new Uint8Array(length);
       bytes.set(head);
-      bytes.set(piece, head.length);
-      const known = byIdentity.get(piece);
-      if (known !== undefined) remember(bytes.buffer, head.length, known);
+      bytes.set(payload, head.length);
+      const interned = byIdentity.get(payload);
+      if (interned !== undefined) remember(bytes.buffer, head.length, interned);
       return bytes;
     },
   };
 }
 
 /** Returns the offset of the CBOR byte string that ends the message (RFC 8949, section 3.1), or -1 if there is none. */
-function startOfEnd(bytes: Uint8Array): number {
-  for (let at = 0; at < HEAD_BYTES_MAX; at++) {
+function trailingPayloadOffset(bytes: Uint8Array): number {
+  for (let at = 0; at < HEADER_BYTES_MAX; at++) {
     const width = bytes[at] === 0x59 ? 2 : bytes[at] === 0x5a ? 4 : 0;
     if (width === 0) continue;
     const start = at + 1 + width;
@@ -127,7 +128,7 @@ function startOfEnd(bytes: Uint8Array): number {
 }
 
 /** Hashes a small sample of the bytes, which is enough to distinguish most arrays. */
-function sketch(bytes: Uint8Array): number {
+function sampleHash(bytes: Uint8Array): number {
   const { length } = bytes;
   const step = Math.max(1, Math.floor(length / SAMPLES));
   let hash = length;
@@ -138,10 +139,10 @@ function sketch(bytes: Uint8Array): number {
 }
 
 /** A faster `equalBytes` that compares 16 bytes at a time, at any alignment. */
-export function equalWords(a: Uint8Array, b: Uint8Array): boolean {
+export function equalBytesFast(a: Uint8Array, b: Uint8Array): boolean {
   if (a === b) return true;
   if (a.length !== b.length) return false;
-  if (compare !== undefined && a.length >= COMPARED_BYTES_MIN) return compare(a, b) === 0;
+  if (compare !== undefined && a.length >= NATIVE_COMPARE_BYTES_MIN) return compare(a, b) === 0;
   const whole = a.length < WORDS_BYTES_MIN ? 0 : a.length & ~15;
   if (whole > 0 && !equalViews(viewOf(a), viewOf(b), whole)) return false;
   for (let at = whole; at < a.length; at++) if (a[at] !== b[at]) return false;
@@ -150,11 +151,11 @@ export function equalWords(a: Uint8Array, b: Uint8Array): boolean {
 
 const WORDS_BYTES_MIN = 64;
 /** Node.js has a native `Buffer.compare`, which is faster. Browsers do not. */
-const { Buffer: ofNode } = globalThis as {
+const { Buffer: NodeBuffer } = globalThis as {
   Buffer?: { readonly compare: (this: void, a: Uint8Array, b: Uint8Array) => number };
 };
-const compare = ofNode?.compare;
-const COMPARED_BYTES_MIN = 256;
+const compare = NodeBuffer?.compare;
+const NATIVE_COMPARE_BYTES_MIN = 256;
 
 function viewOf({ buffer, byteOffset, length }: Uint8Array): DataView {
   return new DataView(buffer, byteOffset, length);

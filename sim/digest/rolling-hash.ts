@@ -5,7 +5,7 @@
  * The hashes of long byte arrays are cached by identity, so callers must never modify an array after passing it in.
  * String hashes are cached too, because most strings are recurring field and host names.
  */
-import { type Sum, sumOfText } from "./text-sum.ts";
+import { type Hash64, hashString } from "./text-sum.ts";
 
 export type RollingHash = {
   number(value: number): void;
@@ -18,20 +18,20 @@ export type RollingHash = {
   digest(): string;
 };
 
-const NUMBER = 0x517cc1b7; // This tag makes numbers hash differently from strings.
-const SUMMED_BYTES_MIN = 64;
-const REMEMBERED_BYTES_MIN = 2_048; // For shorter arrays, hashing again is faster than a cache lookup.
+const NUMBER_TAG = 0x517cc1b7; // This tag makes numbers hash differently from strings.
+const PREHASH_BYTES_MIN = 64;
+const CACHED_BYTES_MIN = 2_048; // For shorter arrays, hashing again is faster than a cache lookup.
 
 export function createRollingHash(): RollingHash {
   let a = 0x1e3779b9;
   let b = 0x243f6a88;
   let c = 0x37e15162;
   let d = 0x6a09e667;
-  const sums = new WeakMap<Uint8Array, Sum>();
+  const hashCache = new WeakMap<Uint8Array, Hash64>();
   let last: Uint8Array | null = null;
-  let lastSum: Sum = { low: 0, high: 0 };
+  let lastHash: Hash64 = { low: 0, high: 0 };
 
-  function word(value: number): void {
+  function mixWord(value: number): void {
     a = Math.imul(a ^ value, 0x85ebca6b);
     a = ((a << 13) | (a >>> 19)) ^ (a >>> 16);
     b = (Math.imul(b, 0xc2b2ae35) + a) | 0;
@@ -39,7 +39,7 @@ export function createRollingHash(): RollingHash {
   }
 
   /** Mixes a 64-bit value, given as two halves, into the state. */
-  function pair(low: number, high: number): void {
+  function mixPair(low: number, high: number): void {
     a = Math.imul(a ^ low, 0x85ebca6b);
     a = (a << 13) | (a >>> 19);
     b = (Math.imul(b ^ high, 0xc2b2ae35) + a) | 0;
@@ -49,7 +49,7 @@ export function createRollingHash(): RollingHash {
   /**
    * Folds lanes `a` and `b` into `c` and `d` after each object or short array, so that every lane depends on all input.
    */
-  function settle(): void {
+  function foldLanes(): void {
     c = (Math.imul(c ^ a, 0x27d4eb2f) + b) | 0;
     c ^= c >>> 16;
     d = (Math.imul(d ^ b, 0x165667b1) + c) | 0;
@@ -58,71 +58,71 @@ export function createRollingHash(): RollingHash {
 
   function number(value: number): void {
     if (Number.isSafeInteger(value)) {
-      pair(value | 0, Math.floor(value / 2 ** 32) ^ NUMBER);
+      mixPair(value | 0, Math.floor(value / 2 ** 32) ^ NUMBER_TAG);
     } else {
-      word(10);
+      mixWord(10);
       text(String(value));
     }
   }
 
   function text(value: string): void {
-    const { low, high } = sumOfText(value);
-    pair(low, high);
+    const { low, high } = hashString(value);
+    mixPair(low, high);
   }
 
   function bytes(value: Uint8Array): void {
-    word(3);
-    word(value.length);
-    if (value.length < SUMMED_BYTES_MIN) {
-      for (let at = 0; at < value.length; at++) word(value[at] as number);
-      return settle();
+    mixWord(3);
+    mixWord(value.length);
+    if (value.length < PREHASH_BYTES_MIN) {
+      for (let at = 0; at < value.length; at++) mixWord(value[at] as number);
+      return foldLanes();
     }
     // Cache the hash of the last array, because one packet is often sent to several addresses.
     if (value !== last) {
       last = value;
-      lastSum = value.length < REMEMBERED_BYTES_MIN ? sumOf(value) : rememberedSum(value);
+      lastHash = value.length < CACHED_BYTES_MIN ? hashBytes(value) : cachedHash(value);
     }
-    pair(lastSum.low, lastSum.high);
+    mixPair(lastHash.low, lastHash.high);
   }
 
-  function rememberedSum(value: Uint8Array): Sum {
-    let sum = sums.get(value);
-    if (sum === undefined) sums.set(value, (sum = sumOf(value)));
-    return sum;
+  function cachedHash(value: Uint8Array): Hash64 {
+    let hash = hashCache.get(value);
+    if (hash === undefined) hashCache.set(value, (hash = hashBytes(value)));
+    return hash;
   }
 
   function plain(value: unknown): void {
     if (typeof value === "string") return text(value);
     if (typeof value === "number") return number(value);
-    if (typeof value === "boolean") return word(value ? 11 : 12);
+    if (typeof value === "boolean") return mixWord(value ? 11 : 12);
     if (typeof value === "bigint") {
-      word(13);
+      mixWord(13);
       return text(String(value));
     }
-    if (value === null || value === undefined) return word(value === null ? 4 : 5);
+    if (value === null || value === undefined) return mixWord(value === null ? 4 : 5);
     if (value instanceof Uint8Array) return bytes(value);
     if (Array.isArray(value)) {
-      word(6);
+      mixWord(6);
       for (const each of value as readonly unknown[]) plain(each);
-      return word(7);
+      return mixWord(7);
     }
     if (value instanceof Map) {
-      word(6);
+      mixWord(6);
       for (const [key, each] of value) {
         plain(key);
         plain(each);
       }
-      return word(7);
+      return mixWord(7);
     }
     if (value instanceof Set) {
-      word(6);
+      mixWord(6);
       for (const each of value) plain(each);
-      return word(7);
+      return mixWord(7);
     }
     if (ArrayBuffer.isView(value)) {
       return bytes(new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
     }
-    word(8);
+    mixWord(8);
     const fields = value as Readonly<Record<string, unknown>>;
     for (const key of Object.keys(fields)) {
       const each = fields[key];
@@ -130,8 +130,8 @@ export function createRollingHash(): RollingHash {
       text(key);
       plain(each);
     }
-    word(9);
-    settle();
+    mixWord(9);
+    foldLanes();
   }
 
   return {
@@ -144,7 +144,7 @@ export function createRollingHash(): RollingHash {
 }
 
 /** Returns a 64-bit hash of the bytes, processing four at a time. */
-function sumOf(bytes: Uint8Array): Sum {
+function hashBytes(bytes: Uint8Array): Hash64 {
   const count = bytes.length >> 2;
   const aligned = bytes.byteOffset % 4 === 0 ? bytes : bytes.slice();
   const words = new Int32Array(aligned.buffer, aligned.byteOffset, count);

@@ -3,85 +3,85 @@
  * effects.
  *
  * State is plain data. The iteration order of a map or set is significant, unless its field is declared unordered (a
- * "bag"). The order of such a collection must never affect behaviour, which `disorder` tests. Fields in `DERIVED` are
+ * "bag"). The order of such a collection must never affect behaviour, which `shuffleUnorderedCollections` tests. Fields in `DERIVED_FIELDS` are
  * ignored.
  */
-import { DERIVED } from "../../kernel/node/known.ts";
+import { DERIVED_FIELDS } from "../../kernel/node/known.ts";
 import { type Prng, shuffle } from "../../kernel/prng.ts";
-import { type Sum, sumOfText } from "./text-sum.ts";
+import { type Hash64, hashString } from "./text-sum.ts";
 
 /** Gives access to the state of a state machine. */
-export type Known = {
+export type InspectableState = {
   readonly inspect: () => object;
   /** Names of the fields whose maps and sets are unordered ("bags"), so that their iteration order is ignored. */
   readonly bags: ReadonlySet<string>;
 };
 
 /** Cache of the hashes of field names. Null means that the field is excluded from the digest. */
-const names = new Map<string, Sum | null>();
-const NAMES_MAX = 10_000;
+const fieldNameHashes = new Map<string, Hash64 | null>();
+const FIELD_NAMES_MAX = 10_000;
 
 /**
  * Returns the hash of a field name, or null for an excluded field. One lookup serves both purposes, because this runs
  * for every field after every event.
  */
-function sumOfName(name: string): Sum | null {
-  const known = names.get(name);
-  if (known !== undefined) return known;
-  if (names.size >= NAMES_MAX) names.clear();
-  const sum = DERIVED.has(name) ? null : sumOfText(name);
-  names.set(name, sum);
+function hashFieldName(name: string): Hash64 | null {
+  const cached = fieldNameHashes.get(name);
+  if (cached !== undefined) return cached;
+  if (fieldNameHashes.size >= FIELD_NAMES_MAX) fieldNameHashes.clear();
+  const sum = DERIVED_FIELDS.has(name) ? null : hashString(name);
+  fieldNameHashes.set(name, sum);
   return sum;
 }
 
-const TEXT = 2;
-const BYTES = 3;
-const NOTHING = 4;
-const LIST = 6;
-const TABLE = 7;
-const RECORD = 8;
+const STRING_TAG = 2;
+const BYTES_TAG = 3;
+const NULL_TAG = 4;
+const ARRAY_TAG = 6;
+const COLLECTION_TAG = 7;
+const RECORD_TAG = 8;
 
 /** Returns a 32-bit hash of the state, covering types, values, and the order of ordered collections. */
-export function stateDigest({ inspect, bags }: Known): number {
+export function stateDigest({ inspect, bags }: InspectableState): number {
   function digest(value: unknown, field: string): number {
     switch (typeof value) {
       case "string":
-        return textDigest(TEXT, value);
+        return textDigest(STRING_TAG, value);
       case "number":
         return Number.isSafeInteger(value)
           ? mix(mix(1, value | 0), Math.floor(value / 2 ** 32) | 0)
           : textDigest(1, String(value));
       case "object":
-        return value === null ? NOTHING : objectDigest(value, field);
+        return value === null ? NULL_TAG : objectDigest(value, field);
       default:
-        return textDigest(NOTHING, String(value));
+        return textDigest(NULL_TAG, String(value));
     }
   }
 
   function objectDigest(value: object, field: string): number {
     if (ArrayBuffer.isView(value)) return viewDigest(value);
     if (Array.isArray(value)) {
-      let list = LIST;
+      let list = ARRAY_TAG;
       for (const each of value as readonly unknown[]) list = mix(list, digest(each, field));
       return list;
     }
     if (value instanceof Map || value instanceof Set) {
-      const isBag = bags.has(field);
-      let sum = mix(TABLE, value.size);
+      const isUnordered = bags.has(field);
+      let sum = mix(COLLECTION_TAG, value.size);
       for (const [key, each] of value.entries() as Iterable<[unknown, unknown]>) {
-        const one = mix(digest(key, ""), value instanceof Map ? digest(each, field) : 0);
-        sum = isBag ? (sum + one) | 0 : mix(sum, one);
+        const entryHash = mix(digest(key, ""), value instanceof Map ? digest(each, field) : 0);
+        sum = isUnordered ? (sum + entryHash) | 0 : mix(sum, entryHash);
       }
       return sum;
     }
-    const index = imageOf(value);
-    if (index !== null) return textDigest(RECORD, index);
-    let record = RECORD;
+    const index = imageIdOfIndex(value);
+    if (index !== null) return textDigest(RECORD_TAG, index);
+    let record = RECORD_TAG;
     for (const name in value) {
-      const sum = sumOfName(name);
+      const sum = hashFieldName(name);
       if (sum === null) continue;
-      const one = digest((value as Record<string, unknown>)[name], name);
-      record = mix(mix(mix(record, sum.low), sum.high), one);
+      const entryHash = digest((value as Record<string, unknown>)[name], name);
+      record = mix(mix(mix(record, sum.low), sum.high), entryHash);
     }
     return record;
   }
@@ -90,9 +90,9 @@ export function stateDigest({ inspect, bags }: Known): number {
 }
 
 /** Shuffles every unordered map and set, unless an ordered field refers to the same collection. */
-export function disorder({ inspect, bags }: Known, prng: Prng): void {
-  const found = new Set<Map<unknown, unknown> | Set<unknown>>();
-  const kept = new Set<unknown>();
+export function shuffleUnorderedCollections({ inspect, bags }: InspectableState, prng: Prng): void {
+  const unordered = new Set<Map<unknown, unknown> | Set<unknown>>();
+  const ordered = new Set<unknown>();
   const visit = (value: unknown, field: string): void => {
     if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return;
     if (Array.isArray(value)) {
@@ -102,34 +102,35 @@ export function disorder({ inspect, bags }: Known, prng: Prng): void {
     if (value instanceof Map || value instanceof Set) {
       if (value instanceof Map)
         for (const each of value.values()) if (typeof each === "object") visit(each, field);
-      if (bags.has(field)) found.add(value);
-      else kept.add(value);
+      if (bags.has(field)) unordered.add(value);
+      else ordered.add(value);
       return;
     }
-    if (imageOf(value) !== null) return;
+    if (imageIdOfIndex(value) !== null) return;
     for (const name in value) {
       const each = (value as Record<string, unknown>)[name];
-      if (typeof each === "object" && !DERIVED.has(name)) visit(each, name);
+      if (typeof each === "object" && !DERIVED_FIELDS.has(name)) visit(each, name);
     }
   };
   visit(inspect(), "");
-  for (const bag of found) if (bag.size > 1 && !kept.has(bag)) reorder(bag, prng);
+  for (const collection of unordered)
+    if (collection.size > 1 && !ordered.has(collection)) reorder(collection, prng);
 }
 
-function reorder(bag: Map<unknown, unknown> | Set<unknown>, prng: Prng): void {
-  if (bag instanceof Map) {
-    const entries = shuffle(prng, [...bag]);
-    bag.clear();
-    for (const [key, value] of entries) bag.set(key, value);
+function reorder(collection: Map<unknown, unknown> | Set<unknown>, prng: Prng): void {
+  if (collection instanceof Map) {
+    const entries = shuffle(prng, [...collection]);
+    collection.clear();
+    for (const [key, value] of entries) collection.set(key, value);
   } else {
-    const values = shuffle(prng, [...bag]);
-    bag.clear();
-    for (const value of values) bag.add(value);
+    const values = shuffle(prng, [...collection]);
+    collection.clear();
+    for (const value of values) collection.add(value);
   }
 }
 
 /** Returns a deep copy of the state, in which unordered collections are sorted by key. */
-export function stateCopy({ inspect, bags }: Known): unknown {
+export function copyState({ inspect, bags }: InspectableState): unknown {
   const copy = (value: unknown, field: string): unknown => {
     if (typeof value !== "object" || value === null) return value;
     if (ArrayBuffer.isView(value)) return [...bytesOf(value)];
@@ -140,13 +141,13 @@ export function stateCopy({ inspect, bags }: Known): unknown {
         value.entries() as Iterable<[unknown, unknown]>,
         ([key, each]) => [String(key), isMap ? copy(each, field) : true] as const,
       );
-      const isBag = bags.has(field);
-      return new Map(isBag ? entries.toSorted(([a], [b]) => (a < b ? -1 : 1)) : entries);
+      const isUnordered = bags.has(field);
+      return new Map(isUnordered ? entries.toSorted(([a], [b]) => (a < b ? -1 : 1)) : entries);
     }
-    const index = imageOf(value);
+    const index = imageIdOfIndex(value);
     if (index !== null) return index;
-    const kept = Object.entries(value).filter(([name]) => !DERIVED.has(name));
-    return Object.fromEntries(kept.map(([name, each]) => [name, copy(each, name)]));
+    const fields = Object.entries(value).filter(([name]) => !DERIVED_FIELDS.has(name));
+    return Object.fromEntries(fields.map(([name, each]) => [name, copy(each, name)]));
   };
   return copy(inspect(), "");
 }
@@ -155,7 +156,7 @@ export function stateCopy({ inspect, bags }: Known): unknown {
  * Returns the image ID if `value` is an index, or null otherwise. Indexes are immutable, so the ID can stand in for the
  * content.
  */
-function imageOf(value: object): string | null {
+function imageIdOfIndex(value: object): string | null {
   const { image, hashes } = value as { readonly image?: unknown; readonly hashes?: unknown };
   return typeof image === "string" && hashes !== undefined ? image : null;
 }
@@ -166,7 +167,7 @@ function bytesOf(view: ArrayBufferView): Uint8Array {
 
 function viewDigest(view: ArrayBufferView): number {
   const bytes = bytesOf(view);
-  let hash = mix(BYTES, bytes.length);
+  let hash = mix(BYTES_TAG, bytes.length);
   let at = 0;
   for (; at + 4 <= bytes.length; at += 4) {
     const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8);
@@ -176,9 +177,9 @@ function viewDigest(view: ArrayBufferView): number {
   return hash;
 }
 
-function textDigest(begin: number, text: string): number {
-  const { low, high } = sumOfText(text);
-  return mix(mix(begin, low), high);
+function textDigest(tag: number, text: string): number {
+  const { low, high } = hashString(text);
+  return mix(mix(tag, low), high);
 }
 
 function mix(hash: number, value: number): number {

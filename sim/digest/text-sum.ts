@@ -3,24 +3,24 @@
  * affect results.
  */
 
-export type Sum = { readonly low: number; readonly high: number };
+export type Hash64 = { readonly low: number; readonly high: number };
 
-const REMEMBERED_MAX = 16_384;
-const REMEMBERED_LENGTH_MAX = 128;
+const CACHE_ENTRIES_MAX = 16_384;
+const CACHED_LENGTH_MAX = 128;
 
-const known = new Map<string, Sum>();
+const cache = new Map<string, Hash64>();
 
-export function sumOfText(text: string): Sum {
-  const before = known.get(text);
-  if (before !== undefined) return before;
-  const sum = summed(text);
-  if (text.length > REMEMBERED_LENGTH_MAX) return sum;
-  if (known.size >= REMEMBERED_MAX) known.clear();
-  known.set(text, sum);
-  return sum;
+export function hashString(text: string): Hash64 {
+  const cached = cache.get(text);
+  if (cached !== undefined) return cached;
+  const hash = computeHash(text);
+  if (text.length > CACHED_LENGTH_MAX) return hash;
+  if (cache.size >= CACHE_ENTRIES_MAX) cache.clear();
+  cache.set(text, hash);
+  return hash;
 }
 
-function summed(text: string): Sum {
+function computeHash(text: string): Hash64 {
   let low = Math.imul(text.length ^ 0x2545f491, 0x85ebca6b);
   let high = 0x5bd1e995;
   for (let at = 0; at < text.length; at++) {

@@ -11,22 +11,22 @@ import {
   type RootName,
 } from "../../kernel/storage/call.ts";
 import type { Crypto } from "../digest/crypto.ts";
-import { equalWords } from "../digest/pieces.ts";
-import { atOpening, told } from "./errors.ts";
+import { equalBytesFast } from "../digest/pieces.ts";
+import { sampleErrorCount, withErrorReported } from "./errors.ts";
 import { type DiskLog, syncFile } from "./log.ts";
-import { performMany } from "./many.ts";
-import { modifiedBy, type Mount, type MountTable } from "./mounts.ts";
-import { type DirectoryNode, type FileNode, isWithin, type Node, sortedNames, statOf } from "./node.ts";
+import { performBatchCall } from "./many.ts";
+import { handleModifiedBy, type Mount, type MountTable } from "./mounts.ts";
+import { type DirectoryNode, type FileNode, isWithin, type Inode, sortedNames, statOf } from "./node.ts";
 import { findBlock, sumBlocks } from "./sums.ts";
-import { resized, sliceOf, written } from "./file-bytes.ts";
+import { withSize, sliceOf, withWrite } from "./file-bytes.ts";
 
 const LINKS_MAX = 65_000; // hard link limit of ext4
 const PAGE_BYTES = 4096;
 const TARGET_BYTES_MAX = 4095; // PATH_MAX minus the terminating NUL
 
 /** The state of an open handle. `under` is the root directory through which it was opened. */
-export type Open = {
-  readonly node: Node;
+export type OpenHandle = {
+  readonly node: Inode;
   readonly writable: boolean;
   /** True if the port itself owns the handle, as it does for root directories and watches. */
   readonly root: boolean;
@@ -40,17 +40,17 @@ export type Open = {
   systemErrors: number;
 };
 
-type Origin = Pick<Open, "under" | "isConfined" | "mount">;
+type HandleOrigin = Pick<OpenHandle, "under" | "isConfined" | "mount">;
 type OpenCall = Extract<FsCall, { readonly call: "open_directory" | "open_file" | "open_for_write" }>;
 
 /** Truncates a write to the whole pages in its first half, to model a partial write to a full disk. */
-function partOf<Write extends { readonly bytes: Uint8Array }>(call: Write): Write {
+function partialWrite<Write extends { readonly bytes: Uint8Array }>(call: Write): Write {
   const pages = Math.floor(call.bytes.length / PAGE_BYTES / 2);
   return { ...call, bytes: call.bytes.subarray(0, pages * PAGE_BYTES) };
 }
 
 /** How a file system compares and limits file names. */
-export type NameRule = {
+export type FileNameRule = {
   /**
    * Normalises a name, for example by case. Names that fold equally are one file, listed under the name that created
    * it.
@@ -68,16 +68,16 @@ export type FaultHook = (call: FsCall) => FsCode | null;
 
 export type DiskCalls = {
   readonly perform: (call: FsCall) => FsValue;
-  readonly handles: ReadonlyMap<Handle, Open>;
+  readonly handles: ReadonlyMap<Handle, OpenHandle>;
   /** Closes all handles and releases all locks. */
   readonly closeAllHandles: () => void;
   readonly setFaultHook: (hook: FaultHook | null) => void;
-  readonly setNames: (root: RootName, rule: NameRule) => void;
+  readonly setNames: (root: RootName, rule: FileNameRule) => void;
   /**
-   * Fails the write-back of all unsynced data. If `isTold` is true, another process then syncs the disk and consumes
+   * Fails the write-back of all unsynced data. If `isErrorConsumed` is true, another process then syncs the disk and consumes
    * the error.
    */
-  readonly loseWrites: (isTold: boolean) => void;
+  readonly loseWrites: (isErrorConsumed: boolean) => void;
   /** Returns true if the last write stored the same bytes that the file already had. */
   readonly hasRewritten: () => boolean;
   readonly callCount: () => number;
@@ -86,13 +86,15 @@ export type DiskCalls = {
 };
 
 /** Returns the new name of a root directory that the operator has moved. Both names resolve to the same files. */
-export function otherNameOf(root: RootName): RootName {
-  return `${root}${MOVED}` as RootName;
+export function movedRootName(root: RootName): RootName {
+  return `${root}${MOVED_SUFFIX}` as RootName;
 }
-const MOVED = "-moved";
+const MOVED_SUFFIX = "-moved";
 
-export function firstNameOf(root: RootName): RootName {
-  return root.endsWith(MOVED) ? firstNameOf(root.slice(0, -MOVED.length) as RootName) : root;
+export function originalRootName(root: RootName): RootName {
+  return root.endsWith(MOVED_SUFFIX)
+    ? originalRootName(root.slice(0, -MOVED_SUFFIX.length) as RootName)
+    : root;
 }
 
 export function createDiskCalls(
@@ -101,13 +103,13 @@ export function createDiskCalls(
   crypto: Crypto,
   mounts: MountTable,
 ): DiskCalls {
-  const { newDirectory, touch, applyEdits: operate } = log;
-  const held = new Map<string, Handle>();
-  const handles = new Map<Handle, Open>();
-  const locks = new Map<Node, Handle>();
-  const watches = new Map<Node, Handle>();
+  const { newDirectory, touch, applyEdits } = log;
+  const rootHandles = new Map<string, Handle>();
+  const handles = new Map<Handle, OpenHandle>();
+  const locks = new Map<Inode, Handle>();
+  const watches = new Map<Inode, Handle>();
   let hook: FaultHook | null = null;
-  const rules = new Map<RootName, NameRule>();
+  const rules = new Map<RootName, FileNameRule>();
   let calls = 0;
   let volumeWrite: string | null = null;
   let handleCount = 2; // Handles start at 3, like file descriptors.
@@ -117,34 +119,34 @@ export function createDiskCalls(
   function fail(code: FsCode): never {
     throw new FsFailure(code, current, code);
   }
-  function opened(handle: Handle): Open {
+  function handleState(handle: Handle): OpenHandle {
     return handles.get(handle) ?? fail("io");
   }
   function under(handle: Handle): RootName {
-    return opened(handle).under;
+    return handleState(handle).under;
   }
   function directory(handle: Handle): DirectoryNode {
-    const { node } = opened(handle);
+    const { node } = handleState(handle);
     return node.kind === "directory" ? node : fail("not_a_directory");
   }
   function file(handle: Handle): FileNode {
-    const { node } = opened(handle);
+    const { node } = handleState(handle);
     assert(node.kind !== "link", "a symbolic link is never opened");
     return node.kind === "file" ? node : fail("is_a_directory");
   }
   function writable(handle: Handle, code: FsCode): FileNode {
-    const { node, writable } = opened(handle);
+    const { node, writable } = handleState(handle);
     return writable && node.kind === "file" ? node : fail(code);
   }
-  function existing(dir: Handle, name: FileName): Node {
+  function existing(dir: Handle, name: FileName): Inode {
     return directory(dir).entries.get(name) ?? fail("missing");
   }
   function mountAt(dir: Handle, name: FileName): Mount | null {
     return mounts.isEmpty() ? null : mounts.at(directory(dir), name);
   }
   /** Resolves a name, crossing onto a mounted volume if the call's mount policy allows it. */
-  function resolve(call: OpenCall): { readonly node: Node; readonly origin: Origin } {
-    const [node, parent] = [existing(call.dir, call.name), opened(call.dir)];
+  function resolve(call: OpenCall): { readonly node: Inode; readonly origin: HandleOrigin } {
+    const [node, parent] = [existing(call.dir, call.name), handleState(call.dir)];
     const mount = mountAt(call.dir, call.name);
     if (mount === null) return { node, origin: parent };
     const policy = call.call === "open_directory" ? call.mounts : undefined;
@@ -153,32 +155,32 @@ export function createDiskCalls(
     return { node: mount.volume, origin: { ...parent, mount } };
   }
   function checkVolume(call: FsCall): void {
-    if (call.call === "rename" && opened(call.fromDir).node !== opened(call.toDir).node) {
+    if (call.call === "rename" && handleState(call.fromDir).node !== handleState(call.toDir).node) {
       // Whole trees are only renamed within their base directory. Any other rename would move a mount point into a
       // different version.
       const moved = directory(call.fromDir).entries.get(call.from);
       if (moved?.kind === "directory" && mounts.below(moved).length > 0)
         volumeWrite ??= `rename of ${call.from}, which contains a mount point`;
     }
-    const handle = modifiedBy(call);
+    const handle = handleModifiedBy(call);
     const mount = handle === null ? null : (handles.get(handle)?.mount ?? null);
     if (mount === null) return;
     volumeWrite ??= `${call.call}${"name" in call ? ` of ${call.name}` : ""} on the volume at ${mount.name}`;
     if (mount.isReadOnly) fail("read_only");
   }
-  function vacant(dir: Handle, name: FileName): DirectoryNode {
+  function directoryForNewEntry(dir: Handle, name: FileName): DirectoryNode {
     const node = directory(dir);
     if (node.entries.has(name)) return fail("exists");
     return node.removed ? fail("missing") : node;
   }
   let isRewritten = false;
-  function write({ handle, offset, bytes: given }: Extract<FsCall, { readonly call: "write" }>): void {
-    if (given.length === 0) return;
+  function write({ handle, offset, bytes: input }: Extract<FsCall, { readonly call: "write" }>): void {
+    if (input.length === 0) return;
     const node = writable(handle, "io");
-    const bytes = crypto.shared(given);
+    const bytes = crypto.shared(input);
     const end = offset + bytes.length;
-    isRewritten = end <= node.bytes.size && equalWords(sliceOf(node.bytes, offset, end), bytes);
-    node.bytes = written(node.bytes, offset, bytes);
+    isRewritten = end <= node.bytes.size && equalBytesFast(sliceOf(node.bytes, offset, end), bytes);
+    node.bytes = withWrite(node.bytes, offset, bytes);
     node.log.push({ kind: "write", offset, bytes });
     touch(node, true);
   }
@@ -187,7 +189,7 @@ export function createDiskCalls(
    * Returns the existing entry name that is equivalent to `name` under the folding rule, or `name` itself if there is
    * none.
    */
-  function stored(dir: Handle, name: FileName): FileName {
+  function storedName(dir: Handle, name: FileName): FileName {
     const rule = rules.get(under(dir));
     if (rule === undefined) return name;
     if (name.length > rule.bytesMax) return fail("name_too_long");
@@ -195,28 +197,28 @@ export function createDiskCalls(
     if (at.entries.has(name)) return name;
     return sortedNames(at).find((each) => rule.fold(each) === rule.fold(name)) ?? name;
   }
-  function asStored(call: FsCall): FsCall {
+  function withStoredNames(call: FsCall): FsCall {
     if (call.call === "rename")
-      return { ...call, from: stored(call.fromDir, call.from), to: stored(call.toDir, call.to) };
-    return "name" in call ? { ...call, name: stored(call.dir, call.name) } : call;
+      return { ...call, from: storedName(call.fromDir, call.from), to: storedName(call.toDir, call.to) };
+    return "name" in call ? { ...call, name: storedName(call.dir, call.name) } : call;
   }
 
-  function perform(asked: FsCall): FsValue {
+  function perform(requested: FsCall): FsValue {
     calls += 1;
-    current = asked.call;
-    const call = rules.size === 0 ? asked : asStored(asked);
+    current = requested.call;
+    const call = rules.size === 0 ? requested : withStoredNames(requested);
     const fault = hook === null ? null : hook(call);
     if (fault !== null) {
       if (fault !== "unsupported") failSync(call);
-      if (fault === "no_space" && call.call === "write") write(partOf(call));
+      if (fault === "no_space" && call.call === "write") write(partialWrite(call));
       return fail(fault);
     }
     if (!mounts.isEmpty()) checkVolume(call);
     switch (call.call) {
       case "root": {
-        const root = firstNameOf(call.root);
+        const root = originalRootName(call.root);
         const key = call.isPinned ? root : `images ${root}`;
-        const before = held.get(key);
+        const before = rootHandles.get(key);
         if (before !== undefined) return before;
         const handle = open(
           roots.get(root) ?? fail("missing"),
@@ -224,7 +226,7 @@ export function createDiskCalls(
           { under: root, isConfined: !call.isPinned, mount: null },
           true,
         );
-        held.set(key, handle);
+        rootHandles.set(key, handle);
         return handle;
       }
       case "open_directory": {
@@ -241,20 +243,20 @@ export function createDiskCalls(
         return node.kind === "file" ? open(node, true, origin) : fail("is_a_directory");
       }
       case "create_file": {
-        const dir = vacant(call.dir, call.name);
+        const dir = directoryForNewEntry(call.dir, call.name);
         const node = log.newFile(dir.device);
-        operate([{ dir, name: call.name, from: null, to: node }]);
-        return open(node, true, opened(call.dir));
+        applyEdits([{ dir, name: call.name, from: null, to: node }]);
+        return open(node, true, handleState(call.dir));
       }
       case "close": {
-        const { node, root } = opened(call.handle);
+        const { node, root } = handleState(call.handle);
         assert(!root, "root handles are never closed");
         handles.delete(call.handle);
         if (locks.get(node) === call.handle) locks.delete(node);
         return undefined;
       }
       case "stat":
-        return statOf(opened(call.handle).node);
+        return statOf(handleState(call.handle).node);
       case "stat_name":
         return statOf(mountAt(call.dir, call.name)?.volume ?? existing(call.dir, call.name));
       case "list":
@@ -268,69 +270,69 @@ export function createDiskCalls(
         return write(call);
       case "truncate": {
         const node = writable(call.handle, "unsupported");
-        node.bytes = resized(node.bytes, call.size);
+        node.bytes = withSize(node.bytes, call.size);
         node.log.push({ kind: "truncate", size: call.size });
         touch(node, true);
         return undefined;
       }
       case "set_mode": {
-        const { node } = opened(call.handle);
+        const { node } = handleState(call.handle);
         node.mode = call.mode & 0o7777;
         touch(node, false);
         return undefined;
       }
       case "set_times": {
-        const { node } = opened(call.handle);
+        const { node } = handleState(call.handle);
         touch(node, false);
         node.modified = call.ms / 1_000;
         return undefined;
       }
       case "sync": {
-        const { node } = opened(call.handle);
+        const { node } = handleState(call.handle);
         if (node.kind === "file") syncFile(node);
         if (node.kind === "directory") log.syncNames(node);
-        return hasFileError(call.handle) ? fail("io") : undefined;
+        return takeFileError(call.handle) ? fail("io") : undefined;
       }
       case "sync_file_system":
         syncAll(directory(call.dir).device);
-        return hasSystemError(call.dir) ? fail("io") : undefined;
+        return takeFileSystemError(call.dir) ? fail("io") : undefined;
       case "watch": {
         const node = directory(call.dir);
-        if (!watches.has(node)) watches.set(node, open(node, false, opened(call.dir), true));
+        if (!watches.has(node)) watches.set(node, open(node, false, handleState(call.dir), true));
         return undefined;
       }
       case "take_watch": {
-        const { node } = opened(call.dir);
+        const { node } = handleState(call.dir);
         const handle = watches.get(node);
         if (handle === undefined) return undefined;
         watches.delete(node);
-        handles.set(handle, { ...opened(handle), root: false });
+        handles.set(handle, { ...handleState(handle), root: false });
         return handle;
       }
       case "check_written":
-        return hasFileError(call.handle) ? fail("io") : undefined;
+        return takeFileError(call.handle) ? fail("io") : undefined;
       case "make_directory": {
-        const dir = vacant(call.dir, call.name);
-        operate([{ dir, name: call.name, from: null, to: newDirectory(dir.device, dir) }]);
+        const dir = directoryForNewEntry(call.dir, call.name);
+        applyEdits([{ dir, name: call.name, from: null, to: newDirectory(dir.device, dir) }]);
         return undefined;
       }
       case "link": {
-        const { node } = opened(call.handle);
+        const { node } = handleState(call.handle);
         if (node.device !== directory(call.dir).device) return fail("other_device");
-        if (opened(call.handle).mount !== opened(call.dir).mount) return fail("other_device");
-        const dir = vacant(call.dir, call.name);
+        if (handleState(call.handle).mount !== handleState(call.dir).mount) return fail("other_device");
+        const dir = directoryForNewEntry(call.dir, call.name);
         if (node.kind !== "file") return fail("not_permitted");
         if (node.links === 0) return fail("missing");
         if (node.links >= LINKS_MAX) return fail("too_many_links");
         touch(node, false);
-        operate([{ dir, name: call.name, from: null, to: node }]);
+        applyEdits([{ dir, name: call.name, from: null, to: node }]);
         return undefined;
       }
       case "make_link": {
         if (call.target.length === 0) return fail("missing");
         if (call.target.length > TARGET_BYTES_MAX) return fail("name_too_long");
-        const dir = vacant(call.dir, call.name);
-        operate([{ dir, name: call.name, from: null, to: log.newLink(dir.device, call.target) }]);
+        const dir = directoryForNewEntry(call.dir, call.name);
+        applyEdits([{ dir, name: call.name, from: null, to: log.newLink(dir.device, call.target) }]);
         return undefined;
       }
       case "read_link": {
@@ -341,7 +343,7 @@ export function createDiskCalls(
         const fromDir = directory(call.fromDir);
         const toDir = directory(call.toDir);
         if (fromDir.device !== toDir.device) return fail("other_device");
-        if (opened(call.fromDir).mount !== opened(call.toDir).mount) return fail("other_device");
+        if (handleState(call.fromDir).mount !== handleState(call.toDir).mount) return fail("other_device");
         const from = fromDir.entries.get(call.from) ?? fail("missing");
         const to = toDir.entries.get(call.to) ?? null;
         if (to !== null && call.mode === "keep") return fail("exists");
@@ -359,7 +361,7 @@ export function createDiskCalls(
         if ((mountAt(call.fromDir, call.from) ?? mountAt(call.toDir, call.to)) !== null) return fail("busy");
         touch(from, false);
         if (to !== null) touch(to, false);
-        operate([
+        applyEdits([
           {
             dir: fromDir,
             name: call.from,
@@ -375,7 +377,7 @@ export function createDiskCalls(
         if (from.kind === "directory") return fail("is_a_directory");
         if (mountAt(call.dir, call.name) !== null) return fail("busy");
         touch(from, false);
-        operate([{ dir: directory(call.dir), name: call.name, from, to: null }]);
+        applyEdits([{ dir: directory(call.dir), name: call.name, from, to: null }]);
         return undefined;
       }
       case "remove_directory": {
@@ -384,11 +386,11 @@ export function createDiskCalls(
         if (mountAt(call.dir, call.name) !== null) return fail("busy");
         if (from.entries.size > 0) return fail("exists");
         touch(from, false);
-        operate([{ dir: directory(call.dir), name: call.name, from, to: null }]);
+        applyEdits([{ dir: directory(call.dir), name: call.name, from, to: null }]);
         return undefined;
       }
       case "lock": {
-        const { node } = opened(call.handle);
+        const { node } = handleState(call.handle);
         const holder = locks.get(node);
         if (holder !== undefined && holder !== call.handle) return fail("busy");
         locks.set(node, call.handle);
@@ -422,7 +424,7 @@ export function createDiskCalls(
       case "stat_names":
       case "digest_names":
       case "read_names":
-        return performMany(call, perform, log.now());
+        return performBatchCall(call, perform, log.now());
       case "checkpoint":
         return undefined;
       default:
@@ -436,55 +438,60 @@ export function createDiskCalls(
    */
   function failSync(call: FsCall): void {
     if (call.call === "sync") {
-      log.loseWrites(opened(call.handle).node);
-      hasFileError(call.handle);
+      log.loseWrites(handleState(call.handle).node);
+      takeFileError(call.handle);
     }
     if (call.call === "sync_file_system") {
-      loseAll(opened(call.dir).node.device);
-      hasSystemError(call.dir);
+      loseAllWrites(handleState(call.dir).node.device);
+      takeFileSystemError(call.dir);
     }
   }
-  function open(node: Node, writable: boolean, { under, isConfined, mount }: Origin, root = false): Handle {
+  function open(
+    node: Inode,
+    writable: boolean,
+    { under, isConfined, mount }: HandleOrigin,
+    root = false,
+  ): Handle {
     handleCount += 1;
     const handle = handleCount as Handle;
-    const fileErrors = node.kind === "file" ? atOpening(node.errors) : 0;
-    const systemErrors = atOpening(log.errorsOf(node.device));
+    const fileErrors = node.kind === "file" ? sampleErrorCount(node.errors) : 0;
+    const systemErrors = sampleErrorCount(log.errorsOf(node.device));
     handles.set(handle, { node, writable, root, under, isConfined, mount, fileErrors, systemErrors });
     return handle;
   }
   /**
    * Returns true if the file has a write-back error that this handle has not seen. Each error is reported only once.
    */
-  function hasFileError(handle: Handle): boolean {
-    const own = opened(handle);
-    if (own.node.kind !== "file" || own.node.errors.count === own.fileErrors) return false;
-    own.node.errors = told(own.node.errors);
-    own.fileErrors = own.node.errors.count;
+  function takeFileError(handle: Handle): boolean {
+    const state = handleState(handle);
+    if (state.node.kind !== "file" || state.node.errors.count === state.fileErrors) return false;
+    state.node.errors = withErrorReported(state.node.errors);
+    state.fileErrors = state.node.errors.count;
     return true;
   }
   /**
    * Returns true if the file system has a write-back error that this handle has not seen. Each error is reported only
    * once.
    */
-  function hasSystemError(handle: Handle): boolean {
-    const own = opened(handle);
-    const { device } = own.node;
+  function takeFileSystemError(handle: Handle): boolean {
+    const state = handleState(handle);
+    const { device } = state.node;
     const { count } = log.errorsOf(device);
-    if (count === own.systemErrors) return false;
+    if (count === state.systemErrors) return false;
     log.markErrorReported(device);
-    own.systemErrors = count;
+    state.systemErrors = count;
     return true;
   }
   function syncAll(device: number): void {
     for (const node of allNodes(device)) if (node.kind === "file") syncFile(node);
     log.syncAllNames(device);
   }
-  function loseAll(device: number): void {
+  function loseAllWrites(device: number): void {
     for (const node of allNodes(device)) log.loseWrites(node);
   }
-  function allNodes(device: number): ReadonlySet<Node> {
-    const found = new Set<Node>();
-    const add = (node: Node | null): void => {
+  function allNodes(device: number): ReadonlySet<Inode> {
+    const found = new Set<Inode>();
+    const add = (node: Inode | null): void => {
       if (node === null || found.has(node) || node.device !== device) return;
       found.add(node);
       if (node.kind === "directory") walk.push(node);
@@ -508,7 +515,7 @@ export function createDiskCalls(
     handles,
     closeAllHandles() {
       handles.clear();
-      held.clear();
+      rootHandles.clear();
       locks.clear();
       watches.clear();
     },
@@ -519,10 +526,10 @@ export function createDiskCalls(
       rules.set(root, rule);
     },
     hasRewritten: () => isRewritten,
-    loseWrites(isTold) {
+    loseWrites(isErrorConsumed) {
       for (const device of new Set(Array.from(roots.values(), (root) => root.device))) {
-        loseAll(device);
-        if (!isTold) continue;
+        loseAllWrites(device);
+        if (!isErrorConsumed) continue;
         syncAll(device);
         log.markErrorReported(device);
       }

@@ -4,17 +4,17 @@
  * A tree is a pure function of its content number, file count and maximum file size. Each file is the common variant in
  * about half of the trees, so that a replacement finds files to hard-link.
  */
-import { below, chance, keyed, next, type Prng } from "../../kernel/prng.ts";
+import { randomBelow, chance, keyedPrng, nextUint32, type Prng } from "../../kernel/prng.ts";
 import {
   type FileName,
   FsFailure,
   type Handle,
   type RootName,
-  type StorageProgram,
+  type StorageRoutine,
 } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import { SHELF_SUFFIX } from "../../kernel/storage/known-digests.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
+import { SCAN_CACHE_SUFFIX } from "../../kernel/storage/known-digests.ts";
+import { runRoutine } from "../../kernel/storage/run.ts";
 import {
   byteStringOfText,
   bytesOf,
@@ -34,60 +34,62 @@ export type ContentEntry =
  */
 export type Content = ReadonlyMap<string, ContentEntry>;
 
-const ODD_NAMES = ["plain", "two words", "tab\there", "new\nline", "ünï", "back\\slash", "-dash", "#7"];
+const UNUSUAL_NAMES = ["plain", "two words", "tab\there", "new\nline", "ünï", "back\\slash", "-dash", "#7"];
 const LONG_NAME = "long".repeat(63); // 252 bytes, just under the usual limit of 255
 /** Pairs of names that collide on file systems that ignore case or normalise Unicode. */
-const ALIKE = ["Same", "same", "u\u0308", "\u00fc", "a;", "a\u037e"];
+const COLLIDING_NAMES = ["Same", "same", "u\u0308", "\u00fc", "a;", "a\u037e"];
 /** Content numbers from this value up include a file name that is not UTF-8, which crashes Ciruela 0.6.12 servers. */
-export const NOT_TEXT = 1_000;
+export const NON_UTF8_CONTENT_MIN = 1_000;
 /** Files with this index or higher are spread over 90 directories instead of 3, as in a large project. */
 const MANY_FILES = 180;
 const BLOCK_BYTES = 32_768;
 /** Content numbers from this value up include two file names that differ only in case. */
-export const ALIKE_FROM = 900;
+export const COLLIDING_CONTENT_MIN = 900;
 
 /**
  * The range of content numbers that are small variations of one tree. Each bit of the offset from `from` toggles one
  * change.
  */
-export const SMALL_CHANGES = { from: 600, bits: 8 } as const;
+export const SMALL_CHANGE_CONTENTS = { from: 600, bits: 8 } as const;
 
 /** The range of content numbers whose trees have identical files, in a directory that is named after the number. */
-export const RENAMED = { from: 860, count: 40 } as const;
+export const RENAMED_CONTENTS = { from: 860, count: 40 } as const;
 
 export function contentOf(number: number, files: number, bytesMax: number): Content {
-  if (number >= RENAMED.from && number < RENAMED.from + RENAMED.count)
+  if (number >= RENAMED_CONTENTS.from && number < RENAMED_CONTENTS.from + RENAMED_CONTENTS.count)
     return renamedTree(number, files, bytesMax);
-  const bits = number - SMALL_CHANGES.from;
-  if (bits >= 0 && bits < 2 ** SMALL_CHANGES.bits) return withChanges(bits, files, bytesMax);
+  const bits = number - SMALL_CHANGE_CONTENTS.from;
+  if (bits >= 0 && bits < 2 ** SMALL_CHANGE_CONTENTS.bits) return treeWithChanges(bits, files, bytesMax);
   const content = new Map<string, ContentEntry>();
-  const draw = keyed("tree", String(number));
-  if (chance(draw, 1, 3)) content.set("empty", { kind: "directory" });
-  if (chance(draw, 1, 6))
-    content.set(LONG_NAME, { kind: "file", bytes: someBytes(draw, 100), executable: false });
-  if (chance(draw, 1, 3)) content.set("link", { kind: "link", target: "sub0/missing" as ByteString });
+  const prng = keyedPrng("tree", String(number));
+  if (chance(prng, 1, 3)) content.set("empty", { kind: "directory" });
+  if (chance(prng, 1, 6))
+    content.set(LONG_NAME, { kind: "file", bytes: randomBytes(prng, 100), executable: false });
+  if (chance(prng, 1, 3)) content.set("link", { kind: "link", target: "sub0/missing" as ByteString });
   for (let file = 0; file < files; file++) {
-    const version = chance(keyed("version", String(number), String(file)), 1, 2) ? "common" : String(number);
-    const folder = folderOf(file);
-    if (file % 4 !== 0 && !content.has(folder)) content.set(folder, { kind: "directory" });
+    const version = chance(keyedPrng("version", String(number), String(file)), 1, 2)
+      ? "common"
+      : String(number);
+    const directory = directoryOf(file);
+    if (file % 4 !== 0 && !content.has(directory)) content.set(directory, { kind: "directory" });
     content.set(byteStringOfText(fileNameOf(file)), {
       kind: "file",
       bytes: bytesOfFile(number, version, file, bytesMax),
       // Choose the mode independently of the content, so that some files with equal content cannot be hard-linked.
-      executable: chance(keyed("mode", String(number), String(file)), 1, 4),
+      executable: chance(keyedPrng("mode", String(number), String(file)), 1, 4),
     });
   }
-  if (number >= ALIKE_FROM) {
+  if (number >= COLLIDING_CONTENT_MIN) {
     for (const name of ["Alike", "ALIKE"])
-      content.set(name, { kind: "file", bytes: someBytes(draw, 3), executable: false });
+      content.set(name, { kind: "file", bytes: randomBytes(prng, 3), executable: false });
   }
-  if (chance(keyed("far", String(number)), 1, 8))
+  if (chance(keyedPrng("far", String(number)), 1, 8))
     content.set("far", { kind: "link", target: `${"../".repeat(30)}far` as ByteString });
-  if (chance(keyed("alike", String(number)), 1, 8))
-    for (const name of ALIKE)
-      content.set(byteStringOfText(name), { kind: "file", bytes: someBytes(draw, 10), executable: false });
-  if (number >= NOT_TEXT)
-    content.set("not\xfftext", { kind: "file", bytes: someBytes(draw, 100), executable: false });
+  if (chance(keyedPrng("alike", String(number)), 1, 8))
+    for (const name of COLLIDING_NAMES)
+      content.set(byteStringOfText(name), { kind: "file", bytes: randomBytes(prng, 10), executable: false });
+  if (number >= NON_UTF8_CONTENT_MIN)
+    content.set("not\xfftext", { kind: "file", bytes: randomBytes(prng, 100), executable: false });
   // Add a file with the content number, so that trees differ even if all their other files are equal.
   content.set("number", {
     kind: "file",
@@ -100,14 +102,14 @@ export function contentOf(number: number, files: number, bytesMax: number): Cont
 function renamedTree(number: number, files: number, bytesMax: number): Content {
   const content = new Map<string, ContentEntry>([[`named${number}`, { kind: "directory" }]]);
   for (let file = 0; file < files; file++) {
-    const stream = keyed("renamed", String(file));
-    const bytes = someBytes(stream, 1 + below(stream, bytesMax + 1));
+    const stream = keyedPrng("renamed", String(file));
+    const bytes = randomBytes(stream, 1 + randomBelow(stream, bytesMax + 1));
     content.set(`named${number}/file${file}`, { kind: "file", bytes, executable: false });
   }
   return content;
 }
 
-function withChanges(bits: number, files: number, bytesMax: number): Content {
+function treeWithChanges(bits: number, files: number, bytesMax: number): Content {
   const content = new Map<string, ContentEntry>();
   const has = (bit: number): boolean => (bits & (1 << bit)) !== 0;
   function put(path: string, entry: ContentEntry): void {
@@ -115,9 +117,13 @@ function withChanges(bits: number, files: number, bytesMax: number): Content {
       content.set(path.slice(0, end), { kind: "directory" });
     content.set(path, entry);
   }
-  function putFile(path: string, isOther = false, executable = false): void {
-    const stream = keyed("small change", path, String(isOther));
-    put(path, { kind: "file", bytes: someBytes(stream, 8 + below(stream, bytesMax + 1)), executable });
+  function putFile(path: string, isModified = false, executable = false): void {
+    const stream = keyedPrng("small change", path, String(isModified));
+    put(path, {
+      kind: "file",
+      bytes: randomBytes(stream, 8 + randomBelow(stream, bytesMax + 1)),
+      executable,
+    });
   }
   putFile("top", has(0));
   putFile("a/changed", has(1));
@@ -139,25 +145,25 @@ function withChanges(bits: number, files: number, bytesMax: number): Content {
 
 /** Returns the path of the file with this index, which is the same in every tree. */
 export function fileNameOf(file: number): string {
-  const name = `${ODD_NAMES[file % ODD_NAMES.length]}${file}`;
-  return file % 4 === 0 ? name : `${folderOf(file)}/${name}`;
+  const name = `${UNUSUAL_NAMES[file % UNUSUAL_NAMES.length]}${file}`;
+  return file % 4 === 0 ? name : `${directoryOf(file)}/${name}`;
 }
 
-function folderOf(file: number): string {
+function directoryOf(file: number): string {
   return `sub${file % (file < MANY_FILES ? 3 : 90)}`;
 }
 
 /** Generates the content of a file. Some files duplicate another file, or have extra bytes prepended or inserted. */
 function bytesOfFile(number: number, version: string, file: number, bytesMax: number): Uint8Array {
-  const kind = below(keyed("kind", String(number), String(file)), 8);
+  const kind = randomBelow(keyedPrng("kind", String(number), String(file)), 8);
   if (kind === 2 && bytesMax >= 2 * BLOCK_BYTES) return withInsertion(number, file, bytesMax);
   const stream =
     kind === 0
-      ? keyed("file", "same", String(bytesMax))
-      : keyed("file", version, String(file), String(bytesMax));
-  const bytes = someBytes(stream, sizeOf(stream, bytesMax));
+      ? keyedPrng("file", "same", String(bytesMax))
+      : keyedPrng("file", version, String(file), String(bytesMax));
+  const bytes = randomBytes(stream, randomSize(stream, bytesMax));
   if (kind !== 1 || bytesMax < 2 * BLOCK_BYTES) return bytes;
-  const front = someBytes(keyed("front", String(number), String(file)), BLOCK_BYTES);
+  const front = randomBytes(keyedPrng("front", String(number), String(file)), BLOCK_BYTES);
   const longer = new Uint8Array(front.length + bytes.length);
   longer.set(front);
   longer.set(bytes, front.length);
@@ -169,10 +175,10 @@ function bytesOfFile(number: number, version: string, file: number, bytesMax: nu
  * blocks.
  */
 function withInsertion(number: number, file: number, bytesMax: number): Uint8Array {
-  const bytes = someBytes(keyed("long", String(file)), bytesMax);
-  const stream = keyed("insertion", String(number), String(file));
-  const inserted = someBytes(stream, 1 + below(stream, Math.ceil(bytesMax / 8)));
-  const at = below(stream, bytesMax + 1);
+  const bytes = randomBytes(keyedPrng("long", String(file)), bytesMax);
+  const stream = keyedPrng("insertion", String(number), String(file));
+  const inserted = randomBytes(stream, 1 + randomBelow(stream, Math.ceil(bytesMax / 8)));
+  const at = randomBelow(stream, bytesMax + 1);
   const longer = new Uint8Array(bytes.length + inserted.length);
   longer.set(bytes.subarray(0, at));
   longer.set(inserted, at);
@@ -181,13 +187,13 @@ function withInsertion(number: number, file: number, bytesMax: number): Uint8Arr
 }
 
 /** Returns true if every name in the tree is valid UTF-8. */
-export function hasTextNames(content: Content): boolean {
+export function hasOnlyUtf8Names(content: Content): boolean {
   for (const name of content.keys()) if (textOfByteString(name as ByteString) === null) return false;
   return true;
 }
 
 /** Returns true if two names in the tree differ only in case. */
-export function hasAlikeNames(content: Content): boolean {
+export function hasCollidingNames(content: Content): boolean {
   return new Set([...content.keys()].map((name) => name.toLowerCase())).size < content.size;
 }
 
@@ -206,17 +212,17 @@ export function contentBlocks(content: Content): number {
 }
 
 /** Durably writes a generated tree to a root directory of the disk. */
-export function plantTree(disk: SimDisk, root: RootName, content: Content): void {
-  runProgram(disk, plant(root, content));
-  const closed = content.get(CLOSED);
-  if (closed?.kind === "file") runProgram(disk, close(root, closed.executable));
+export function writeGeneratedTree(disk: SimDisk, root: RootName, content: Content): void {
+  runRoutine(disk, createEntries(root, content));
+  const privateFile = content.get(PRIVATE_FILE);
+  if (privateFile?.kind === "file") runRoutine(disk, makePrivate(root, privateFile.executable));
 }
 
 /** Path of a file that is made unreadable to other users, so that the client warns about its permissions. */
-const CLOSED = byteStringOfText(fileNameOf(5));
+const PRIVATE_FILE = byteStringOfText(fileNameOf(5));
 
-function* close(root: RootName, executable: boolean): StorageProgram<void> {
-  const parts = CLOSED.split("/") as FileName[];
+function* makePrivate(root: RootName, executable: boolean): StorageRoutine<void> {
+  const parts = PRIVATE_FILE.split("/") as FileName[];
   const name = parts.pop() as FileName;
   yield* calls.usingPath(yield* calls.root(root), parts, (dir) =>
     calls.using(calls.openForWrite(dir, name), (file) => calls.setMode(file, executable ? 0o700 : 0o600)),
@@ -224,20 +230,20 @@ function* close(root: RootName, executable: boolean): StorageProgram<void> {
 }
 
 /** Fills the client's cache directory with scan caches, as if many other directories had been uploaded. */
-export function plantShelves(disk: SimDisk, folder: RootName): void {
-  runProgram(disk, shelves(folder));
+export function writeStaleScanCaches(disk: SimDisk, directory: RootName): void {
+  runRoutine(disk, createScanCaches(directory));
 }
 
-function* shelves(folder: RootName): StorageProgram<void> {
-  const dir = yield* calls.root(folder);
-  for (let nth = 0; nth < SHELVES; nth++)
-    yield* calls.using(calls.createFile(dir, `other${nth}${SHELF_SUFFIX}` as FileName), (file) =>
+function* createScanCaches(directory: RootName): StorageRoutine<void> {
+  const dir = yield* calls.root(directory);
+  for (let nth = 0; nth < STALE_SCAN_CACHES; nth++)
+    yield* calls.using(calls.createFile(dir, `other${nth}${SCAN_CACHE_SUFFIX}` as FileName), (file) =>
       calls.write(file, 0, Uint8Array.of(nth)),
     );
 }
-const SHELVES = 40; // more than the client retains
+const STALE_SCAN_CACHES = 40; // more than the client retains
 
-function* plant(root: RootName, content: Content): StorageProgram<void> {
+function* createEntries(root: RootName, content: Content): StorageRoutine<void> {
   const top = yield* calls.root(root);
   for (const [path, entry] of content) {
     const parts = path.split("/") as FileName[];
@@ -248,21 +254,21 @@ function* plant(root: RootName, content: Content): StorageProgram<void> {
 }
 
 /** Updates a tree in place from `before` to `content`, without touching entries that are unchanged. */
-export function changeTree(disk: SimDisk, root: RootName, before: Content, content: Content): void {
-  const rest = new Map(content);
+export function updateTreeInPlace(disk: SimDisk, root: RootName, before: Content, content: Content): void {
+  const remaining = new Map(content);
   for (const [path, entry] of before) {
     const next = content.get(path);
-    if (next !== undefined && isSame(entry, next)) rest.delete(path);
+    if (next !== undefined && isSame(entry, next)) remaining.delete(path);
     else if (next?.kind === "file" && entry.kind === "file") {
-      rest.delete(path);
-      runProgram(disk, rewrite(root, path, next));
+      remaining.delete(path);
+      runRoutine(disk, rewrite(root, path, next));
     } else disk.deleteTree(root, path);
   }
-  runProgram(disk, plant(root, rest));
+  runRoutine(disk, createEntries(root, remaining));
 }
 
 /** Returns the entries of `content` that are missing or different in `before`. */
-export function newIn(content: Content, before: Content): Content {
+export function changedEntries(content: Content, before: Content): Content {
   return new Map([...content].filter(([path, entry]) => !isSame(entry, before.get(path))));
 }
 
@@ -278,7 +284,7 @@ function* rewrite(
   root: RootName,
   path: string,
   entry: Extract<ContentEntry, { kind: "file" }>,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   const parts = path.split("/") as FileName[];
   const name = parts.pop() as FileName;
   yield* calls.usingPath(yield* calls.root(root), parts, (dir) =>
@@ -291,7 +297,7 @@ function* rewrite(
 }
 
 /** Creates one file, directory or symbolic link of a generated tree in `dir`. */
-export function* plantEntry(dir: Handle, name: FileName, entry: ContentEntry): StorageProgram<void> {
+export function* plantEntry(dir: Handle, name: FileName, entry: ContentEntry): StorageRoutine<void> {
   switch (entry.kind) {
     case "directory":
       return yield* calls.makeDirectory(dir, name);
@@ -307,7 +313,7 @@ export function* plantEntry(dir: Handle, name: FileName, entry: ContentEntry): S
 function* fill(
   file: Handle,
   { bytes, executable }: Extract<ContentEntry, { kind: "file" }>,
-): StorageProgram<void> {
+): StorageRoutine<void> {
   yield* calls.write(file, 0, bytes);
   if (executable) yield* calls.setMode(file, 0o755);
 }
@@ -316,14 +322,14 @@ function* fill(
  * Returns a random file size, biased towards edge cases: empty, a whole number of blocks, or a block plus or minus one
  * byte.
  */
-function sizeOf(stream: Prng, bytesMax: number): number {
+function randomSize(stream: Prng, bytesMax: number): number {
   const edges = [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 2 * BLOCK_BYTES];
-  const edge = edges[below(stream, edges.length)] ?? 0;
-  return edge <= bytesMax && chance(stream, 1, 3) ? edge : below(stream, bytesMax + 1);
+  const edge = edges[randomBelow(stream, edges.length)] ?? 0;
+  return edge <= bytesMax && chance(stream, 1, 3) ? edge : randomBelow(stream, bytesMax + 1);
 }
 
-function someBytes(stream: Prng, size: number): Uint8Array {
+function randomBytes(stream: Prng, size: number): Uint8Array {
   const words = new Uint32Array(Math.ceil(size / 4));
-  for (let at = 0; at < words.length; at++) words[at] = next(stream);
+  for (let at = 0; at < words.length; at++) words[at] = nextUint32(stream);
   return new Uint8Array(words.buffer).slice(0, size);
 }

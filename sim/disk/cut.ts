@@ -11,59 +11,63 @@
 import { assert } from "../../kernel/assert.ts";
 import type { FileName, RootName } from "../../kernel/storage/call.ts";
 import {
-  apply,
-  type Below,
+  applyDirectoryEdit,
+  type RandomBelow,
   type DirectoryNode,
-  directoriesOf,
-  type Edit,
+  directoriesInEdit,
+  type DirectoryEdit,
   type FileNode,
-  type Node,
+  type Inode,
 } from "./node.ts";
 
 export type CrashModel = "weak" | "ordered";
 /** An atomic change to directory entries. `number` increases with each operation. */
-export type Operation = { readonly number: number; readonly edits: readonly Edit[]; synced: boolean };
+export type DirectoryOperation = {
+  readonly number: number;
+  readonly edits: readonly DirectoryEdit[];
+  synced: boolean;
+};
 /** The contents of a disk: the directory tree of each root. */
 export type DiskImage = ReadonlyMap<RootName, DirectoryNode>;
 
-export type Cut = {
+export type PowerCutOptions = {
   readonly roots: DiskImage;
   /** All directory operations that have not yet been applied to the `base` entries of their directories. */
-  readonly operations: readonly Operation[];
+  readonly operations: readonly DirectoryOperation[];
   readonly how: CrashModel;
   /** The random source that decides which unsynced changes survive. */
-  readonly below: Below;
+  readonly below: RandomBelow;
   /** Returns the state of one file after the power cut. */
-  readonly settle: (node: FileNode, below: Below) => FileNode;
+  readonly settle: (node: FileNode, below: RandomBelow) => FileNode;
 };
 
 /** Returns the contents of the disk after the power cut, as a copy. The original disk is not modified. */
-export function leftByCut({ roots, operations, how, below, settle }: Cut): DiskImage {
-  const changed = new Map<DirectoryNode, Map<FileName, Node>>();
-  for (const { edits } of how === "weak" ? anySubset(operations, below) : prefix(operations, below))
-    for (const edit of edits) apply(entriesIn(changed, edit.dir), edit);
-  const made = new Map<Node, Node>();
+export function imageAfterPowerCut({ roots, operations, how, below, settle }: PowerCutOptions): DiskImage {
+  const changed = new Map<DirectoryNode, Map<FileName, Inode>>();
+  for (const { edits } of how === "weak" ? randomSubset(operations, below) : randomPrefix(operations, below))
+    for (const edit of edits) applyDirectoryEdit(entriesIn(changed, edit.dir), edit);
+  const copies = new Map<Inode, Inode>();
   const out = new Map<RootName, DirectoryNode>();
   const walk: { readonly from: DirectoryNode; readonly to: DirectoryNode }[] = [];
-  const enter = (from: DirectoryNode, parent: DirectoryNode | null): DirectoryNode => {
-    assert(!made.has(from), "a directory has exactly one parent");
+  const copyDirectory = (from: DirectoryNode, parent: DirectoryNode | null): DirectoryNode => {
+    assert(!copies.has(from), "a directory has exactly one parent");
     const to: DirectoryNode = { ...from, entries: new Map(), base: new Map(), parent, removed: false };
-    made.set(from, to);
+    copies.set(from, to);
     walk.push({ from, to });
     return to;
   };
-  const leafOf = (from: Exclude<Node, DirectoryNode>): Node => {
-    const known = made.get(from);
-    if (known !== undefined) return known;
-    const to: Node = from.kind === "file" ? settle(from, below) : { ...from };
+  const copyLeaf = (from: Exclude<Inode, DirectoryNode>): Inode => {
+    const copy = copies.get(from);
+    if (copy !== undefined) return copy;
+    const to: Inode = from.kind === "file" ? settle(from, below) : { ...from };
     to.links = 0;
-    made.set(from, to);
+    copies.set(from, to);
     return to;
   };
-  for (const [root, dir] of roots) out.set(root, enter(dir, null));
+  for (const [root, dir] of roots) out.set(root, copyDirectory(dir, null));
   for (let at = walk.pop(); at !== undefined; at = walk.pop()) {
     for (const [name, node] of changed.get(at.from) ?? at.from.base) {
-      const to = node.kind === "directory" ? enter(node, at.to) : leafOf(node);
+      const to = node.kind === "directory" ? copyDirectory(node, at.to) : copyLeaf(node);
       if (to.kind !== "directory") to.links += 1;
       at.to.entries.set(name, to);
       at.to.base.set(name, to);
@@ -73,31 +77,37 @@ export function leftByCut({ roots, operations, how, below, settle }: Cut): DiskI
 }
 
 function entriesIn(
-  changed: Map<DirectoryNode, Map<FileName, Node>>,
+  changed: Map<DirectoryNode, Map<FileName, Inode>>,
   dir: DirectoryNode,
-): Map<FileName, Node> {
+): Map<FileName, Inode> {
   const found = changed.get(dir) ?? new Map(dir.base);
   changed.set(dir, found);
   return found;
 }
 
-function anySubset(operations: readonly Operation[], below: Below): readonly Operation[] {
-  const changed = new Map<DirectoryNode, Map<FileName, Node>>();
+function randomSubset(
+  operations: readonly DirectoryOperation[],
+  below: RandomBelow,
+): readonly DirectoryOperation[] {
+  const changed = new Map<DirectoryNode, Map<FileName, Inode>>();
   return operations.filter((each) => {
-    const lucky = each.synced || below(2) === 0;
-    const possible = each.edits.every((edit) => {
+    const survives = each.synced || below(2) === 0;
+    const isApplicable = each.edits.every((edit) => {
       const now = entriesIn(changed, edit.dir).get(edit.name) ?? null;
-      const aboutDirectory = directoriesOf(edit).length > 0 || now?.kind === "directory";
-      return !aboutDirectory || now === edit.from;
+      const involvesDirectory = directoriesInEdit(edit).length > 0 || now?.kind === "directory";
+      return !involvesDirectory || now === edit.from;
     });
-    assert(possible || !each.synced, "a synced operation can always be replayed");
-    if (!lucky || !possible) return false;
-    for (const edit of each.edits) apply(entriesIn(changed, edit.dir), edit);
+    assert(isApplicable || !each.synced, "a synced operation can always be replayed");
+    if (!survives || !isApplicable) return false;
+    for (const edit of each.edits) applyDirectoryEdit(entriesIn(changed, edit.dir), edit);
     return true;
   });
 }
 
-function prefix(operations: readonly Operation[], below: Below): readonly Operation[] {
-  const least = operations.findLastIndex((each) => each.synced) + 1;
-  return operations.slice(0, least + below(operations.length - least + 1));
+function randomPrefix(
+  operations: readonly DirectoryOperation[],
+  below: RandomBelow,
+): readonly DirectoryOperation[] {
+  const minLength = operations.findLastIndex((each) => each.synced) + 1;
+  return operations.slice(0, minLength + below(operations.length - minLength + 1));
 }

@@ -10,31 +10,31 @@
  */
 import type { FileName, FileSystem, Handle, RootName } from "../../kernel/storage/call.ts";
 import { createCrypto, type Crypto } from "../digest/crypto.ts";
-import { createDiskCalls, type FaultHook, type NameRule } from "./calls.ts";
-import { type CrashModel, type DiskImage, leftByCut } from "./cut.ts";
-import { NO_ERRORS } from "./errors.ts";
-import { type Layer, layersOf } from "./layers.ts";
+import { createDiskCalls, type FaultHook, type FileNameRule } from "./calls.ts";
+import { type CrashModel, type DiskImage, imageAfterPowerCut } from "./cut.ts";
+import { NO_WRITEBACK_ERRORS } from "./errors.ts";
+import { type EntryDurability, listEntryDurability } from "./layers.ts";
 import { createDiskLog } from "./log.ts";
 import { createMountTable, type MountOptions } from "./mounts.ts";
 import {
-  type Below,
+  type RandomBelow,
   copyTree,
   descendants,
   type DirectoryNode,
   entryOf,
   type FileNode,
   filesBelow,
-  type Node,
-  settledFile,
+  type Inode,
+  fileAfterPowerCut,
   sortedNames,
   type TreeEntry,
 } from "./node.ts";
-import { createLooks, nodeAt, type Subtree } from "./trees.ts";
+import { createSubtreeCache, nodeAt, type Subtree } from "./trees.ts";
 import { withBitFlipped } from "./file-bytes.ts";
 
-export type { FaultHook, NameRule } from "./calls.ts";
+export type { FaultHook, FileNameRule } from "./calls.ts";
 export type { CrashModel, DiskImage } from "./cut.ts";
-export type { Below, TreeEntry } from "./node.ts";
+export type { RandomBelow, TreeEntry } from "./node.ts";
 
 export type SimDisk = FileSystem & {
   /** Returns the root directory through which a handle was opened. */
@@ -50,7 +50,7 @@ export type SimDisk = FileSystem & {
   /** Returns the entry with this name in an open directory, or null if there is none. */
   entryAt(dir: Handle, name: FileName): TreeEntry | null;
   /** Lists all entries below a root directory, and whether each would survive a power cut. */
-  listDurability(root: RootName): readonly Layer[];
+  listDurability(root: RootName): readonly EntryDurability[];
   roots(): readonly RootName[];
   /**
    * Returns the subtree at a path, or null if the path is missing. The same object is returned until the subtree
@@ -64,24 +64,28 @@ export type SimDisk = FileSystem & {
   /**
    * Cuts the power, which loses some unsynced changes and closes all handles. `how` overrides the disk's crash model.
    */
-  crash(below: Below, how?: CrashModel): void;
+  crash(below: RandomBelow, how?: CrashModel): void;
   /**
    * Returns the image that a power cut would leave, without modifying the disk. `settle` decides the fate of each
    * file's unsynced data.
    */
-  imageAfterCrash(below: Below, how: CrashModel, settle: (node: FileNode, below: Below) => FileNode): DiskImage;
+  imageAfterCrash(
+    below: RandomBelow,
+    how: CrashModel,
+    settle: (node: FileNode, below: RandomBelow) => FileNode,
+  ): DiskImage;
   /** Returns the number of unsynced directory operations plus the number of files with unsynced changes. */
   unsynced(): number;
   /** Simulates a killed process: closes all handles and releases all locks, but loses no data. */
   kill(): void;
   setFaultHook(hook: FaultHook | null): void;
   /** Sets how file names are compared below a root directory. By default, names are compared byte by byte. */
-  setNames(root: RootName, rule: NameRule): void;
+  setNames(root: RootName, rule: FileNameRule): void;
   /**
-   * Simulates a transient write-back failure: unsynced data stays readable, but never reaches the disk. If `isTold` is
+   * Simulates a transient write-back failure: unsynced data stays readable, but never reaches the disk. If `isErrorConsumed` is
    * true, another process then syncs the disk and consumes the error.
    */
-  loseWrites(isTold: boolean): void;
+  loseWrites(isErrorConsumed: boolean): void;
   /**
    * Evicts clean pages and per-file errors from the page cache, so that readers see the data that is really on the
    * disk.
@@ -97,7 +101,7 @@ export type SimDisk = FileSystem & {
    * Flips one bit, on disk and in the page cache, in the `nth` file whose path starts with `only`. Returns the path, or
    * null if no file matches.
    */
-  damage(root: RootName, nth: number, below: Below, how: "rot" | "edit", only?: string): string | null;
+  damage(root: RootName, nth: number, below: RandomBelow, how: "rot" | "edit", only?: string): string | null;
   /** Durably deletes a path, as another process would. Returns false if the path does not exist. */
   deleteTree(root: RootName, path: string): boolean;
   /** Mounts a new volume at a path (see `mounts.ts`). Returns false if there is no file or directory at the path. */
@@ -118,20 +122,26 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
   const log = createDiskLog();
   const mounts = createMountTable(log);
   const calls = createDiskCalls(roots, log, crypto, mounts);
-  const looks = createLooks();
+  const subtreeCache = createSubtreeCache();
 
-  function crash(below: Below, how = model): void {
+  function crash(below: RandomBelow, how = model): void {
     calls.closeAllHandles();
     mounts.clear();
-    const left = leftByCut({ roots, operations: log.operations(), how, below, settle: settledFile });
+    const survivingImage = imageAfterPowerCut({
+      roots,
+      operations: log.operations(),
+      how,
+      below,
+      settle: fileAfterPowerCut,
+    });
     log.clear(0);
-    for (const [root, dir] of left) roots.set(root, dir);
+    for (const [root, dir] of survivingImage) roots.set(root, dir);
   }
 
-  function restore(image: DiskImage | null): Node[] {
+  function restore(image: DiskImage | null): Inode[] {
     calls.closeAllHandles();
     mounts.clear();
-    const nodes: Node[] = [];
+    const nodes: Inode[] = [];
     for (const [root, dir] of roots) {
       const from = image?.get(root);
       roots.set(root, from === undefined ? log.newDirectory(dir.device, null) : copyTree(from));
@@ -150,7 +160,8 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     dropCaches() {
       for (const dir of roots.values())
         for (const { file } of filesBelow(dir))
-          if (file.log.length === 0) Object.assign(file, { bytes: file.durable, errors: NO_ERRORS });
+          if (file.log.length === 0)
+            Object.assign(file, { bytes: file.durable, errors: NO_WRITEBACK_ERRORS });
     },
     callCount: calls.callCount,
     rootOf: (handle) => calls.handles.get(handle)?.under ?? null,
@@ -161,9 +172,10 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     },
     hasRewritten: calls.hasRewritten,
     crash,
-    imageAfterCrash: (below, how, settle) => leftByCut({ roots, operations: log.operations(), how, below, settle }),
+    imageAfterCrash: (below, how, settle) =>
+      imageAfterPowerCut({ roots, operations: log.operations(), how, below, settle }),
     unsynced() {
-      const files = new Set<Node>();
+      const files = new Set<Inode>();
       for (const dir of roots.values())
         for (const { node } of descendants(dir))
           if (node.kind === "file" && (node.log.length > 0 || node.mode !== node.durableMode))
@@ -184,12 +196,12 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     },
     listDurability(root) {
       const dir = roots.get(root);
-      return dir === undefined ? [] : layersOf(dir, log.operations());
+      return dir === undefined ? [] : listEntryDurability(dir, log.operations());
     },
     roots: () => [...roots.keys()],
     subtree(root, path) {
       const dir = roots.get(root);
-      return dir === undefined ? null : looks.at(dir, path);
+      return dir === undefined ? null : subtreeCache.at(dir, path);
     },
     names(root, path) {
       const dir = roots.get(root);
@@ -226,7 +238,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     deleteTree(root, path) {
       const parts = path.split("/") as FileName[];
       const name = parts.pop() as FileName;
-      let dir: Node | undefined = roots.get(root);
+      let dir: Inode | undefined = roots.get(root);
       for (const part of parts) dir = dir?.kind === "directory" ? dir.entries.get(part) : undefined;
       const node = dir?.kind === "directory" ? dir.entries.get(name) : undefined;
       if (dir?.kind !== "directory" || node === undefined) return false;

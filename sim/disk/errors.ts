@@ -5,19 +5,19 @@
  * each later error once. It reports an error from before it was opened only if no other descriptor has reported that
  * error yet.
  */
-export type WriteErrors = {
+export type WritebackErrors = {
   readonly count: number;
   /** True if some descriptor has already reported the latest error. */
   readonly isReported: boolean;
 };
 
-export const NO_ERRORS: WriteErrors = { count: 0, isReported: true };
+export const NO_WRITEBACK_ERRORS: WritebackErrors = { count: 0, isReported: true };
 
-export function withError({ count, isReported: isTold }: WriteErrors): WriteErrors {
-  return { count: isTold ? count + 1 : count, isReported: false };
+export function withWritebackError({ count, isReported }: WritebackErrors): WritebackErrors {
+  return { count: isReported ? count + 1 : count, isReported: false };
 }
 
-export function told({ count }: WriteErrors): WriteErrors {
+export function withErrorReported({ count }: WritebackErrors): WritebackErrors {
   return { count, isReported: true };
 }
 
@@ -25,6 +25,6 @@ export function told({ count }: WriteErrors): WriteErrors {
  * Returns the count that a newly opened descriptor stores. The descriptor reports an error whenever the current count
  * differs.
  */
-export function atOpening({ count, isReported: isTold }: WriteErrors): number {
-  return isTold ? count : 0;
+export function sampleErrorCount({ count, isReported }: WritebackErrors): number {
+  return isReported ? count : 0;
 }

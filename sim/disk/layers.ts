@@ -3,7 +3,7 @@
  * visible, or that a power cut could restore.
  */
 import type { FileName } from "../../kernel/storage/call.ts";
-import { apply, type DirectoryNode, type Edit, type Node } from "./node.ts";
+import { applyDirectoryEdit, type DirectoryNode, type DirectoryEdit, type Inode } from "./node.ts";
 import { equalFileBytes } from "./file-bytes.ts";
 
 /**
@@ -16,30 +16,33 @@ import { equalFileBytes } from "./file-bytes.ts";
  */
 export type Durability = "durable" | "bytes_volatile" | "name_volatile" | "removed_volatile";
 
-export type Layer = {
+export type EntryDurability = {
   /** Path relative to the root directory, such as `a/b`. */
   readonly path: string;
-  readonly kind: Node["kind"];
+  readonly kind: Inode["kind"];
   /** The visible size of a file, or 0 for other kinds of entry. */
   readonly bytes: number;
   readonly durability: Durability;
 };
 
-type Entries = ReadonlyMap<FileName, Node>;
-type Operation = { readonly edits: readonly Edit[]; readonly synced: boolean };
+type Entries = ReadonlyMap<FileName, Inode>;
+type LoggedOperation = { readonly edits: readonly DirectoryEdit[]; readonly synced: boolean };
 
 /**
  * Returns the durability of every entry, sorted by path. `operations` is the log of directory changes not yet applied
  * to `base`.
  */
-export function layersOf(root: DirectoryNode, operations: readonly Operation[]): readonly Layer[] {
-  const durable = new Map<DirectoryNode, Map<FileName, Node>>();
+export function listEntryDurability(
+  root: DirectoryNode,
+  operations: readonly LoggedOperation[],
+): readonly EntryDurability[] {
+  const durable = new Map<DirectoryNode, Map<FileName, Inode>>();
   /** For each directory, the names that have unsynced changes, and the last inode that each name referred to. */
-  const pending = new Map<DirectoryNode, Map<FileName, Node>>();
+  const pending = new Map<DirectoryNode, Map<FileName, Inode>>();
   for (const { edits, synced } of operations) {
     for (const edit of edits) {
       if (!synced) {
-        const names = pending.get(edit.dir) ?? new Map<FileName, Node>();
+        const names = pending.get(edit.dir) ?? new Map<FileName, Inode>();
         pending.set(edit.dir, names);
         const node = edit.to ?? edit.from;
         if (node !== null) names.set(edit.name, node);
@@ -47,28 +50,28 @@ export function layersOf(root: DirectoryNode, operations: readonly Operation[]):
       }
       const entries = durable.get(edit.dir) ?? new Map(edit.dir.base);
       durable.set(edit.dir, entries);
-      apply(entries, edit);
+      applyDirectoryEdit(entries, edit);
     }
   }
   const durableOf = (dir: DirectoryNode): Entries => durable.get(dir) ?? dir.base;
-  const out: Layer[] = [];
+  const out: EntryDurability[] = [];
   walk(root, root, "");
   return out.toSorted((a, b) => (a.path < b.path ? -1 : 1));
 
   /** Compares the visible and the durable directory at one path, recursively. Either may be null. */
-  function walk(visible: DirectoryNode | null, kept: DirectoryNode | null, prefix: string): void {
-    const now: Entries = visible?.entries ?? new Map();
-    const then: Entries = kept === null ? new Map() : durableOf(kept);
-    const moving = new Map(
-      [visible, kept].flatMap((dir) => (dir === null ? [] : [...(pending.get(dir) ?? [])])),
+  function walk(visible: DirectoryNode | null, durableDir: DirectoryNode | null, prefix: string): void {
+    const visibleEntries: Entries = visible?.entries ?? new Map();
+    const durableEntries: Entries = durableDir === null ? new Map() : durableOf(durableDir);
+    const unsynced = new Map(
+      [visible, durableDir].flatMap((dir) => (dir === null ? [] : [...(pending.get(dir) ?? [])])),
     );
-    for (const name of new Set([...now.keys(), ...then.keys(), ...moving.keys()])) {
-      const [node, old] = [now.get(name), then.get(name)];
-      const shown = node ?? old ?? moving.get(name);
-      if (shown === undefined) continue;
+    for (const name of new Set([...visibleEntries.keys(), ...durableEntries.keys(), ...unsynced.keys()])) {
+      const [node, old] = [visibleEntries.get(name), durableEntries.get(name)];
+      const entry = node ?? old ?? unsynced.get(name);
+      if (entry === undefined) continue;
       const path = prefix + name;
-      const bytes = shown.kind === "file" ? shown.bytes.size : 0;
-      out.push({ path, kind: shown.kind, bytes, durability: durabilityOf(node, old, moving.has(name)) });
+      const bytes = entry.kind === "file" ? entry.bytes.size : 0;
+      out.push({ path, kind: entry.kind, bytes, durability: durabilityOf(node, old, unsynced.has(name)) });
       const directories = [node, old].map((each) => (each?.kind === "directory" ? each : null));
       if (directories.some((each) => each !== null)) {
         walk(directories[0] ?? null, directories[1] ?? null, `${path}/`);
@@ -77,10 +80,14 @@ export function layersOf(root: DirectoryNode, operations: readonly Operation[]):
   }
 }
 
-/** Classifies one entry. `moving` is true if the name has unsynced changes, any subset of which may survive a crash. */
-function durabilityOf(node: Node | undefined, old: Node | undefined, moving: boolean): Durability {
+/** Classifies one entry. `hasUnsyncedChanges` is true if the name has unsynced changes, any subset of which may survive a crash. */
+function durabilityOf(
+  node: Inode | undefined,
+  old: Inode | undefined,
+  hasUnsyncedChanges: boolean,
+): Durability {
   if (node === undefined) return "removed_volatile";
-  if (node !== old || moving) return "name_volatile";
+  if (node !== old || hasUnsyncedChanges) return "name_volatile";
   if (node.kind !== "file") return "durable";
   return node.log.length === 0 && equalFileBytes(node.bytes, node.durable) ? "durable" : "bytes_volatile";
 }

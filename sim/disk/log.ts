@@ -5,35 +5,40 @@
  * relevant part of a log durable.
  */
 import type { ByteString } from "../../kernel/text.ts";
-import { NO_ERRORS, told, type WriteErrors, withError } from "./errors.ts";
-import type { Operation } from "./cut.ts";
 import {
-  apply,
-  changeNames,
+  NO_WRITEBACK_ERRORS,
+  withErrorReported,
+  type WritebackErrors,
+  withWritebackError,
+} from "./errors.ts";
+import type { DirectoryOperation } from "./cut.ts";
+import {
+  applyDirectoryEdit,
+  bumpDirectoryVersions,
   type DirectoryNode,
-  directoriesOf,
-  type Edit,
+  directoriesInEdit,
+  type DirectoryEdit,
   type FileNode,
   type LinkNode,
-  momentOf,
-  type Node,
+  contentAfterChanges,
+  type Inode,
 } from "./node.ts";
-import { NO_BYTES } from "./file-bytes.ts";
+import { EMPTY_FILE_BYTES } from "./file-bytes.ts";
 
 export type DiskLog = {
-  readonly operations: () => readonly Operation[];
+  readonly operations: () => readonly DirectoryOperation[];
   readonly newFile: (device: number) => FileNode;
   readonly newLink: (device: number, target: ByteString) => LinkNode;
   readonly newDirectory: (device: number, parent: DirectoryNode | null) => DirectoryNode;
-  readonly touch: (node: Node, data: boolean) => void;
+  readonly touch: (node: Inode, data: boolean) => void;
   /** Returns the logical time of the last change to the disk. */
   readonly now: () => number;
-  readonly applyEdits: (edits: readonly Edit[]) => void;
+  readonly applyEdits: (edits: readonly DirectoryEdit[]) => void;
   readonly syncNames: (dir: DirectoryNode) => void;
   readonly syncAllNames: (device: number) => void;
   /** Fails the write-back of a file's unsynced data. Readers still see the data, but it never reaches the disk. */
-  readonly loseWrites: (node: Node) => void;
-  readonly errorsOf: (device: number) => WriteErrors;
+  readonly loseWrites: (node: Inode) => void;
+  readonly errorsOf: (device: number) => WritebackErrors;
   /** Records that a descriptor has reported the latest write-back error of a file system. */
   readonly markErrorReported: (device: number) => void;
   /**
@@ -44,12 +49,12 @@ export type DiskLog = {
 };
 
 export function createDiskLog(): DiskLog {
-  let operations: Operation[] = [];
+  let operations: DirectoryOperation[] = [];
   /** Index of the operations by each directory that they modify or move. It avoids scanning a long log. */
-  let touching = new WeakMap<Node, Operation[]>();
-  let numbered = 0;
-  const errors = new Map<number, WriteErrors>();
-  let nodes = 0;
+  let operationsByDirectory = new WeakMap<Inode, DirectoryOperation[]>();
+  let operationCount = 0;
+  const errors = new Map<number, WritebackErrors>();
+  let lastInodeId = 0;
   let ticks = 0;
 
   // Build each kind of inode as one object literal, because objects that are assembled from parts are slower to access.
@@ -57,24 +62,24 @@ export function createDiskLog(): DiskLog {
     ticks += 1;
     return {
       kind: "file",
-      id: ++nodes,
+      id: ++lastInodeId,
       device,
       mode: 0o644,
       modified: ticks,
       changed: ticks,
-      bytes: NO_BYTES,
-      durable: NO_BYTES,
+      bytes: EMPTY_FILE_BYTES,
+      durable: EMPTY_FILE_BYTES,
       durableMode: 0o644,
       log: [],
       links: 0,
-      errors: NO_ERRORS,
+      errors: NO_WRITEBACK_ERRORS,
     };
   }
   function newLink(device: number, target: ByteString): LinkNode {
     ticks += 1;
     return {
       kind: "link",
-      id: ++nodes,
+      id: ++lastInodeId,
       device,
       mode: 0o777,
       modified: ticks,
@@ -87,7 +92,7 @@ export function createDiskLog(): DiskLog {
     ticks += 1;
     return {
       kind: "directory",
-      id: ++nodes,
+      id: ++lastInodeId,
       device,
       mode: 0o755,
       modified: ticks,
@@ -99,31 +104,31 @@ export function createDiskLog(): DiskLog {
       version: 0,
     };
   }
-  function touch(node: Node, data: boolean): void {
+  function touch(node: Inode, data: boolean): void {
     ticks += 1;
     node.changed = ticks;
     if (data) node.modified = ticks;
   }
 
   /** Applies the edits to the visible directories, and logs them as one atomic operation. */
-  function operate(edits: readonly Edit[]): void {
-    for (const { from } of edits) if (from !== null) leave(from);
+  function applyEdits(edits: readonly DirectoryEdit[]): void {
+    for (const { from } of edits) if (from !== null) detach(from);
     for (const { dir, name, to } of edits) {
       if (to === null) dir.entries.delete(name);
       else dir.entries.set(name, to);
-      if (to !== null) arrive(to, dir);
+      if (to !== null) attach(to, dir);
       touch(dir, true);
-      changeNames(dir);
+      bumpDirectoryVersions(dir);
     }
-    const operation = { number: ++numbered, edits, synced: false };
+    const operation = { number: ++operationCount, edits, synced: false };
     operations.push(operation);
-    findable(operation);
+    indexOperation(operation);
   }
-  function leave(node: Node): void {
+  function detach(node: Inode): void {
     if (node.kind === "directory") node.removed = true;
     else node.links -= 1;
   }
-  function arrive(node: Node, dir: DirectoryNode): void {
+  function attach(node: Inode, dir: DirectoryNode): void {
     if (node.kind !== "directory") {
       node.links += 1;
       return;
@@ -132,19 +137,19 @@ export function createDiskLog(): DiskLog {
     node.parent = dir;
   }
 
-  function findable(operation: Operation): void {
+  function indexOperation(operation: DirectoryOperation): void {
     for (const edit of operation.edits) {
-      for (const node of [edit.dir, ...directoriesOf(edit)]) {
-        const known = touching.get(node);
-        if (known === undefined) touching.set(node, [operation]);
-        else if (known.at(-1) !== operation) known.push(operation);
+      for (const node of [edit.dir, ...directoriesInEdit(edit)]) {
+        const indexed = operationsByDirectory.get(node);
+        if (indexed === undefined) operationsByDirectory.set(node, [operation]);
+        else if (indexed.at(-1) !== operation) indexed.push(operation);
       }
     }
   }
   /** Returns the unsynced operations that modify or move a directory. */
-  function pendingAt(node: Node): readonly Operation[] {
-    const pending = (touching.get(node) ?? []).filter(({ synced }) => !synced);
-    touching.set(node, pending);
+  function pendingAt(node: Inode): readonly DirectoryOperation[] {
+    const pending = (operationsByDirectory.get(node) ?? []).filter(({ synced }) => !synced);
+    operationsByDirectory.set(node, pending);
     return pending;
   }
 
@@ -153,12 +158,15 @@ export function createDiskLog(): DiskLog {
    * subdirectory that was moved in.
    */
   function syncNames(dir: DirectoryNode): void {
-    const needed: Operation[] = [];
+    const needed: DirectoryOperation[] = [];
     /**
      * Marks the matching operations as synced. Operations that were synced earlier are skipped, because their
      * dependencies were synced with them.
      */
-    const sync = (node: Node, isNeeded: (edit: Edit, of: Operation) => boolean): void => {
+    const sync = (
+      node: Inode,
+      isNeeded: (edit: DirectoryEdit, operation: DirectoryOperation) => boolean,
+    ): void => {
       for (const each of pendingAt(node)) {
         if (!each.edits.some((edit) => isNeeded(edit, each))) continue;
         each.synced = true;
@@ -168,24 +176,30 @@ export function createDiskLog(): DiskLog {
     sync(dir, (edit) => edit.dir === dir);
     for (let later = needed.pop(); later !== undefined; later = needed.pop()) {
       const { number } = later;
-      for (const { dir: place, name, from, to } of later.edits) {
-        sync(place, (edit, of) => of.number < number && edit.dir === place && edit.name === name);
+      for (const { dir: parent, name, from, to } of later.edits) {
+        sync(
+          parent,
+          (edit, operation) => operation.number < number && edit.dir === parent && edit.name === name,
+        );
         for (const node of [from, to]) {
           if (node?.kind !== "directory") continue;
-          sync(node, (edit, of) => of.number < number && (edit.from === node || edit.to === node));
+          sync(
+            node,
+            (edit, operation) => operation.number < number && (edit.from === node || edit.to === node),
+          );
         }
       }
     }
-    settle();
+    compactLog();
   }
   /** Applies the fully synced prefix of the log to the `base` entries, and removes it from the log. */
-  function settle(): void {
+  function compactLog(): void {
     const unsynced = operations.findIndex((each) => !each.synced);
-    const settled = operations.splice(0, unsynced === -1 ? operations.length : unsynced);
-    for (const each of settled) for (const edit of each.edits) apply(edit.dir.base, edit);
+    const prefix = operations.splice(0, unsynced === -1 ? operations.length : unsynced);
+    for (const each of prefix) for (const edit of each.edits) applyDirectoryEdit(edit.dir.base, edit);
   }
 
-  const errorsOf = (device: number): WriteErrors => errors.get(device) ?? NO_ERRORS;
+  const errorsOf = (device: number): WritebackErrors => errors.get(device) ?? NO_WRITEBACK_ERRORS;
 
   return {
     operations: () => operations,
@@ -194,34 +208,34 @@ export function createDiskLog(): DiskLog {
     newDirectory,
     touch,
     now: () => ticks,
-    applyEdits: operate,
+    applyEdits,
     syncNames,
     syncAllNames(device) {
       for (const each of operations) if (each.edits[0]?.dir.device === device) each.synced = true;
-      settle();
+      compactLog();
     },
     loseWrites(node) {
       if (node.kind !== "file" || node.log.length === 0) return;
       node.log = [];
-      node.errors = withError(node.errors);
-      errors.set(node.device, withError(errorsOf(node.device)));
+      node.errors = withWritebackError(node.errors);
+      errors.set(node.device, withWritebackError(errorsOf(node.device)));
     },
     errorsOf,
     markErrorReported(device) {
-      errors.set(device, told(errorsOf(device)));
+      errors.set(device, withErrorReported(errorsOf(device)));
     },
     clear(highest, latest = 0) {
       ticks = Math.max(ticks, latest);
       operations = [];
-      touching = new WeakMap();
+      operationsByDirectory = new WeakMap();
       errors.clear();
-      nodes = Math.max(nodes, highest);
+      lastInodeId = Math.max(lastInodeId, highest);
     },
   };
 }
 
 export function syncFile(node: FileNode): void {
-  node.durable = momentOf(node, node.log.length);
+  node.durable = contentAfterChanges(node, node.log.length);
   node.durableMode = node.mode;
   node.log = [];
 }

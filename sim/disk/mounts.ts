@@ -9,7 +9,7 @@ import type { FileName, FsCall, Handle } from "../../kernel/storage/call.ts";
 import { type ByteString, bytesOf } from "../../kernel/text.ts";
 import { fileBytesOf } from "./file-bytes.ts";
 import type { DiskLog } from "./log.ts";
-import type { DirectoryNode, FileNode, Node } from "./node.ts";
+import type { DirectoryNode, FileNode, Inode } from "./node.ts";
 
 export type MountOptions = {
   /** True for a bind mount, which has the same device number as the surrounding file system. */
@@ -21,7 +21,7 @@ export type Mount = MountOptions & {
   readonly dir: DirectoryNode;
   readonly name: FileName;
   /** The root of the mounted volume. It is a file if the mount point is a file. */
-  readonly volume: Node;
+  readonly volume: Inode;
 };
 
 export type MountTable = {
@@ -84,14 +84,14 @@ export function createMountTable(log: DiskLog): MountTable {
 }
 
 /** Prefixes `rest` with the path from `top` to `dir`. Returns null if `dir` is not below `top`. */
-function pathFrom(top: DirectoryNode, dir: DirectoryNode, rest: string): string | null {
-  if (dir === top) return rest;
+function pathFrom(top: DirectoryNode, dir: DirectoryNode, suffix: string): string | null {
+  if (dir === top) return suffix;
   const [name] = [...(dir.parent?.entries ?? [])].find(([, node]) => node === dir) ?? [];
-  return dir.parent === null || name === undefined ? null : pathFrom(top, dir.parent, `/${name}${rest}`);
+  return dir.parent === null || name === undefined ? null : pathFrom(top, dir.parent, `/${name}${suffix}`);
 }
 
 /** Returns the handle of the file or directory that a call modifies, or null if the call only reads. */
-export function modifiedBy(call: FsCall): Handle | null {
+export function handleModifiedBy(call: FsCall): Handle | null {
   switch (call.call) {
     case "write":
     case "truncate":

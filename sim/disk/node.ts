@@ -5,15 +5,15 @@
 import { assert } from "../../kernel/assert.ts";
 import type { FileName, FileStat } from "../../kernel/storage/call.ts";
 import type { ByteString } from "../../kernel/text.ts";
-import { NO_ERRORS, type WriteErrors } from "./errors.ts";
-import { type FileBytes, fileBytesOf, hasHoles, resized, wholeOf, written } from "./file-bytes.ts";
+import { NO_WRITEBACK_ERRORS, type WritebackErrors } from "./errors.ts";
+import { type FileBytes, fileBytesOf, hasHoles, withSize, allBytesOf, withWrite } from "./file-bytes.ts";
 
 const PAGE_BYTES = 4096;
 const SECTOR_BYTES = 512;
-const MOMENTS_MAX = 8; // Number of past states of a file that one crash can mix. Each state costs a copy of the file.
+const CRASH_STATES_MAX = 8; // Number of past states of a file that one crash can mix. Each state costs a copy of the file.
 
 /** Returns a random integer in the range [0, `bound`). */
-export type Below = (bound: number) => number;
+export type RandomBelow = (bound: number) => number;
 
 export type TreeEntry =
   | { readonly kind: "directory" }
@@ -38,15 +38,15 @@ class FileEntry {
 
   /** The whole content as one array, which callers must not modify. */
   get bytes(): Uint8Array {
-    return wholeOf(this.content);
+    return allBytesOf(this.content);
   }
 }
 
-type Change =
+type FileChange =
   | { readonly kind: "write"; readonly offset: number; readonly bytes: Uint8Array }
   | { readonly kind: "truncate"; readonly size: number };
 
-export type Common = {
+export type InodeBase = {
   readonly id: number;
   readonly device: number;
   mode: number;
@@ -54,57 +54,59 @@ export type Common = {
   modified: number;
   changed: number;
 };
-export type FileNode = Common & {
+export type FileNode = InodeBase & {
   readonly kind: "file";
   bytes: FileBytes;
   durable: FileBytes;
   durableMode: number;
-  log: Change[];
+  log: FileChange[];
   links: number;
-  errors: WriteErrors;
+  errors: WritebackErrors;
 };
-export type DirectoryNode = Common & {
+export type DirectoryNode = InodeBase & {
   readonly kind: "directory";
-  readonly entries: Map<FileName, Node>;
+  readonly entries: Map<FileName, Inode>;
   /** The durable entries, before any logged directory operation is applied. */
-  readonly base: Map<FileName, Node>;
+  readonly base: Map<FileName, Inode>;
   parent: DirectoryNode | null;
   removed: boolean;
   /** Incremented whenever an entry changes in this directory or in any descendant. */
   version: number;
 };
-export type LinkNode = Common & { readonly kind: "link"; readonly target: ByteString; links: number };
-export type Node = FileNode | DirectoryNode | LinkNode;
+export type LinkNode = InodeBase & { readonly kind: "link"; readonly target: ByteString; links: number };
+export type Inode = FileNode | DirectoryNode | LinkNode;
 
 /** A change to one directory entry. `from` and `to` are its inode before and after, or null if it is absent. */
-export type Edit = {
+export type DirectoryEdit = {
   readonly dir: DirectoryNode;
   readonly name: FileName;
-  readonly from: Node | null;
-  readonly to: Node | null;
+  readonly from: Inode | null;
+  readonly to: Inode | null;
 };
-export function apply(entries: Map<FileName, Node>, edit: Edit): void {
+export function applyDirectoryEdit(entries: Map<FileName, Inode>, edit: DirectoryEdit): void {
   if (edit.to === null) entries.delete(edit.name);
   else entries.set(edit.name, edit.to);
 }
 
-export function directoriesOf(edit: Edit): readonly Node[] {
-  return [edit.from, edit.to].filter((node) => node?.kind === "directory") as readonly Node[];
+export function directoriesInEdit(edit: DirectoryEdit): readonly Inode[] {
+  return [edit.from, edit.to].filter((node) => node?.kind === "directory") as readonly Inode[];
 }
 
 /** Returns true if `dir` is `node` or one of its descendants. */
-export function isWithin(dir: DirectoryNode, node: Node): boolean {
+export function isWithin(dir: DirectoryNode, node: Inode): boolean {
   for (let at: DirectoryNode | null = dir; at !== null; at = at.parent) if (at === node) return true;
   return false;
 }
 
 /** Returns the content of the file after applying the first `count` logged changes to its durable content. */
-export function momentOf(node: FileNode, count: number): FileBytes {
+export function contentAfterChanges(node: FileNode, count: number): FileBytes {
   let bytes = node.durable;
   for (let at = 0; at < count; at++) {
-    const change = node.log[at] as Change;
+    const change = node.log[at] as FileChange;
     bytes =
-      change.kind === "truncate" ? resized(bytes, change.size) : written(bytes, change.offset, change.bytes);
+      change.kind === "truncate"
+        ? withSize(bytes, change.size)
+        : withWrite(bytes, change.offset, change.bytes);
   }
   return bytes;
 }
@@ -113,41 +115,49 @@ export function momentOf(node: FileNode, count: number): FileBytes {
  * Returns the file as a power cut leaves it. Each page, and each side of a torn page, comes from a random point in the
  * write log.
  */
-export function settledFile(node: FileNode, below: Below): FileNode {
+export function fileAfterPowerCut(node: FileNode, below: RandomBelow): FileNode {
   let { durable, durableMode } = node;
   if (node.log.length > 0) {
     const counts = [0, node.log.length];
-    while (counts.length < MOMENTS_MAX) counts.push(below(node.log.length + 1));
-    const moments = counts.map((count) => wholeOf(momentOf(node, count)));
-    const moment = (): Uint8Array => {
-      const chosen = moments[below(moments.length)];
+    while (counts.length < CRASH_STATES_MAX) counts.push(below(node.log.length + 1));
+    const states = counts.map((count) => allBytesOf(contentAfterChanges(node, count)));
+    const randomState = (): Uint8Array => {
+      const chosen = states[below(states.length)];
       assert(chosen !== undefined, "the random index selects an existing state");
       return chosen;
     };
-    const bytes = new Uint8Array(moment().length);
+    const bytes = new Uint8Array(randomState().length);
     for (let page = 0; page < bytes.length; page += PAGE_BYTES) {
       const end = Math.min(page + PAGE_BYTES, bytes.length);
       const tear = Math.min(end, page + SECTOR_BYTES * below(PAGE_BYTES / SECTOR_BYTES));
-      bytes.set(moment().subarray(page, tear), page);
-      bytes.set(moment().subarray(tear, end), tear);
+      bytes.set(randomState().subarray(page, tear), page);
+      bytes.set(randomState().subarray(tear, end), tear);
     }
     durable = fileBytesOf(bytes);
   }
   if (node.mode !== durableMode && below(2) === 0) durableMode = node.mode;
-  return settledAs(node, durable, durableMode);
+  return asDurableFile(node, durable, durableMode);
 }
 
 /** Returns a copy of the file with this content and mode, and no unsynced changes. */
-export function settledAs(node: FileNode, durable: FileBytes, durableMode: number): FileNode {
-  return { ...node, bytes: durable, durable, mode: durableMode, durableMode, log: [], errors: NO_ERRORS };
+export function asDurableFile(node: FileNode, durable: FileBytes, durableMode: number): FileNode {
+  return {
+    ...node,
+    bytes: durable,
+    durable,
+    mode: durableMode,
+    durableMode,
+    log: [],
+    errors: NO_WRITEBACK_ERRORS,
+  };
 }
 
 export function sortedNames(dir: DirectoryNode): readonly FileName[] {
   return Array.from(dir.entries.keys()).toSorted((a, b) => (a < b ? -1 : 1));
 }
 
-export function descendants(top: DirectoryNode): readonly { readonly path: string; readonly node: Node }[] {
-  const out: { path: string; node: Node }[] = [];
+export function descendants(top: DirectoryNode): readonly { readonly path: string; readonly node: Inode }[] {
+  const out: { path: string; node: Inode }[] = [];
   const walk: { path: string; dir: DirectoryNode }[] = [{ path: "", dir: top }];
   for (let at = walk.pop(); at !== undefined; at = walk.pop()) {
     for (const name of sortedNames(at.dir)) {
@@ -161,22 +171,22 @@ export function descendants(top: DirectoryNode): readonly { readonly path: strin
   return out.toSorted((a, b) => (a.path < b.path ? -1 : 1));
 }
 
-export function entryOf(node: Node): TreeEntry {
+export function entryOf(node: Inode): TreeEntry {
   if (node.kind === "directory") return { kind: "directory" };
   if (node.kind === "link") return { kind: "link", target: node.target };
   return new FileEntry(node);
 }
 
 /** Increments the version of a directory and of all its ancestors. */
-export function changeNames(dir: DirectoryNode): void {
+export function bumpDirectoryVersions(dir: DirectoryNode): void {
   for (let at: DirectoryNode | null = dir; at !== null; at = at.parent) at.version += 1;
 }
 
-function identityOf(node: Node): string {
+function identityOf(node: Inode): string {
   return `${node.device}:${node.id}`;
 }
 
-export function statOf(node: Node): FileStat {
+export function statOf(node: Inode): FileStat {
   return {
     kind: node.kind,
     size: node.kind === "file" ? node.bytes.size : node.kind === "link" ? node.target.length : 0,
@@ -199,22 +209,22 @@ function linksOfDirectory(dir: DirectoryNode): number {
 
 /** Returns a fully durable copy of the visible tree, preserving hard links. */
 export function copyTree(top: DirectoryNode): DirectoryNode {
-  const files = new Map<Node, Node>();
+  const files = new Map<Inode, Inode>();
   const copyDirectory = (from: DirectoryNode, parent: DirectoryNode | null): DirectoryNode => {
-    const made: DirectoryNode = { ...from, entries: new Map(), base: new Map(), parent, removed: false };
+    const copy: DirectoryNode = { ...from, entries: new Map(), base: new Map(), parent, removed: false };
     for (const [name, node] of from.entries) {
-      const copied = node.kind === "directory" ? copyDirectory(node, made) : copyLeaf(node);
-      made.entries.set(name, copied);
-      made.base.set(name, copied);
+      const copied = node.kind === "directory" ? copyDirectory(node, copy) : copyLeaf(node);
+      copy.entries.set(name, copied);
+      copy.base.set(name, copied);
     }
-    return made;
+    return copy;
   };
-  const copyLeaf = (from: FileNode | LinkNode): Node => {
-    const known = files.get(from);
-    if (known !== undefined) return known;
-    const made: Node = from.kind === "link" ? { ...from } : settledAs(from, from.bytes, from.mode);
-    files.set(from, made);
-    return made;
+  const copyLeaf = (from: FileNode | LinkNode): Inode => {
+    const existing = files.get(from);
+    if (existing !== undefined) return existing;
+    const copy: Inode = from.kind === "link" ? { ...from } : asDurableFile(from, from.bytes, from.mode);
+    files.set(from, copy);
+    return copy;
   };
   return copyDirectory(top, null);
 }

@@ -7,47 +7,47 @@
 import { addDirectory, addFile, addLink, build, createBuilder } from "../../kernel/index/builder.ts";
 import type { IndexBody } from "../../kernel/index/builder.ts";
 import { BLOCK_BYTES } from "../../kernel/index/packed.ts";
-import type { Run } from "../../kernel/client/uploader.ts";
+import type { SourceBlockRange } from "../../kernel/client/uploader.ts";
 import { byteString, type ByteString } from "../../kernel/text.ts";
 import type { Content, ContentEntry } from "./content.ts";
 
-export type Part = {
+export type PartialUpload = {
   readonly tree: IndexBody;
   /** The content of every block of the tree, in index order. */
   readonly blocks: readonly Uint8Array[];
-  readonly runs: readonly Run[];
+  readonly runs: readonly SourceBlockRange[];
   readonly files: Content;
 };
 
-const FOLDER = "changes";
+const CHANGES_DIRECTORY = "changes";
 
-export function partOf(content: Content, before: Content): Part {
+export function buildPartialUpload(content: Content, before: Content): PartialUpload {
   const builder = createBuilder("blake2b/256", BLOCK_BYTES, true);
-  const there = new Set([...before.values()].flatMap((entry) => blocksOf(entry).map(byteString)));
+  const existingBlocks = new Set([...before.values()].flatMap((entry) => blocksOf(entry).map(byteString)));
   const blocks: Uint8Array[] = [];
-  const runs: Run[] = [];
-  const files = new Map<string, ContentEntry>([[FOLDER, { kind: "directory" }]]);
+  const ranges: SourceBlockRange[] = [];
+  const files = new Map<string, ContentEntry>([[CHANGES_DIRECTORY, { kind: "directory" }]]);
   for (const directory of directoriesOf(content)) {
     addDirectory(builder, `/${directory}` as ByteString);
     for (const [name, entry] of leavesOf(content, directory)) {
       if (entry.kind === "link") addLink(builder, name, entry.target);
       if (entry.kind !== "file") continue;
       const first = addFile(builder, name, entry.executable, entry.bytes.length);
-      const own = blocksOf(entry);
-      blocks.push(...own);
+      const fileBlocks = blocksOf(entry);
+      blocks.push(...fileBlocks);
       // Start the data file with a padding byte that belongs to no block.
-      const kept: Uint8Array[] = [Uint8Array.of(0)];
-      const file = `${FOLDER}/${first}`;
-      for (const [at, bytes] of own.entries()) {
-        if (there.has(byteString(bytes))) continue;
-        const offset = kept.reduce((sum, { length }) => sum + length, 0);
-        runs.push({ block: first + at, count: 1, file: `/${file}` as ByteString, offset });
-        kept.push(bytes);
+      const chunks: Uint8Array[] = [Uint8Array.of(0)];
+      const file = `${CHANGES_DIRECTORY}/${first}`;
+      for (const [at, bytes] of fileBlocks.entries()) {
+        if (existingBlocks.has(byteString(bytes))) continue;
+        const offset = chunks.reduce((sum, { length }) => sum + length, 0);
+        ranges.push({ block: first + at, count: 1, file: `/${file}` as ByteString, offset });
+        chunks.push(bytes);
       }
-      if (kept.length > 1) files.set(file, { kind: "file", bytes: joined(kept), executable: false });
+      if (chunks.length > 1) files.set(file, { kind: "file", bytes: joined(chunks), executable: false });
     }
   }
-  return { tree: build(builder), blocks, runs, files };
+  return { tree: build(builder), blocks, runs: ranges, files };
 }
 
 /** Returns the directory paths in index order, in which a slash sorts before every other byte. */

@@ -4,36 +4,41 @@
  * Storage routines run on a few virtual threads, one file-system call at a time. They interleave with each other and
  * with all other simulated activity, and complete asynchronously. A crash can stop a routine between any two calls.
  */
-import { below } from "../../kernel/prng.ts";
+import { randomBelow } from "../../kernel/prng.ts";
 import type { OpId } from "../../kernel/ids.ts";
 import {
   type FsCall,
   FsFailure,
   type FsValue,
-  type DrivenProgram,
-  type StorageProgram,
+  type FlattenedRoutine,
+  type StorageRoutine,
 } from "../../kernel/storage/call.ts";
-import { createDispatch, enqueue, finished, next } from "../../kernel/storage/dispatch.ts";
-import { driven } from "../../kernel/storage/run.ts";
+import {
+  createDispatch,
+  enqueueRequest,
+  finishRequest,
+  startNextRequest,
+} from "../../kernel/storage/dispatch.ts";
+import { flattenRoutine } from "../../kernel/storage/run.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import type { SimDisk } from "./disk.ts";
-import type { Draws, Source } from "../world/draw.ts";
+import type { RandomStreams, StreamSource } from "../world/draw.ts";
 import { MachineFailure } from "../world/failure.ts";
 import type { Timeline } from "../world/timeline.ts";
-import type { Turns } from "../world/turns.ts";
+import type { InputBatcher } from "../world/turns.ts";
 
 /**
  * Returns the storage routine for a request. An uncaught file-system failure completes the request with its error code.
  */
-export type ProgramOf = (request: DiskRequest) => StorageProgram<DiskResult>;
+export type RoutineFactory = (request: DiskRequest) => StorageRoutine<DiskResult>;
 
 export type StorageOptions = {
   readonly host: string;
   readonly timeline: Timeline;
-  readonly turns: Turns;
-  readonly draws: Draws;
+  readonly turns: InputBatcher;
+  readonly draws: RandomStreams;
   readonly disk: SimDisk;
-  readonly programOf: ProgramOf;
+  readonly programOf: RoutineFactory;
   /**
    * True for a user-defined protocol. Its requests run one at a time, and an invalid call throws inside the routine.
    */
@@ -47,7 +52,7 @@ export type StorageOptions = {
 };
 
 export type SimStorage = {
-  run(request: DiskRequest, done: (result: DiskResult) => void, moves?: () => void): void;
+  run(request: DiskRequest, done: (result: DiskResult) => void, onProgress?: () => void): void;
   /** Abandons all requests in flight. Their callbacks are never called. */
   kill(): void;
   /** Pauses or resumes the storage threads, which stop between two calls. */
@@ -58,10 +63,10 @@ export type SimStorage = {
   kinds(): ReadonlySet<DiskRequest["kind"]>;
 };
 
-type Job = {
+type StorageJob = {
   readonly op: OpId;
   readonly kind: DiskRequest["kind"];
-  readonly routine: DrivenProgram<DiskResult>;
+  readonly routine: FlattenedRoutine<DiskResult>;
   readonly done: (result: DiskResult) => void;
   readonly onProgress: () => void;
   /** Time at which the request was submitted or last reported progress. */
@@ -72,19 +77,19 @@ type Job = {
 };
 
 /** The latency of one kind of call: `least` microseconds, plus a random amount below `spread` from `source`. */
-type Cost = { readonly least: number; readonly spread: number; readonly source: Source };
+type CallLatency = { readonly least: number; readonly spread: number; readonly source: StreamSource };
 
-const MOVES = 1_000_000; // Interval at which a long request reports progress.
+const PROGRESS_INTERVAL_MICROS = 1_000_000; // Interval at which a long request reports progress.
 /** A placeholder that serialises requests in the queue, because all requests of this kind take the same lock. */
-const IN_TURN = { kind: "save_time" } as DiskRequest;
+const SERIALISED_REQUEST = { kind: "save_time" } as DiskRequest;
 const THREADS = 4; // the default size of libuv's thread pool
-const ANSWER_MICROS_MAX = 60; // Maximum delay of a result from a storage thread to the main thread.
+const RESULT_DELAY_MICROS_MAX = 60; // Maximum delay of a result from a storage thread to the main thread.
 
 export function createSimStorage(options: StorageOptions): SimStorage {
   const { host, timeline, turns, draws, disk } = options;
   const dispatch = createDispatch();
-  const jobs = new Map<OpId, Job>();
-  const ready: Job[] = [];
+  const jobs = new Map<OpId, StorageJob>();
+  const ready: StorageJob[] = [];
   let kinds: ReadonlySet<DiskRequest["kind"]> | null = null;
   let idle = THREADS;
   let ops = 0;
@@ -93,39 +98,39 @@ export function createSimStorage(options: StorageOptions): SimStorage {
   let slowness = 1;
   const waiting: (() => void)[] = [];
 
-  const wakes = draws.source("thread", host);
-  const answers = draws.source("answer", host);
-  const costs = new Map<FsCall["call"], Cost>();
-  function costsOf(call: FsCall["call"]): Cost {
-    const known = costs.get(call);
-    if (known !== undefined) return known;
-    const [least, spread] = COSTS[call] ?? [2, 8];
-    const made = { least, spread, source: draws.source("call", host, call) };
-    costs.set(call, made);
-    return made;
+  const wakeDelays = draws.source("thread", host);
+  const resultDelays = draws.source("answer", host);
+  const latencies = new Map<FsCall["call"], CallLatency>();
+  function latencyOf(call: FsCall["call"]): CallLatency {
+    const cached = latencies.get(call);
+    if (cached !== undefined) return cached;
+    const [least, spread] = CALL_LATENCY_MICROS[call] ?? [2, 8];
+    const latency = { least, spread, source: draws.source("call", host, call) };
+    latencies.set(call, latency);
+    return latency;
   }
 
   function start(): void {
     if (dead) return;
-    for (let found = next(dispatch); found !== null; found = next(dispatch)) {
+    for (let found = startNextRequest(dispatch); found !== null; found = startNextRequest(dispatch)) {
       const job = jobs.get(found.op);
       if (job !== undefined) ready.push(job);
     }
     while (idle > 0 && ready.length > 0) {
       idle -= 1;
-      timeline.after(wakeMicros(), () => thread());
+      timeline.after(wakeMicros(), () => runThread());
     }
   }
 
   function wakeMicros(): number {
-    return 1 + below(wakes.next(), 40);
+    return 1 + randomBelow(wakeDelays.next(), 40);
   }
 
-  /** Runs one virtual thread: resumes the job `begun`, if any, then takes jobs until none is ready. */
-  function thread(begun: Job | null = null): void {
-    for (let job = begun; ; job = null) {
+  /** Runs one virtual thread: resumes the job `current`, if any, then takes jobs until none is ready. */
+  function runThread(current: StorageJob | null = null): void {
+    for (let job = current; ; job = null) {
       if (dead) return;
-      if (paused) return void waiting.push(() => thread(job));
+      if (paused) return void waiting.push(() => runThread(job));
       job ??= ready.shift() ?? null;
       if (job === null) {
         idle += 1;
@@ -138,7 +143,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
   /**
    * Performs a job's calls until another simulated event is due. Returns true if the thread is free for another job.
    */
-  function advance(job: Job): boolean {
+  function advance(job: StorageJob): boolean {
     for (;;) {
       timeline.setCause(job.cause);
       const call = resume(job);
@@ -149,29 +154,29 @@ export function createSimStorage(options: StorageOptions): SimStorage {
         return true;
       }
       perform(job, call);
-      tellMoves(job);
-      const due = timeline.now() + costOf(call) + options.stallOf(call);
+      reportProgress(job);
+      const due = timeline.now() + sampleLatency(call) + options.stallOf(call);
       if (!turns.proceed(due)) {
-        timeline.at(due, () => thread(job));
+        timeline.at(due, () => runThread(job));
         return false;
       }
       if (dead) return false;
       if (paused) {
-        waiting.push(() => thread(job));
+        waiting.push(() => runThread(job));
         return false;
       }
     }
   }
 
-  function tellMoves(job: Job): void {
-    if (timeline.now() - job.toldAt < MOVES) return;
+  function reportProgress(job: StorageJob): void {
+    if (timeline.now() - job.toldAt < PROGRESS_INTERVAL_MICROS) return;
     job.toldAt = timeline.now();
     turns.at(timeline.now() + 1, () => {
       if (!dead) job.onProgress();
     });
   }
 
-  function perform(job: Job, call: FsCall): void {
+  function perform(job: StorageJob, call: FsCall): void {
     try {
       job.answer = { value: disk.perform(call) };
     } catch (failure) {
@@ -182,17 +187,17 @@ export function createSimStorage(options: StorageOptions): SimStorage {
   }
 
   /** Resumes a routine and returns its next call, or null if it has finished. */
-  function resume(job: Job): FsCall | null {
-    const { answer, routine: program } = job;
+  function resume(job: StorageJob): FsCall | null {
+    const { answer, routine } = job;
     job.answer = null;
     let step: IteratorResult<FsCall, DiskResult>;
     try {
       step =
         answer === null
-          ? program.next()
+          ? routine.next()
           : "failure" in answer
-            ? program.throw(answer.failure)
-            : program.next(answer.value);
+            ? routine.throw(answer.failure)
+            : routine.next(answer.value);
     } catch (failure) {
       if (!(failure instanceof FsFailure)) throw new MachineFailure(host, `in ${job.kind}`, failure);
       step = { done: true, value: { ok: false, code: failure.code, detail: failure.message } };
@@ -202,36 +207,36 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     return null;
   }
 
-  function finish(job: Job, result: DiskResult): void {
-    finished(dispatch, job.op);
+  function finish(job: StorageJob, result: DiskResult): void {
+    finishRequest(dispatch, job.op);
     jobs.delete(job.op);
     kinds = null;
     options.changed();
-    turns.at(timeline.now() + 1 + below(answers.next(), ANSWER_MICROS_MAX), () => {
+    turns.at(timeline.now() + 1 + randomBelow(resultDelays.next(), RESULT_DELAY_MICROS_MAX), () => {
       if (!dead) job.done(result);
     });
     start();
   }
 
-  function costOf(call: FsCall): number {
-    const { least, spread, source } = costsOf(call.call);
-    const drawn = spread === 0 ? 0 : below(source.next(), spread);
-    return (least + drawn + (bytesOf(call) >> 10)) * slowness;
+  function sampleLatency(call: FsCall): number {
+    const { least, spread, source } = latencyOf(call.call);
+    const jitter = spread === 0 ? 0 : randomBelow(source.next(), spread);
+    return (least + jitter + (bytesOf(call) >> 10)) * slowness;
   }
 
   return {
-    run(request, done, moves = () => {}) {
+    run(request, done, onProgress = () => {}) {
       ops += 1;
       const op = ops as OpId;
-      if (!enqueue(dispatch, op, options.isUserProtocol === true ? IN_TURN : request)) {
+      if (!enqueueRequest(dispatch, op, options.isUserProtocol === true ? SERIALISED_REQUEST : request)) {
         timeline.after(1, () => {
           if (!dead) done({ ok: false, code: "queue_full", detail: "too many requests wait" });
         });
         return;
       }
-      const program = driven(options.programOf(request));
+      const routine = flattenRoutine(options.programOf(request));
       const begun = { toldAt: timeline.now(), cause: timeline.cause(), answer: null };
-      jobs.set(op, { op, kind: request.kind, routine: program, done, onProgress: moves, ...begun });
+      jobs.set(op, { op, kind: request.kind, routine, done, onProgress, ...begun });
       kinds = null;
       options.changed();
       start();
@@ -268,7 +273,7 @@ function bytesOf(call: FsCall): number {
 /**
  * Latency of each call in microseconds, as [minimum, random spread]. Syncs are slow because they wait for the device.
  */
-const COSTS: { readonly [call in FsCall["call"]]?: readonly [number, number] } = {
+const CALL_LATENCY_MICROS: { readonly [call in FsCall["call"]]?: readonly [number, number] } = {
   sync: [100, 4_000],
   sync_file_system: [500, 20_000],
   open_file: [2, 10],

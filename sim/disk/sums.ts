@@ -2,45 +2,45 @@
  * Computes weak (rolling) checksums on a simulated disk. It uses prefix sums, so that it is independent of the
  * production algorithm.
  */
-import { SUM_BYTES } from "../../kernel/index/packed.ts";
-import type { Sighting } from "../../kernel/storage/call.ts";
+import { WEAK_CHECKSUM_BYTES } from "../../kernel/index/packed.ts";
+import type { ChecksumMatch } from "../../kernel/storage/call.ts";
 
 /** Returns two prefix sums modulo 2^32: the sum of the bytes, and the sum of each byte multiplied by its position. */
-function sumsBefore(bytes: Uint8Array): { readonly plain: Uint32Array; readonly placed: Uint32Array } {
+function prefixSums(bytes: Uint8Array): { readonly plain: Uint32Array; readonly placed: Uint32Array } {
   const plain = new Uint32Array(bytes.length + 1);
   const placed = new Uint32Array(bytes.length + 1);
   let sum = 0;
-  let byPlace = 0;
+  let positionalSum = 0;
   for (let at = 0; at < bytes.length; at++) {
     const byte = bytes[at] as number;
     plain[at + 1] = sum = (sum + byte) | 0;
-    placed[at + 1] = byPlace = (byPlace + Math.imul(at, byte)) | 0;
+    placed[at + 1] = positionalSum = (positionalSum + Math.imul(at, byte)) | 0;
   }
   return { plain, placed };
 }
 
-type Sums = ReturnType<typeof sumsBefore>;
+type PrefixSums = ReturnType<typeof prefixSums>;
 
-function sumOf({ plain }: Sums, start: number, end: number): number {
+function sumOf({ plain }: PrefixSums, start: number, end: number): number {
   return ((plain[end] as number) - (plain[start] as number)) >>> 0;
 }
 
 /**
  * Returns the weighted sum of a range, in which the weights fall from the range's length (first byte) to 1 (last byte).
  */
-function weightedOf(sums: Sums, start: number, end: number): number {
-  const byPlace = (sums.placed[end] as number) - (sums.placed[start] as number);
-  return (Math.imul(end, sumOf(sums, start, end)) - byPlace) >>> 0;
+function weightedSumOf(sums: PrefixSums, start: number, end: number): number {
+  const positionalSum = (sums.placed[end] as number) - (sums.placed[start] as number);
+  return (Math.imul(end, sumOf(sums, start, end)) - positionalSum) >>> 0;
 }
 
 export function sumBlocks(bytes: Uint8Array, blockBytes: number): Uint8Array {
-  const before = sumsBefore(bytes);
-  const sums = new Uint8Array(Math.ceil(bytes.length / blockBytes) * SUM_BYTES);
+  const prefixes = prefixSums(bytes);
+  const sums = new Uint8Array(Math.ceil(bytes.length / blockBytes) * WEAK_CHECKSUM_BYTES);
   const view = new DataView(sums.buffer);
-  for (let start = 0, to = 0; start < bytes.length; start += blockBytes, to += SUM_BYTES) {
+  for (let start = 0, to = 0; start < bytes.length; start += blockBytes, to += WEAK_CHECKSUM_BYTES) {
     const end = Math.min(bytes.length, start + blockBytes);
-    view.setUint32(to, sumOf(before, start, end), true);
-    view.setUint32(to + 4, weightedOf(before, start, end), true);
+    view.setUint32(to, sumOf(prefixes, start, end), true);
+    view.setUint32(to + 4, weightedSumOf(prefixes, start, end), true);
   }
   return sums;
 }
@@ -56,21 +56,23 @@ export function findBlock(
   blockBytes: number,
   sums: Uint8Array,
   wanted: Uint8Array,
-): Sighting | undefined {
+): ChecksumMatch | undefined {
   const view = new DataView(sums.buffer, sums.byteOffset, sums.byteLength);
   const blocks = new Map<number, number[]>(); // block numbers by weighted sum
-  const some = new Uint8Array(SOME); // A hash filter that avoids most map lookups.
-  for (let block = 0; block < sums.length / SUM_BYTES; block++) {
-    const weighted = view.getUint32(block * SUM_BYTES + 4, true);
-    some[weighted % SOME] = 1;
+  const filter = new Uint8Array(FILTER_SIZE); // A hash filter that avoids most map lookups.
+  for (let block = 0; block < sums.length / WEAK_CHECKSUM_BYTES; block++) {
+    const weighted = view.getUint32(block * WEAK_CHECKSUM_BYTES + 4, true);
+    filter[weighted % FILTER_SIZE] = 1;
     blocks.set(weighted, [...(blocks.get(weighted) ?? []), block]);
   }
-  const before = sumsBefore(bytes);
+  const prefixes = prefixSums(bytes);
   for (let at = 0; at + blockBytes <= bytes.length; at++) {
-    const weighted = weightedOf(before, at, at + blockBytes);
-    if (some[weighted % SOME] === 0) continue;
-    const plain = sumOf(before, at, at + blockBytes);
-    const block = blocks.get(weighted)?.find((each) => view.getUint32(each * SUM_BYTES, true) === plain);
+    const weighted = weightedSumOf(prefixes, at, at + blockBytes);
+    if (filter[weighted % FILTER_SIZE] === 0) continue;
+    const plain = sumOf(prefixes, at, at + blockBytes);
+    const block = blocks
+      .get(weighted)
+      ?.find((each) => view.getUint32(each * WEAK_CHECKSUM_BYTES, true) === plain);
     if (block === undefined) continue;
     if (((wanted[block >> 3] ?? 0) & (1 << (block & 7))) !== 0) return { offset: offset + at, block };
     at += blockBytes - 1;
@@ -78,4 +80,4 @@ export function findBlock(
   return undefined;
 }
 
-const SOME = 4_096;
+const FILTER_SIZE = 4_096;

@@ -7,9 +7,9 @@
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { Address, MonoMs, Now } from "../../kernel/ids.ts";
-import { below, keyed } from "../../kernel/prng.ts";
+import { randomBelow, keyedPrng } from "../../kernel/prng.ts";
 import { utf8Decode, utf8Encode } from "../../kernel/text.ts";
-import { mark, type OwnCast } from "../run/own-cast.ts";
+import { mark, type CustomProtocol } from "../run/own-cast.ts";
 import type { Check } from "../run/own-promises.ts";
 import type { NodeSpec } from "../run/participants.ts";
 import { deedOf, type Line, type Script } from "../script/script.ts";
@@ -20,30 +20,30 @@ const DRIFT_MS = 30; // safety margin for clock drift between servers
 const ROUND_MS = 500;
 
 function node({ address, peers }: NodeSpec, start: Start) {
-  const chance = keyed(start.seed, "lease");
+  const random = keyedPrng(start.seed, "lease");
   const state = {
     // Votes are not persisted, so a restarted server waits until any earlier vote has expired.
     vote: { to: "", until: start.now.mono + LEASE_MS },
     round: { name: "", at: 0, yes: new Set<string>() },
     /** Expiry of this server's lease on its own monotonic clock, or 0 if it has never been the leader. */
     leadsUntil: 0,
-    asksAt: start.now.mono + below(chance, 4 * ROUND_MS),
+    asksAt: start.now.mono + randomBelow(random, 4 * ROUND_MS),
   };
 
-  function votes(to: Address, now: Now): boolean {
+  function grantVote(to: Address, now: Now): boolean {
     if (state.vote.to !== to && now.mono < state.vote.until) return false;
     state.vote = { to, until: now.mono + LEASE_MS };
     return true;
   }
 
-  function hear(from: Address, text: string, now: Now): readonly Effect[] {
+  function handleMessage(from: Address, text: string, now: Now): readonly Effect[] {
     const [word, round] = text.split(" ");
-    if (word === "ask" && votes(from, now)) return [send(from, `yes ${round}`)];
+    if (word === "ask" && grantVote(from, now)) return [send(from, `yes ${round}`)];
     if (word !== "yes" || round !== state.round.name) return [];
-    return counted(from, now);
+    return countVote(from, now);
   }
 
-  function counted(voter: Address, now: Now): readonly Effect[] {
+  function countVote(voter: Address, now: Now): readonly Effect[] {
     if (state.round.yes.add(voter).size <= (peers.length + 1) / 2) return [];
     const wasLeading = now.mono < state.leadsUntil;
     state.leadsUntil = state.round.at + LEASE_MS - DRIFT_MS;
@@ -51,19 +51,19 @@ function node({ address, peers }: NodeSpec, start: Start) {
     return wasLeading ? [] : [mark("leads", { forMs: state.leadsUntil - now.mono })];
   }
 
-  function ask(now: Now): readonly Effect[] {
+  function requestVotes(now: Now): readonly Effect[] {
     // Randomise the retry time, because simultaneous candidates split the vote.
-    state.asksAt = now.mono + ROUND_MS + below(chance, 16 * ROUND_MS);
-    if (!votes(address, now)) return [];
-    state.round = { name: String(below(chance, 2 ** 32)), at: now.mono, yes: new Set() };
+    state.asksAt = now.mono + ROUND_MS + randomBelow(random, 16 * ROUND_MS);
+    if (!grantVote(address, now)) return [];
+    state.round = { name: String(randomBelow(random, 2 ** 32)), at: now.mono, yes: new Set() };
     const others = peers.map((peer) => peer.address).toSorted();
-    return [...others.map((to) => send(to, `ask ${state.round.name}`)), ...counted(address, now)];
+    return [...others.map((to) => send(to, `ask ${state.round.name}`)), ...countVote(address, now)];
   }
 
   function step(event: Event, now: Now): readonly Effect[] {
     if (event.kind === "stop") return [{ kind: "stopped" }];
-    if (event.kind === "datagram") return hear(event.from, utf8Decode(event.bytes) ?? "", now);
-    return now.mono >= state.asksAt ? ask(now) : [];
+    if (event.kind === "datagram") return handleMessage(event.from, utf8Decode(event.bytes) ?? "", now);
+    return now.mono >= state.asksAt ? requestVotes(now) : [];
   }
 
   return { machine: { step, wakeAt: () => state.asksAt as MonoMs }, inspect: () => state, state };
@@ -75,7 +75,7 @@ function send(to: Address, text: string): Effect {
 
 type Server = ReturnType<typeof node>;
 
-export const cast: OwnCast<Server> = { node };
+export const cast: CustomProtocol<Server> = { node };
 
 /** Safety invariant: two servers never hold the lease at the same time. */
 export const check: Check<Server> = (servers, _now, clockOf) => {
@@ -94,9 +94,10 @@ export const atEnd: Check<Server> = (servers) =>
 /** Removes the faults that this protocol does not tolerate: membership changes and corrupted datagrams. */
 export function suited(script: Script): Script {
   const isSuited = ({ verb }: Line): boolean => {
-    const deed = deedOf(verb);
+    const action = deedOf(verb);
     return (
-      !["join", "leave", "peers"].includes(deed.kind) && !(deed.kind === "link" && deed.corrupt !== undefined)
+      !["join", "leave", "peers"].includes(action.kind) &&
+      !(action.kind === "link" && action.corrupt !== undefined)
     );
   };
   return { ...script, lines: script.lines.filter(isSuited) };

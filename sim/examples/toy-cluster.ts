@@ -10,14 +10,14 @@ import type { Effect } from "../../kernel/effect.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { ConnId, ImageId, MonoMs, Now, OpId } from "../../kernel/ids.ts";
-import type { FileName, Handle, RootName, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import { removeTree } from "../../kernel/storage/remove-tree.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import { utf8Decode, utf8Encode } from "../../kernel/text.ts";
 import { contentOf, plantEntry } from "../disk/content.ts";
 import { deedOf, type Line, type Script } from "../script/script.ts";
-import type { Cast, ClientSpec, NodeSpec } from "../run/participants.ts";
+import type { ProtocolUnderTest, ClientSpec, NodeSpec } from "../run/participants.ts";
 import { readWhole } from "../disk/whole-file.ts";
 
 export type ToyBug = "none" | "no_sync" | "no_winner" | "in_place" | "forgets" | "no_gossip" | "asserts";
@@ -34,24 +34,35 @@ type Offer = {
 const STAGE = ".tmp.stage" as FileName;
 
 const MINUTE = 60_000_000; // microseconds
-const UNKNOWN = ["betray", "rot", "edit", "remove", "put", "leave", "peers", "config", "reload", "keys"];
+const UNSUPPORTED_VERBS = [
+  "betray",
+  "rot",
+  "edit",
+  "remove",
+  "put",
+  "leave",
+  "peers",
+  "config",
+  "reload",
+  "keys",
+];
 
 /** The protocol that `--cast` runs, with no bug enabled. */
-export const cast: Cast = toyCast("none");
+export const cast: ProtocolUnderTest = toyCast("none");
 
 /**
  * Removes the script lines that this protocol does not support: keys, large clock skew, bit rot and Byzantine servers.
  */
 export function suited(script: Script): Script {
   const isSuited = ({ verb }: Line): boolean => {
-    const deed = deedOf(verb);
-    if (deed.kind === "upload") {
-      const isNear = !deed.frozen && Math.abs(deed.skew) < MINUTE;
-      return deed.key === "known" && isNear && (deed.mode === "append") === script.cluster.append;
+    const action = deedOf(verb);
+    if (action.kind === "upload") {
+      const hasSmallSkew = !action.frozen && Math.abs(action.skew) < MINUTE;
+      return action.key === "known" && hasSmallSkew && (action.mode === "append") === script.cluster.append;
     }
-    if (deed.kind === "join" || deed.kind === "start") return deed.machine === null;
-    if (deed.kind === "crash") return ["weak", "ordered", "kept"].includes(deed.disk);
-    return !UNKNOWN.includes(deed.kind);
+    if (action.kind === "join" || action.kind === "start") return action.machine === null;
+    if (action.kind === "crash") return ["weak", "ordered", "kept"].includes(action.disk);
+    return !UNSUPPORTED_VERBS.includes(action.kind);
   };
   return { ...script, lines: script.lines.filter(isSuited) };
 }
@@ -66,25 +77,25 @@ function textOf(bytes: Uint8Array): string {
 }
 
 /** Encodes a message with a checksum, because the network may flip bits. */
-function sealed(text: string): Uint8Array {
-  return utf8Encode(`${text} ${sumOf(text)}`);
+function encodeMessage(text: string): Uint8Array {
+  return utf8Encode(`${text} ${checksumOf(text)}`);
 }
 
 /** Decodes a message. Returns null if its checksum does not match. */
-function opened(message: Uint8Array): string | null {
+function decodeMessage(message: Uint8Array): string | null {
   const text = textOf(message);
   const end = text.lastIndexOf(" ");
-  return text.slice(end + 1) === sumOf(text.slice(0, end)) ? text.slice(0, end) : null;
+  return text.slice(end + 1) === checksumOf(text.slice(0, end)) ? text.slice(0, end) : null;
 }
 
-function sumOf(text: string): string {
+function checksumOf(text: string): string {
   let sum = 0;
   for (let at = 0; at < text.length; at++) sum = (Math.imul(sum, 31) + text.charCodeAt(at)) >>> 0;
   return String(sum);
 }
 
 /** @param roundMs the interval at which a server sends its state to its peers */
-export function toyCast(bug: ToyBug, roundMs = 1_000): Cast {
+export function toyCast(bug: ToyBug, roundMs = 1_000): ProtocolUnderTest {
   return {
     node: (spec) => ({
       machine: node(spec, bug, roundMs),
@@ -92,7 +103,12 @@ export function toyCast(bug: ToyBug, roundMs = 1_000): Cast {
       events: [],
       listens: "at_once",
     }),
-    client: (spec) => ({ machine: client(spec), programOf: noProgram, events: [], listens: "at_once" }),
+    client: (spec) => ({
+      machine: client(spec),
+      programOf: noopStorageRoutine,
+      events: [],
+      listens: "at_once",
+    }),
     speaks: false,
     observe(spec, seen, lookup) {
       if (seen.kind !== "mark") return [];
@@ -128,13 +144,13 @@ function node(spec: NodeSpec, bug: ToyBug, roundMs: number) {
   let roundAt = 0;
   const peers = new Set(spec.peers.map(({ address }) => address)); // senders of datagrams are added later
 
-  function take(offer: Offer): void {
+  function considerOffer(offer: Offer): void {
     const known = wanted.get(offer.path) ?? stored.get(offer.path);
     if (spec.append ? known === undefined : bug === "no_winner" || isNewer(offer, known))
       wanted.set(offer.path, offer);
   }
 
-  function plan(out: Effect[]): void {
+  function storeNextOffer(out: Effect[]): void {
     const [next] = wanted.values();
     if (!loaded || busy !== null || next === undefined) return;
     busy = next;
@@ -149,17 +165,17 @@ function node(spec: NodeSpec, bug: ToyBug, roundMs: number) {
   return {
     step(event: Event, now: Now): readonly Effect[] {
       const out: Effect[] = [];
-      const said = event.kind === "frame" ? opened(event.bytes) : null;
-      if (event.kind === "frame" && said !== null) {
-        const offer = JSON.parse(said) as Offer;
+      const message = event.kind === "frame" ? decodeMessage(event.bytes) : null;
+      if (event.kind === "frame" && message !== null) {
+        const offer = JSON.parse(message) as Offer;
         if (bug === "asserts" && offer.content % 2 === 0) throw new Error("invariant broken: odd");
-        take(offer);
+        considerOffer(offer);
         waiting.push({ conn: event.conn, offer });
         out.push(toyMark("accepted", { path: offer.path, image: offer.image }));
       }
       if (event.kind === "datagram") {
         peers.add(event.from);
-        for (const offer of JSON.parse(opened(event.bytes) ?? "[]") as Offer[]) take(offer);
+        for (const offer of JSON.parse(decodeMessage(event.bytes) ?? "[]") as Offer[]) considerOffer(offer);
       }
       if (event.kind === "disk_done" && !loaded) {
         loading = false;
@@ -177,11 +193,11 @@ function node(spec: NodeSpec, bug: ToyBug, roundMs: number) {
       }
       for (const { conn, offer } of waiting) {
         if (stored.get(offer.path)?.image !== offer.image) continue;
-        out.push({ kind: "send_frame", conn, bytes: sealed("have"), told: false });
+        out.push({ kind: "send_frame", conn, bytes: encodeMessage("have"), told: false });
       }
       if (now.mono >= roundAt) {
         roundAt = now.mono + roundMs;
-        const known = sealed(JSON.stringify([...stored.values(), ...wanted.values()]));
+        const known = encodeMessage(JSON.stringify([...stored.values(), ...wanted.values()]));
         // Sort the peers so that the send order does not depend on arrival order, which `--check` would report.
         for (const address of bug === "no_gossip" ? [] : [...peers].toSorted((a, b) => (a < b ? -1 : 1))) {
           out.push({ kind: "send_datagram", to: address, bytes: known });
@@ -190,16 +206,16 @@ function node(spec: NodeSpec, bug: ToyBug, roundMs: number) {
           loading = true;
           out.push({ kind: "disk", op: 2 as OpId, request: { kind: "load_index", image: "" as ImageId } });
         }
-        plan(out);
+        storeNextOffer(out);
       }
-      if (event.kind !== "wake") plan(out);
+      if (event.kind !== "wake") storeNextOffer(out);
       return out;
     },
     wakeAt: (): MonoMs => roundAt as MonoMs,
   };
 }
 
-function* store(spec: NodeSpec, request: DiskRequest, bug: ToyBug): StorageProgram<DiskResult> {
+function* store(spec: NodeSpec, request: DiskRequest, bug: ToyBug): StorageRoutine<DiskResult> {
   const db = yield* calls.root(spec.db);
   if (request.kind !== "store_index") {
     const states: Offer[] = [];
@@ -220,9 +236,9 @@ function* store(spec: NodeSpec, request: DiskRequest, bug: ToyBug): StorageProgr
   return yield* calls.usingMadePath(images, parents, (dir) => publish(dir, name, offer, bug));
 }
 
-function* publish(dir: Handle, name: FileName, offer: Offer, bug: ToyBug): StorageProgram<DiskResult> {
+function* publish(dir: Handle, name: FileName, offer: Offer, bug: ToyBug): StorageRoutine<DiskResult> {
   yield* removeTree(dir, STAGE);
-  const there = yield* calls.unless("missing", calls.statName(dir, name));
+  const existing = yield* calls.unless("missing", calls.statName(dir, name));
   const target = bug === "in_place" ? name : STAGE;
   if (bug === "in_place") yield* removeTree(dir, name);
   yield* calls.makeDirectory(dir, target);
@@ -233,14 +249,14 @@ function* publish(dir: Handle, name: FileName, offer: Offer, bug: ToyBug): Stora
     yield* calls.checkpoint();
   }
   if (bug !== "no_sync") yield* calls.syncFileSystem(dir);
-  if (bug !== "in_place") yield* calls.rename(dir, STAGE, dir, name, there === null ? "keep" : "exchange");
+  if (bug !== "in_place") yield* calls.rename(dir, STAGE, dir, name, existing === null ? "keep" : "exchange");
   yield* calls.sync(dir);
   yield* removeTree(dir, STAGE);
   return { ok: true, value: { kind: "done" } };
 }
 
 // oxlint-disable-next-line require-yield
-function* noProgram(): StorageProgram<DiskResult> {
+function* noopStorageRoutine(): StorageRoutine<DiskResult> {
   return { ok: true, value: { kind: "done" } };
 }
 
@@ -255,7 +271,7 @@ function client(spec: ClientSpec) {
   let conns = 0;
   let retryAt = 0;
   const open = new Map<ConnId, string>();
-  const have = new Set<string>();
+  const confirmed = new Set<string>();
   return {
     step(event: Event, now: Now): readonly Effect[] {
       const out: Effect[] = [];
@@ -264,23 +280,28 @@ function client(spec: ClientSpec) {
         out.push(toyMark("signed", { upload: spec.id, timestamp: now.wall, image }));
       }
       if (event.kind === "conn_open")
-        out.push({ kind: "send_frame", conn: event.conn, bytes: sealed(JSON.stringify(offer)), told: false });
+        out.push({
+          kind: "send_frame",
+          conn: event.conn,
+          bytes: encodeMessage(JSON.stringify(offer)),
+          told: false,
+        });
       if (event.kind === "conn_closed") open.delete(event.conn);
-      const said = event.kind === "frame" ? opened(event.bytes) : null;
-      const from = event.kind === "frame" && said === "have" ? open.get(event.conn) : undefined;
+      const message = event.kind === "frame" ? decodeMessage(event.bytes) : null;
+      const from = event.kind === "frame" && message === "have" ? open.get(event.conn) : undefined;
       if (from !== undefined) {
-        have.add(from);
+        confirmed.add(from);
         out.push(toyMark("received", { upload: spec.id, from }));
       }
       if (now.mono >= retryAt) {
         retryAt = now.mono + 1_000;
         for (const address of spec.servers) {
-          if (have.has(address) || [...open.values()].includes(address)) continue;
+          if (confirmed.has(address) || [...open.values()].includes(address)) continue;
           conns += 2;
           open.set((conns - 1) as ConnId, address);
           out.push({ kind: "dial", conn: (conns - 1) as ConnId, address });
         }
-        if (now.mono > 10_000 || have.size === spec.servers.length) out.push({ kind: "stopped" });
+        if (now.mono > 10_000 || confirmed.size === spec.servers.length) out.push({ kind: "stopped" });
       }
       return out;
     },

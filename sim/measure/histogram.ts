@@ -12,7 +12,7 @@ export type Histogram = {
   between(bounds: readonly number[]): readonly number[];
 };
 
-export function histogramOf(values: readonly number[]): Histogram {
+export function createHistogram(values: readonly number[]): Histogram {
   const sorted = values.toSorted((a, b) => a - b);
   return {
     count: sorted.length,

@@ -6,7 +6,7 @@
  * Source: Mundinger, Weber and Weiss 2008 (arXiv cs/0606110) for links of equal speed. The capacity bound counts each
  * uplink only from the earliest time at which its server could have a block.
  */
-export type Lines = {
+export type SwarmCapacity = {
   /** Number of blocks in the image. */
   readonly blocks: number;
   /** The client's upload rate, in blocks per second. */
@@ -16,7 +16,7 @@ export type Lines = {
 };
 
 /** Returns the minimum replication time in seconds, or 0 if the links have unlimited bandwidth. */
-export function leastSeconds({ blocks, client, servers }: Lines): number {
+export function minReplicationSeconds({ blocks, client, servers }: SwarmCapacity): number {
   if (servers.length === 0) return 0;
   const fastest = Math.max(client, ...servers.map(({ up }) => up));
   const slowestDown = Math.min(...servers.map(({ down }) => down));
@@ -29,18 +29,18 @@ export function leastSeconds({ blocks, client, servers }: Lines): number {
  * Returns the bound imposed by total upload capacity. It assumes the best case, in which the fastest servers get blocks
  * first.
  */
-function capacitySeconds({ blocks, client, servers }: Lines, fastest: number): number {
-  const ups = servers.map(({ up }) => up).toSorted((a, b) => b - a);
+function capacitySeconds({ blocks, client, servers }: SwarmCapacity, fastest: number): number {
+  const uploadRates = servers.map(({ up }) => up).toSorted((a, b) => b - a);
   if (client === Infinity) return 0;
-  const wanted = servers.length * blocks;
+  const totalTransfers = servers.length * blocks;
   let rate = client;
   let missed = 0; // blocks not sent because an uplink had no data yet
-  for (const [at, up] of ups.entries()) {
+  for (const [at, up] of uploadRates.entries()) {
     const from = (Math.floor(Math.log2(at + 1)) + 1) / fastest;
-    if ((wanted + missed) / rate <= from) break;
+    if ((totalTransfers + missed) / rate <= from) break;
     if (up === Infinity) return from;
     rate += up;
     missed += up * from;
   }
-  return (wanted + missed) / rate;
+  return (totalTransfers + missed) / rate;
 }

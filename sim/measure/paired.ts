@@ -2,7 +2,7 @@
  * Paired comparison of two measurements per run. Variation between runs affects both measurements alike, so pairing
  * reveals small differences that two independent samples would hide.
  */
-export type Paired = {
+export type PairedComparison = {
   readonly runs: number;
   readonly meanA: number;
   readonly meanB: number;
@@ -20,7 +20,7 @@ export type Paired = {
 const NORMAL_95 = 1.959_964;
 
 /** @param pairs the measurements A and B of each run; must not be empty */
-export function comparePairs(pairs: readonly (readonly [a: number, b: number])[]): Paired {
+export function comparePairs(pairs: readonly (readonly [a: number, b: number])[]): PairedComparison {
   const runs = pairs.length;
   const mean = (values: readonly number[]): number => values.reduce((sum, each) => sum + each, 0) / runs;
   const differences = pairs.map(([a, b]) => b - a);
@@ -63,7 +63,7 @@ function signTest(less: number, more: number): number {
   const tosses = less + more;
   if (tosses === 0) return 1;
   let tail = 0;
-  for (let heads = 0; heads <= Math.min(less, more); heads++) tail += share(tosses, heads);
+  for (let heads = 0; heads <= Math.min(less, more); heads++) tail += binomialProbability(tosses, heads);
   return Math.min(1, 2 * tail);
 }
 
@@ -71,7 +71,7 @@ function signTest(less: number, more: number): number {
  * Returns the probability of exactly `heads` in `tosses` fair coin tosses. It interleaves the halvings to avoid
  * overflow.
  */
-function share(tosses: number, heads: number): number {
+function binomialProbability(tosses: number, heads: number): number {
   let product = 1;
   let halves = tosses;
   for (let at = 1; at <= heads; at++) {

@@ -3,15 +3,15 @@
  * it, and when each has stored it. Images are uploaded one after another, each to its own path and to a single server.
  */
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
-import { below, keyed } from "../../kernel/prng.ts";
+import { randomBelow, keyedPrng } from "../../kernel/prng.ts";
 import { addNode } from "../run/servers.ts";
 import { createCluster } from "../run/cluster.ts";
 import { startUpload } from "../run/uploading.ts";
 import type { Crypto } from "../digest/crypto.ts";
-import type { Cast } from "../run/participants.ts";
+import type { ProtocolUnderTest } from "../run/participants.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-export type SpreadOptions = {
+export type PropagationOptions = {
   readonly seed: number;
   readonly servers: number;
   /** Percentage of datagrams that are lost. */
@@ -20,7 +20,7 @@ export type SpreadOptions = {
 };
 
 /** Propagation delays, in gossip rounds since the first server accepted the image. */
-export type Spread = {
+export type PropagationDelays = {
   /** Delay until a server starts downloading (`knows`) and finishes (`has`), with one value per server and image. */
   readonly knows: readonly number[];
   readonly has: readonly number[];
@@ -31,46 +31,46 @@ export type Spread = {
   readonly missing: number;
 };
 
-const SETTLED = 10 * SECOND;
-const REST = 2 * SECOND; // idle time between two uploads
-const PATIENCE = 120 * SECOND;
-const LOOK = 20 * MILLISECOND;
-const ROUND = DEFAULT_LIMITS.gossipIntervalMs * MILLISECOND;
-const SMALL = 200; // maximum size of the uploaded file
+const WARM_UP_MICROS = 10 * SECOND;
+const PAUSE_MICROS = 2 * SECOND; // idle time between two uploads
+const TIMEOUT_MICROS = 120 * SECOND;
+const POLL_INTERVAL_MICROS = 20 * MILLISECOND;
+const GOSSIP_ROUND_MICROS = DEFAULT_LIMITS.gossipIntervalMs * MILLISECOND;
+const FILE_BYTES_MAX = 200; // maximum size of the uploaded file
 
-type Times = Map<string, number>;
+type TimesByHost = Map<string, number>;
 
-export function runSpread(
-  { seed, servers, lossPercent, images }: SpreadOptions,
-  cast: Cast,
+export function measurePropagation(
+  { seed, servers, lossPercent, images }: PropagationOptions,
+  protocol: ProtocolUnderTest,
   crypto: Crypto,
-): Spread {
+): PropagationDelays {
   const names = Array.from({ length: servers }, (_, at) => `n${at + 1}`);
-  const started = new Map<string, Times>();
-  const done = new Map<string, Times>();
-  const marks: Readonly<Record<string, Map<string, Times>>> = {
+  const started = new Map<string, TimesByHost>();
+  const done = new Map<string, TimesByHost>();
+  const timesByEvent: Readonly<Record<string, Map<string, TimesByHost>>> = {
     download_started: started,
     download_done: done,
   };
   const cluster = createCluster(
     { seed, cluster: { nodes: servers, levels: 1, append: false, disk: "ordered" }, lines: [] },
-    cast,
+    protocol,
     {
       crypto,
       counted: true,
       marked(host, mark, fields) {
         const path = String(fields["path"]);
-        const times = marks[mark]?.get(path);
+        const times = timesByEvent[mark]?.get(path);
         if (times !== undefined && !times.has(host)) times.set(host, world.timeline.now());
       },
     },
   );
   const { world } = cluster;
   world.network.addRule("*", "*", { loss: { hits: lossPercent, outOf: 100 } });
-  for (const name of names) addNode(cluster, cast, name, names).start();
-  world.runUntil(SETTLED);
+  for (const name of names) addNode(cluster, protocol, name, names).start();
+  world.runUntil(WARM_UP_MICROS);
 
-  const stream = keyed(seed, "spread");
+  const stream = keyedPrng(seed, "spread");
   const spread = {
     knows: [] as number[],
     has: [] as number[],
@@ -80,38 +80,39 @@ export function runSpread(
   let missing = 0;
   for (let nth = 1; nth <= images; nth++) {
     const path = `/site/image${nth}`;
-    const [knows, has]: [Times, Times] = [new Map(), new Map()];
+    const [knows, has]: [TimesByHost, TimesByHost] = [new Map(), new Map()];
     started.set(path, knows);
     done.set(path, has);
     // Start the upload at a random point in the gossip round, as a real user would.
-    world.runUntil(world.timeline.now() + below(stream, ROUND));
-    startUpload(cluster, cast, {
+    world.runUntil(world.timeline.now() + randomBelow(stream, GOSSIP_ROUND_MICROS));
+    startUpload(cluster, protocol, {
       kind: "upload",
       client: `c${nth}`,
       path,
       content: nth,
       files: 1,
-      bytes: SMALL,
+      bytes: FILE_BYTES_MAX,
       mode: "replace",
       skew: 0,
       frozen: false,
       key: "known",
       old: null,
-      to: [names[below(stream, servers)] ?? "n1"],
+      to: [names[randomBelow(stream, servers)] ?? "n1"],
     });
-    const end = world.timeline.now() + PATIENCE;
-    while (has.size < servers && world.timeline.now() < end) world.runUntil(world.timeline.now() + LOOK);
+    const end = world.timeline.now() + TIMEOUT_MICROS;
+    while (has.size < servers && world.timeline.now() < end)
+      world.runUntil(world.timeline.now() + POLL_INTERVAL_MICROS);
     missing += servers - has.size;
-    add(spread.knows, spread.allKnow, knows, knows);
-    add(spread.has, spread.allHave, has, knows);
-    world.runUntil(world.timeline.now() + REST);
+    recordDelays(spread.knows, spread.allKnow, knows, knows);
+    recordDelays(spread.has, spread.allHave, has, knows);
+    world.runUntil(world.timeline.now() + PAUSE_MICROS);
   }
   return { ...spread, missing };
 }
 
-function add(each: number[], all: number[], times: Times, since: Times): void {
+function recordDelays(perServer: number[], perImage: number[], times: TimesByHost, since: TimesByHost): void {
   const first = Math.min(...since.values());
-  const rounds = Array.from(times.values(), (time) => (time - first) / ROUND);
-  each.push(...rounds);
-  if (rounds.length > 0) all.push(Math.max(...rounds));
+  const rounds = Array.from(times.values(), (time) => (time - first) / GOSSIP_ROUND_MICROS);
+  perServer.push(...rounds);
+  if (rounds.length > 0) perImage.push(Math.max(...rounds));
 }

@@ -3,21 +3,21 @@
  * compares that with the theoretical minimum.
  */
 import { assert } from "../../kernel/assert.ts";
-import { keyed, next } from "../../kernel/prng.ts";
+import { keyedPrng, nextUint32 } from "../../kernel/prng.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
 import { addNode } from "../run/servers.ts";
 import { createCluster } from "../run/cluster.ts";
 import { startUpload } from "../run/uploading.ts";
 import type { Content, ContentEntry } from "../disk/content.ts";
 import type { Crypto } from "../digest/crypto.ts";
-import { PIECE_BYTES } from "../disk/file-bytes.ts";
+import { FILE_CHUNK_BYTES } from "../disk/file-bytes.ts";
 import type { Host } from "../world/host-types.ts";
-import { leastSeconds } from "./lower-bound.ts";
+import { minReplicationSeconds } from "./lower-bound.ts";
 import type { RunOptions } from "../run/run-options.ts";
 import type { UploadVerb } from "../script/script.ts";
-import type { Cast } from "../run/participants.ts";
-import { blocksPerSecond, type Traffic, trafficOf } from "./traffic.ts";
-import { createProcessor, type Prices, type Processor } from "../world/processor.ts";
+import type { ProtocolUnderTest } from "../run/participants.ts";
+import { blocksPerSecond, type TrafficTotals, measureTraffic } from "./traffic.ts";
+import { createCpuModel, type CpuCosts, type CpuModel } from "../world/processor.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
 
@@ -33,10 +33,10 @@ export type SwarmOptions = {
   /** Percentage of servers whose links have a tenth of the normal rate. */
   readonly slowPercent?: number;
   /** CPU costs for each server's simulated processor. If omitted, processing takes no time. */
-  readonly prices?: Prices | undefined;
+  readonly prices?: CpuCosts | undefined;
 };
 
-export type Swarm = {
+export type SwarmResult = {
   readonly blocks: number;
   /** Number of servers that have committed the image. */
   readonly done: number;
@@ -46,7 +46,7 @@ export type Swarm = {
   /** The measured and minimum times for the fast servers only, or null if there are no slow servers. */
   readonly fast: { readonly seconds: number | null; readonly leastSeconds: number } | null;
   /** Bytes sent since the signature, including all headers. */
-  readonly traffic: Traffic;
+  readonly traffic: TrafficTotals;
   /**
    * Mean number of times that a block enters a zone from outside. Null without zones, and for runs of the full kernel.
    */
@@ -56,32 +56,32 @@ export type Swarm = {
   readonly work: number;
 };
 
-const FILE_BYTES = 32 * PIECE_BYTES;
-const UPLOAD_AT = 5 * SECOND; // all servers have discovered each other by then
+const FILE_BYTES = 32 * FILE_CHUNK_BYTES;
+const UPLOAD_AT_MICROS = 5 * SECOND; // all servers have discovered each other by then
 const ENTRY_POINTS = 8;
 export const SERVER_DELAY = { delayMin: 200, delayMax: 300 }; // one-way microseconds, for a 0.5 ms round trip
 export const CLIENT_DELAY = { delayMin: 2_000, delayMax: 3_000 };
-const SCAN = 40 * MILLISECOND;
-const SLOW_TIMES = 10;
-const PATIENCE = 60; // The timeout is this many seconds plus `BOUNDS_MAX` times the theoretical minimum.
-const BOUNDS_MAX = 20;
-const LOOK = 10 * MILLISECOND;
+const SCAN_DELAY_MICROS = 40 * MILLISECOND;
+const SLOW_LINK_DIVISOR = 10;
+const BASE_TIMEOUT_SECONDS = 60; // The timeout is this many seconds plus `TIMEOUT_FACTOR` times the theoretical minimum.
+const TIMEOUT_FACTOR = 20;
+const POLL_INTERVAL_MICROS = 10 * MILLISECOND;
 
 /**
  * Returns the link rate in bits per second of the server at index `at`. Slow servers are spaced evenly, starting with
  * the first.
  */
-export function rateOf({ bitsPerSecond, slowPercent = 0 }: SwarmOptions, at: number): number {
+export function linkRateAt({ bitsPerSecond, slowPercent = 0 }: SwarmOptions, at: number): number {
   const slowBefore = (servers: number): number => Math.ceil((servers * slowPercent) / 100);
-  return slowBefore(at + 1) > slowBefore(at) ? bitsPerSecond / SLOW_TIMES : bitsPerSecond;
+  return slowBefore(at + 1) > slowBefore(at) ? bitsPerSecond / SLOW_LINK_DIVISOR : bitsPerSecond;
 }
 
-export function leastOf(options: SwarmOptions, isCounted = (_rate: number): boolean => true): number {
+export function minSwarmSeconds(options: SwarmOptions, isCounted = (_rate: number): boolean => true): number {
   const { servers, bytes, bitsPerSecond } = options;
-  return leastSeconds({
-    blocks: Math.ceil(bytes / PIECE_BYTES),
+  return minReplicationSeconds({
+    blocks: Math.ceil(bytes / FILE_CHUNK_BYTES),
     client: blocksPerSecond(bitsPerSecond),
-    servers: Array.from({ length: servers }, (_, at) => rateOf(options, at))
+    servers: Array.from({ length: servers }, (_, at) => linkRateAt(options, at))
       .filter(isCounted)
       .map((rate) => ({ up: blocksPerSecond(rate), down: blocksPerSecond(rate) })),
   });
@@ -90,35 +90,38 @@ export function leastOf(options: SwarmOptions, isCounted = (_rate: number): bool
 /**
  * @param doneAt for each fast server, the microseconds from the signature to its commit, or null if it did not commit
  */
-export function fastOf(options: SwarmOptions, doneAt: readonly (number | null)[]): Swarm["fast"] {
+export function fastServerTimes(
+  options: SwarmOptions,
+  doneAt: readonly (number | null)[],
+): SwarmResult["fast"] {
   const { bitsPerSecond, slowPercent = 0 } = options;
   if (slowPercent === 0 || doneAt.length === 0) return null;
   const times = doneAt.filter((time) => time !== null);
   return {
     seconds: times.length < doneAt.length ? null : Math.max(...times) / SECOND,
-    leastSeconds: leastOf(options, (rate) => rate === bitsPerSecond),
+    leastSeconds: minSwarmSeconds(options, (rate) => rate === bitsPerSecond),
   };
 }
 
-/** Returns the timeout in microseconds for a swarm whose theoretical minimum is `least` seconds. */
-export function patienceOf(least: number): number {
-  return Math.ceil((PATIENCE + BOUNDS_MAX * least) * SECOND);
+/** Returns the timeout in microseconds for a swarm whose theoretical minimum is `minSeconds` seconds. */
+export function swarmTimeoutMicros(minSeconds: number): number {
+  return Math.ceil((BASE_TIMEOUT_SECONDS + TIMEOUT_FACTOR * minSeconds) * SECOND);
 }
 
 /** A running cluster in which the upload has just started. */
-export type BegunSwarm = {
+export type RunningSwarm = {
   readonly world: World;
   readonly names: readonly string[];
   readonly hostOf: (name: string) => Host;
-  readonly processors: readonly Processor[];
+  readonly processors: readonly CpuModel[];
 };
 
-export function beginSwarm(
+export function startSwarm(
   options: SwarmOptions,
-  cast: Cast,
+  protocol: ProtocolUnderTest,
   crypto: Crypto,
   { built, marked }: Pick<RunOptions, "built" | "marked">,
-): BegunSwarm {
+): RunningSwarm {
   const { seed, servers, bytes, bitsPerSecond, zones, prices } = options;
   const names = Array.from({ length: servers }, (_, at) => `n${at + 1}`);
   const cluster = createCluster(
@@ -133,7 +136,7 @@ export function beginSwarm(
       },
       lines: [],
     },
-    cast,
+    protocol,
     { crypto, counted: true, ...(marked === undefined ? {} : { marked }) },
   );
   const { world } = cluster;
@@ -141,11 +144,11 @@ export function beginSwarm(
   world.network.addRule("*", "*", SERVER_DELAY);
   world.network.addRule("c1", "*", CLIENT_DELAY);
   world.network.addRule("*", "c1", CLIENT_DELAY);
-  for (const name of names) addNode(cluster, cast, name, names).start();
-  world.runUntil(UPLOAD_AT);
+  for (const name of names) addNode(cluster, protocol, name, names).start();
+  world.runUntil(UPLOAD_AT_MICROS);
   const processors = world.hosts().flatMap((host) => {
     if (prices === undefined) return [];
-    const processor = createProcessor(world.timeline, prices);
+    const processor = createCpuModel(world.timeline, prices);
     host.setProcessor(processor);
     return [processor];
   });
@@ -164,10 +167,10 @@ export function beginSwarm(
     old: null,
     to: names.slice(0, ENTRY_POINTS),
   };
-  startUpload(cluster, cast, verb, imageOf(bytes));
+  startUpload(cluster, protocol, verb, generateSwarmImage(bytes));
   // Delay the client's scan, so that name resolution and connection setup finish before it signs.
-  world.host("c1")?.hang("digest_names", SCAN, () => {});
-  const rates = new Map(names.map((name, at) => [name, rateOf(options, at)]));
+  world.host("c1")?.hang("digest_names", SCAN_DELAY_MICROS, () => {});
+  const rates = new Map(names.map((name, at) => [name, linkRateAt(options, at)]));
   for (const { name, station } of world.hosts()) {
     for (const lane of [station.up, station.down]) {
       lane.bitsPerSecond = rates.get(name) ?? bitsPerSecond;
@@ -186,11 +189,11 @@ export function beginSwarm(
   };
 }
 
-export function runSwarm(options: SwarmOptions, cast: Cast, crypto: Crypto): Swarm {
+export function runSwarm(options: SwarmOptions, protocol: ProtocolUnderTest, crypto: Crypto): SwarmResult {
   const { servers } = options;
   let signedAt: number | null = null;
   const done = new Map<string, number>();
-  const swarm = beginSwarm(options, cast, crypto, {
+  const swarm = startSwarm(options, protocol, crypto, {
     marked(host, mark) {
       if (mark === "signing") signedAt = swarm.world.timeline.now();
       if (mark !== "download_done") return;
@@ -198,22 +201,23 @@ export function runSwarm(options: SwarmOptions, cast: Cast, crypto: Crypto): Swa
     },
   });
   const { world, names, hostOf } = swarm;
-  const least = leastOf(options);
-  const end = UPLOAD_AT + patienceOf(least);
-  while (done.size < servers && world.timeline.now() < end) world.runUntil(world.timeline.now() + LOOK);
+  const minSeconds = minSwarmSeconds(options);
+  const end = UPLOAD_AT_MICROS + swarmTimeoutMicros(minSeconds);
+  while (done.size < servers && world.timeline.now() < end)
+    world.runUntil(world.timeline.now() + POLL_INTERVAL_MICROS);
 
   return {
-    blocks: Math.ceil(options.bytes / PIECE_BYTES),
+    blocks: Math.ceil(options.bytes / FILE_CHUNK_BYTES),
     done: done.size,
     seconds: done.size < servers ? null : Math.max(...done.values()) / SECOND,
-    leastSeconds: least,
-    fast: fastOf(
+    leastSeconds: minSeconds,
+    fast: fastServerTimes(
       options,
       names
-        .filter((_, at) => rateOf(options, at) === options.bitsPerSecond)
+        .filter((_, at) => linkRateAt(options, at) === options.bitsPerSecond)
         .map((name) => done.get(name) ?? null),
     ),
-    traffic: trafficOf(
+    traffic: measureTraffic(
       names.map((name) => hostOf(name)),
       [hostOf("c1")],
     ),
@@ -224,13 +228,13 @@ export function runSwarm(options: SwarmOptions, cast: Cast, crypto: Crypto): Swa
 }
 
 /** Generates an image of 1 MiB files, with the remainder in the last file. All its blocks are distinct. */
-export function imageOf(bytes: number): Content {
+export function generateSwarmImage(bytes: number): Content {
   const content = new Map<string, ContentEntry>();
   for (let from = 0; from < bytes; from += FILE_BYTES) {
     const name = byteStringOfText(`file${String(from / FILE_BYTES).padStart(6, "0")}`);
-    const stream = keyed("image", name);
+    const stream = keyedPrng("image", name);
     const words = new Uint32Array(Math.ceil(Math.min(FILE_BYTES, bytes - from) / 4));
-    for (let at = 0; at < words.length; at++) words[at] = next(stream);
+    for (let at = 0; at < words.length; at++) words[at] = nextUint32(stream);
     const file = new Uint8Array(words.buffer, 0, Math.min(FILE_BYTES, bytes - from));
     content.set(name, { kind: "file", bytes: file, executable: false });
   }

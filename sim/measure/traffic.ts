@@ -1,11 +1,11 @@
 /** Measures the network traffic of a run, and how close its uploads came to the minimum time that the links allow. */
-import { PIECE_BYTES } from "../disk/file-bytes.ts";
+import { FILE_CHUNK_BYTES } from "../disk/file-bytes.ts";
 import type { Host } from "../world/host-types.ts";
-import { leastSeconds } from "./lower-bound.ts";
+import { minReplicationSeconds } from "./lower-bound.ts";
 import { SECOND } from "../world/timeline.ts";
 
 /** Byte counts of a run, including all headers. */
-export type Traffic = {
+export type TrafficTotals = {
   readonly total: number;
   /** Bytes sent by clients. */
   readonly clients: number;
@@ -14,7 +14,7 @@ export type Traffic = {
   readonly downMost: number;
 };
 
-export function trafficOf(servers: readonly Host[], clients: readonly Host[]): Traffic {
+export function measureTraffic(servers: readonly Host[], clients: readonly Host[]): TrafficTotals {
   const up = servers.map(({ station }) => station.up.bytes);
   const fromClients = clients.reduce((sum, { station }) => sum + station.up.bytes, 0);
   return {
@@ -29,10 +29,15 @@ export function trafficOf(servers: readonly Host[], clients: readonly Host[]): T
  * Progress of one upload: the simulated microseconds of its signature and of the latest commit, and the servers that
  * have it.
  */
-type Times = { readonly blocks: number; signed: number | null; last: number; readonly hosts: Set<string> };
+type UploadProgress = {
+  readonly blocks: number;
+  signed: number | null;
+  last: number;
+  readonly hosts: Set<string>;
+};
 
 /** Tracks when each upload was signed, and which servers have reported it as complete. */
-export type Deliveries = {
+export type DeliveryTracker = {
   expect(upload: number, blocks: number): void;
   signed(upload: number, time: number): void;
   reported(upload: number, host: string, time: number): void;
@@ -43,41 +48,41 @@ export type Deliveries = {
   efficiency(upload: number, client: Host, servers: readonly Host[]): number | null;
 };
 
-export function createDeliveries(): Deliveries {
-  const all = new Map<number, Times>();
+export function createDeliveryTracker(): DeliveryTracker {
+  const uploads = new Map<number, UploadProgress>();
 
   return {
     expect(upload, blocks) {
-      all.set(upload, { blocks, signed: null, last: 0, hosts: new Set() });
+      uploads.set(upload, { blocks, signed: null, last: 0, hosts: new Set() });
     },
     signed(upload, time) {
-      const times = all.get(upload);
-      if (times !== undefined) times.signed ??= time;
+      const progress = uploads.get(upload);
+      if (progress !== undefined) progress.signed ??= time;
     },
     reported(upload, host, time) {
-      const times = all.get(upload);
-      if (times === undefined || times.hosts.has(host)) return;
-      times.hosts.add(host);
-      times.last = time;
+      const progress = uploads.get(upload);
+      if (progress === undefined || progress.hosts.has(host)) return;
+      progress.hosts.add(host);
+      progress.last = time;
     },
     efficiency(upload, client, servers) {
-      const times = all.get(upload);
-      if (times === undefined || times.signed === null || times.blocks === 0) return null;
-      if (!servers.every(({ name }) => times.hosts.has(name))) return null;
-      const least = leastSeconds({
-        blocks: times.blocks,
+      const progress = uploads.get(upload);
+      if (progress === undefined || progress.signed === null || progress.blocks === 0) return null;
+      if (!servers.every(({ name }) => progress.hosts.has(name))) return null;
+      const minSeconds = minReplicationSeconds({
+        blocks: progress.blocks,
         client: blocksPerSecond(client.station.up.bitsPerSecond),
         servers: servers.map(({ station }) => ({
           up: blocksPerSecond(station.up.bitsPerSecond),
           down: blocksPerSecond(station.down.bitsPerSecond),
         })),
       });
-      const took = (times.last - times.signed) / SECOND;
-      return least > 0 && took > 0 ? least / took : null;
+      const actualSeconds = (progress.last - progress.signed) / SECOND;
+      return minSeconds > 0 && actualSeconds > 0 ? minSeconds / actualSeconds : null;
     },
   };
 }
 
 export function blocksPerSecond(bitsPerSecond: number): number {
-  return bitsPerSecond / 8 / PIECE_BYTES;
+  return bitsPerSecond / 8 / FILE_CHUNK_BYTES;
 }

@@ -4,11 +4,11 @@
  */
 import type { Address, MachineId } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
-import type { Part } from "../../kernel/wire/message.ts";
+import type { UploadShare } from "../../kernel/wire/message.ts";
 
 /** At time `at`, the server `by` subscribes to the block announcements of the server `of`. */
-export type Follow = { readonly by: Address; readonly of: Address; readonly at: number };
-export type Start = {
+export type FollowSubscription = { readonly by: Address; readonly of: Address; readonly at: number };
+export type ServerStartup = {
   readonly address: Address;
   readonly machine: MachineId;
   readonly zone: string | null;
@@ -18,11 +18,11 @@ export type Start = {
   readonly at: number;
 };
 /** The client assigns a part of the image to a server. */
-export type Told = { readonly to: Address; readonly part: Part; readonly at: number };
+export type PartAssignment = { readonly to: Address; readonly part: UploadShare; readonly at: number };
 /** The start-up phase of an upload, from which the model continues. */
-export type Begun = {
+export type SwarmStartup = {
   readonly index: PackedIndex;
-  readonly starts: readonly Start[];
-  readonly parts: readonly Told[];
-  readonly follows: readonly Follow[];
+  readonly starts: readonly ServerStartup[];
+  readonly parts: readonly PartAssignment[];
+  readonly follows: readonly FollowSubscription[];
 };

@@ -11,82 +11,90 @@ import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { decodeFrame, isResponse } from "../../kernel/wire/frame.ts";
 import type { Process } from "../world/host-types.ts";
 import type { Crypto } from "../digest/crypto.ts";
-import type { Cast } from "../run/participants.ts";
-import { type SwarmOptions, beginSwarm, leastOf, patienceOf } from "../measure/swarm.ts";
+import type { ProtocolUnderTest } from "../run/participants.ts";
+import { type SwarmOptions, startSwarm, minSwarmSeconds, swarmTimeoutMicros } from "../measure/swarm.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
-import type { Begun, Follow, Start, Told } from "./begun.ts";
-import { withMoreServers } from "./more-servers.ts";
+import type { SwarmStartup, FollowSubscription, ServerStartup, PartAssignment } from "./begun.ts";
+import { extrapolateStartup } from "./more-servers.ts";
 
-export type Measured = Begun & {
+export type ModelCalibration = SwarmStartup & {
   /** Latency samples of the servers' disks, by kind of request. */
-  readonly disk: Samples;
+  readonly disk: LatencySamples;
   /**
    * Commit latency of each measured server. It is kept per server because it varies the most, and the slowest server
    * decides the result.
    */
   readonly commits: ReadonlyMap<Address, number>;
   /** Latency samples of the client's disk, by kind of request. */
-  readonly source: Samples;
+  readonly source: LatencySamples;
 };
-export type Samples = ReadonlyMap<string, readonly number[]>;
+export type LatencySamples = ReadonlyMap<string, readonly number[]>;
 
 /**
  * Maximum number of servers whose start-up the full kernel simulates. Start-up times for larger clusters are sampled
  * from these.
  */
-const STARTS_MAX = 150;
+const SIMULATED_STARTS_MAX = 150;
 /** Number of servers used to measure disk latency, which does not depend on the cluster size. */
-const FEW = 8;
+const DISK_SAMPLE_SERVERS = 8;
 /** Extra time after the last server has started, during which the remaining connections to neighbours open. */
-const REST = 5 * MILLISECOND;
-const START_MAX = 60 * SECOND;
+const SETTLE_MICROS = 5 * MILLISECOND;
+const STARTUP_TIMEOUT_MICROS = 60 * SECOND;
 const SAMPLES_MAX = 2_000;
 
-type Watch = {
+type StepObserver = {
   readonly event: (event: Event) => void;
   readonly effects: (effects: readonly Effect[]) => void;
 };
 
-function watched(process: Process, { event: came, effects: went }: Watch): Process {
+function withObserver(process: Process, { event: onEvent, effects: onEffects }: StepObserver): Process {
   const { machine } = process;
   return {
     ...process,
     machine: {
       wakeAt: () => machine.wakeAt(),
       step(event, at) {
-        came(event);
+        onEvent(event);
         const effects = machine.step(event, at);
-        went(effects);
+        onEffects(effects);
         return effects;
       },
     },
   };
 }
 
-export function measure(options: SwarmOptions, cast: Cast, crypto: Crypto): Measured {
-  const servers = Math.min(STARTS_MAX, options.servers);
-  const begun = measureStart({ ...options, servers }, cast, crypto);
+export function calibrateModel(
+  options: SwarmOptions,
+  protocol: ProtocolUnderTest,
+  crypto: Crypto,
+): ModelCalibration {
+  const servers = Math.min(SIMULATED_STARTS_MAX, options.servers);
+  const startup = measureSwarmStartup({ ...options, servers }, protocol, crypto);
   return {
-    ...(servers < options.servers ? withMoreServers(begun, options) : begun),
-    ...measureDisks(options, cast, crypto),
+    ...(servers < options.servers ? extrapolateStartup(startup, options) : startup),
+    ...measureDisks(options, protocol, crypto),
   };
 }
 
 /** Runs the full cluster until every server has started to request blocks, and returns the start-up times. */
-export function measureStart(options: SwarmOptions, cast: Cast, crypto: Crypto): Begun {
+export function measureSwarmStartup(
+  options: SwarmOptions,
+  protocol: ProtocolUnderTest,
+  crypto: Crypto,
+): SwarmStartup {
   let signedAt: number | null = null;
   let index: PackedIndex | null = null;
-  const starts = new Map<string, Start>();
-  const parts: Told[] = [];
-  const follows: Follow[] = [];
+  const starts = new Map<string, ServerStartup>();
+  const parts: PartAssignment[] = [];
+  const follows: FollowSubscription[] = [];
   let now = (): number => 0;
-  const since = (): number => now() - (signedAt ?? 0);
-  const node: Cast["node"] = (spec, start) => {
+  const sinceSignature = (): number => now() - (signedAt ?? 0);
+  const node: ProtocolUnderTest["node"] = (spec, start) => {
     const dialled = new Map<ConnId, Address>();
     const { address, name } = spec;
     const machine = spec.machine as MachineId;
     const zone = spec.settings?.zone ?? null;
-    const sees = (conn: ConnId, bytes: Uint8Array): void => {
+    const onFrameSent = (conn: ConnId, bytes: Uint8Array): void => {
       if (isResponse(bytes)) return;
       const decoded = decodeFrame(bytes);
       if (!decoded.ok) return;
@@ -94,37 +102,38 @@ export function measureStart(options: SwarmOptions, cast: Cast, crypto: Crypto):
       if (message.kind === "notification" && message.notification.type === "Follow") {
         const of = dialled.get(conn);
         assert(of !== undefined, "a server sends Follow only on connections that it dialled");
-        follows.push({ by: address, of, at: since() });
+        follows.push({ by: address, of, at: sinceSignature() });
       }
-      if (message.kind === "request" && message.request.type.startsWith("GetBlock")) begins();
+      if (message.kind === "request" && message.request.type.startsWith("GetBlock")) recordStart();
     };
-    const begins = (): void => {
+    const recordStart = (): void => {
       if (starts.has(name)) return;
       const { bitsPerSecond } = hostOf(name).station.up;
-      starts.set(name, { address, machine, zone, bitsPerSecond, at: since() });
+      starts.set(name, { address, machine, zone, bitsPerSecond, at: sinceSignature() });
     };
-    return watched(cast.node(spec, start), {
+    return withObserver(protocol.node(spec, start), {
       event(event) {
         if (event.kind === "disk_done" && event.result.ok) {
           const { value } = event.result;
           if (value.kind === "index") ({ index } = value);
-          if (value.kind === "stage") begins();
+          if (value.kind === "stage") recordStart();
         }
         if (event.kind !== "frame" || signedAt === null || isResponse(event.bytes)) return;
         const decoded = decodeFrame(event.bytes);
         if (!decoded.ok || decoded.message.kind !== "notification") return;
         const { notification } = decoded.message;
         if (notification.type === "PublishImage" && notification.part !== undefined)
-          parts.push({ to: address, part: notification.part, at: since() });
+          parts.push({ to: address, part: notification.part, at: sinceSignature() });
       },
       effects(effects) {
         for (const effect of effects) if (effect.kind === "dial") dialled.set(effect.conn, effect.address);
         if (signedAt === null) return;
-        for (const effect of effects) if (effect.kind === "send_frame") sees(effect.conn, effect.bytes);
+        for (const effect of effects)
+          if (effect.kind === "send_frame") onFrameSent(effect.conn, effect.bytes);
       },
     });
   };
-  const { world, hostOf } = beginSwarm(options, { ...cast, node }, crypto, {
+  const { world, hostOf } = startSwarm(options, { ...protocol, node }, crypto, {
     built({ timeline }) {
       now = () => timeline.now();
     },
@@ -132,7 +141,7 @@ export function measureStart(options: SwarmOptions, cast: Cast, crypto: Crypto):
       if (mark === "signing") signedAt = now();
     },
   });
-  const end = now() + START_MAX;
+  const end = now() + STARTUP_TIMEOUT_MICROS;
   // Also wait for all part assignments, because a server may learn of the upload from a peer before the client reaches
   // it.
   const hasParts = (): boolean => new Set(parts.map(({ to }) => to)).size >= (parts.at(-1)?.part.parts ?? 1);
@@ -141,7 +150,7 @@ export function measureStart(options: SwarmOptions, cast: Cast, crypto: Crypto):
     starts.size === options.servers && index !== null,
     "every server of a healthy cluster starts to request blocks",
   );
-  world.runUntil(now() + REST);
+  world.runUntil(now() + SETTLE_MICROS);
   return { index, follows, parts, starts: [...starts.values()] };
 }
 
@@ -151,48 +160,54 @@ export function measureStart(options: SwarmOptions, cast: Cast, crypto: Crypto):
  */
 function measureDisks(
   options: SwarmOptions,
-  cast: Cast,
+  protocol: ProtocolUnderTest,
   crypto: Crypto,
-): Pick<Measured, "disk" | "commits" | "source"> {
+): Pick<ModelCalibration, "disk" | "commits" | "source"> {
   const disk = new Map<string, number[]>();
   const source = new Map<string, number[]>();
   const commits = new Map<Address, number>();
   const done = new Set<string>();
   let now = (): number => 0;
-  const timed = (process: Process, samples: Map<string, number[]>, address: Address): Process => {
-    const begun = new Map<OpId, { readonly kind: string; readonly at: number }>();
-    return watched(process, {
+  const withDiskTiming = (process: Process, samples: Map<string, number[]>, address: Address): Process => {
+    const pendingRequests = new Map<OpId, { readonly kind: string; readonly at: number }>();
+    return withObserver(process, {
       event(event) {
-        const request = event.kind === "disk_done" ? begun.get(event.op) : undefined;
+        const request = event.kind === "disk_done" ? pendingRequests.get(event.op) : undefined;
         if (event.kind !== "disk_done" || request === undefined) return;
-        begun.delete(event.op);
-        const known = samples.get(request.kind) ?? [];
-        const took = now() - request.at;
-        if (known.length < SAMPLES_MAX) known.push(took);
-        if (request.kind === "commit") commits.set(address, took);
-        samples.set(request.kind, known);
+        pendingRequests.delete(event.op);
+        const kindSamples = samples.get(request.kind) ?? [];
+        const latency = now() - request.at;
+        if (kindSamples.length < SAMPLES_MAX) kindSamples.push(latency);
+        if (request.kind === "commit") commits.set(address, latency);
+        samples.set(request.kind, kindSamples);
       },
       effects(effects) {
         for (const effect of effects)
-          if (effect.kind === "disk") begun.set(effect.op, { kind: effect.request.kind, at: now() });
+          if (effect.kind === "disk")
+            pendingRequests.set(effect.op, { kind: effect.request.kind, at: now() });
       },
     });
   };
-  const few: Cast = {
-    ...cast,
-    node: (spec, start) => timed(cast.node(spec, start), disk, spec.address),
-    client: (spec, start) => timed(cast.client(spec, start), source, spec.address),
+  const timedProtocol: ProtocolUnderTest = {
+    ...protocol,
+    node: (spec, start) => withDiskTiming(protocol.node(spec, start), disk, spec.address),
+    client: (spec, start) => withDiskTiming(protocol.client(spec, start), source, spec.address),
   };
-  const servers = Math.min(FEW, options.servers);
-  const { world } = beginSwarm({ ...options, servers, slowPercent: 0, prices: undefined }, few, crypto, {
-    built({ timeline }) {
-      now = () => timeline.now();
+  const servers = Math.min(DISK_SAMPLE_SERVERS, options.servers);
+  const { world } = startSwarm(
+    { ...options, servers, slowPercent: 0, prices: undefined },
+    timedProtocol,
+    crypto,
+    {
+      built({ timeline }) {
+        now = () => timeline.now();
+      },
+      marked(host, mark) {
+        if (mark === "download_done") done.add(host);
+      },
     },
-    marked(host, mark) {
-      if (mark === "download_done") done.add(host);
-    },
-  });
-  const end = now() + patienceOf(leastOf({ ...options, slowPercent: 0 }));
+  );
+  const end = now() + swarmTimeoutMicros(minSwarmSeconds({ ...options, slowPercent: 0 }));
   while (done.size < servers && now() < end) world.runUntil(now() + 10 * MILLISECOND);
   assert(done.size === servers, "every server of a healthy cluster receives the image");
   return { disk, commits, source };

@@ -3,19 +3,33 @@
  * which uses the full kernel.
  */
 import type { Crypto } from "../digest/crypto.ts";
-import { PIECE_BYTES } from "../disk/file-bytes.ts";
-import type { Cast } from "../run/participants.ts";
-import { type Swarm, type SwarmOptions, fastOf, leastOf, patienceOf } from "../measure/swarm.ts";
+import { FILE_CHUNK_BYTES } from "../disk/file-bytes.ts";
+import type { ProtocolUnderTest } from "../run/participants.ts";
+import {
+  type SwarmResult,
+  type SwarmOptions,
+  fastServerTimes,
+  minSwarmSeconds,
+  swarmTimeoutMicros,
+} from "../measure/swarm.ts";
 import { SECOND } from "../world/timeline.ts";
-import { measure } from "./measured.ts";
-import { runBlocks } from "./swarm-model.ts";
+import { calibrateModel } from "./measured.ts";
+import { simulateBlockTransfer } from "./swarm-model.ts";
 
-export function runModel(options: SwarmOptions, cast: Cast, crypto: Crypto): Swarm {
-  const measured = measure(options, cast, crypto);
-  const leastSeconds = leastOf(options);
-  const { client, servers, across, ...run } = runBlocks(measured, options, patienceOf(leastSeconds));
+export function runSwarmModel(
+  options: SwarmOptions,
+  protocol: ProtocolUnderTest,
+  crypto: Crypto,
+): SwarmResult {
+  const calibration = calibrateModel(options, protocol, crypto);
+  const leastSeconds = minSwarmSeconds(options);
+  const { client, servers, across, ...run } = simulateBlockTransfer(
+    calibration,
+    options,
+    swarmTimeoutMicros(leastSeconds),
+  );
   const up = servers.map((each) => each.up.bytes);
-  const blocks = Math.ceil(options.bytes / PIECE_BYTES);
+  const blocks = Math.ceil(options.bytes / FILE_CHUNK_BYTES);
   const { zones = 1 } = options;
   return {
     blocks,
@@ -23,7 +37,7 @@ export function runModel(options: SwarmOptions, cast: Cast, crypto: Crypto): Swa
     done: run.done,
     seconds: run.took === null ? null : run.took / SECOND,
     leastSeconds,
-    fast: fastOf(
+    fast: fastServerTimes(
       options,
       servers.filter(({ up }) => up.bitsPerSecond === options.bitsPerSecond).map(({ doneAt }) => doneAt),
     ),

@@ -5,75 +5,75 @@
  * It simulates a thousand servers in the time that the full kernel needs for a hundred. Start-up times and disk
  * latencies are calibrated with the full kernel.
  */
-import type { Promised } from "../../kernel/catalog/catalog.ts";
+import type { PendingUpload } from "../../kernel/catalog/catalog.ts";
 import { DEFAULT_LIMITS, directoryConfig } from "../../kernel/config.ts";
 import type { DiskResult } from "../../kernel/storage/request.ts";
 import {
-  answeredWith,
-  diskDone,
-  followsNow,
-  haveCame,
-  sourcesChanged,
+  handleDataResponse,
+  handleDownloadDiskResult,
+  handleNeighboursChosen,
+  handleBlockAnnouncement,
+  handleSourcesChanged,
   startDownload,
-  tick,
+  tickDownload,
 } from "../../kernel/fetch/download.ts";
-import { announcements } from "../../kernel/fetch/announcing.ts";
+import { takeDueAnnouncements } from "../../kernel/fetch/announcing.ts";
 import { newNeighbour } from "../../kernel/fetch/neighbours.ts";
-import { around, setPart } from "../../kernel/fetch/zones.ts";
-import type { Candidate } from "../../kernel/fetch/sources.ts";
-import type { Download, FetchOut, FetchView } from "../../kernel/fetch/state.ts";
+import { selectZoneNeighbours, setCrossZoneShare } from "../../kernel/fetch/zones.ts";
+import type { SourceCandidate } from "../../kernel/fetch/sources.ts";
+import type { Download, DownloadOutput, DownloadContext } from "../../kernel/fetch/state.ts";
 import type { Address, ConnId, MonoMs, UnixMs, VPath } from "../../kernel/ids.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../kernel/index/packed.ts";
-import { placeOfBlock } from "../../kernel/index/view.ts";
-import { type Prng, below, keyed } from "../../kernel/prng.ts";
+import { locateBlock } from "../../kernel/index/view.ts";
+import { type Prng, randomBelow, keyedPrng } from "../../kernel/prng.ts";
 import {
   CREDIT_SHARED_MAX,
-  type Credit,
-  begin,
-  createCredit,
-  given,
-  next,
-  sent,
+  type FlowControl,
+  acquireCredit,
+  createFlowControl,
+  markResponseQueued,
+  resumeNextParked,
+  markFrameSent,
 } from "../../kernel/rpc/credit.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
-import type { Have, Part } from "../../kernel/wire/message.ts";
+import type { BlockAvailability, UploadShare } from "../../kernel/wire/message.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../../kernel/wire/packet.ts";
-import { type Lane, createLane, receive, transmit } from "../network/lane.ts";
+import { type BandwidthQueue, createBandwidthQueue, queueReceive, queueTransmit } from "../network/lane.ts";
 import { CLIENT_DELAY, SERVER_DELAY, type SwarmOptions } from "../measure/swarm.ts";
-import { createProcessor, type Processor } from "../world/processor.ts";
+import { createCpuModel, type CpuModel } from "../world/processor.ts";
 import { MILLISECOND, type Timeline, createTimeline } from "../world/timeline.ts";
-import type { Start } from "./begun.ts";
-import type { Measured, Samples } from "./measured.ts";
-import { bytesOfAnswer, bytesOfHave, bytesOfRequest } from "./message-bytes.ts";
+import type { ServerStartup } from "./begun.ts";
+import type { ModelCalibration, LatencySamples } from "./measured.ts";
+import { blockResponseBytes, haveMessageBytes, blockRequestBytes } from "./message-bytes.ts";
 
-export type BlocksRun = {
+export type BlockTransferResult = {
   /** Microseconds from the client's signature to the last commit, or null if some server did not finish. */
   readonly took: number | null;
   readonly done: number;
   /** Number of blocks that servers requested from a different zone. */
   readonly across: number;
-  readonly client: Lane;
-  readonly servers: readonly Pick<Server, "up" | "down" | "processor" | "doneAt">[];
+  readonly client: BandwidthQueue;
+  readonly servers: readonly Pick<ModelServer, "up" | "down" | "processor" | "doneAt">[];
   readonly events: number;
 };
 
-type Question = {
-  readonly from: Server;
+type ModelBlockRequest = {
+  readonly from: ModelServer;
   readonly blocks: readonly number[];
   readonly onResponse: (bytes: number) => void;
 };
-type Server = {
+type ModelServer = {
   readonly number: number;
-  readonly start: Start;
+  readonly start: ServerStartup;
   /** The part of the image that the client assigned to this server, or null if the client has not contacted it. */
-  part: Part | null;
-  readonly up: Lane;
-  readonly down: Lane;
-  readonly processor: Processor | null;
+  part: UploadShare | null;
+  readonly up: BandwidthQueue;
+  readonly down: BandwidthQueue;
+  readonly processor: CpuModel | null;
   readonly download: Download;
-  readonly view: FetchView;
-  readonly credit: Credit<Question>;
-  readonly followers: Set<Server>;
+  readonly view: DownloadContext;
+  readonly credit: FlowControl<ModelBlockRequest>;
+  readonly followers: Set<ModelServer>;
   isReady: boolean;
   /** Time of the commit in microseconds after the signature, or null until the server has the image. */
   doneAt: number | null;
@@ -83,37 +83,37 @@ type Server = {
 const PATH = "/site/image" as VPath;
 const CLIENT = "conn:2";
 const DATA = new Uint8Array(BLOCK_BYTES * 64);
-const SWEEP = 250 * MILLISECOND;
+const TICK_INTERVAL_MICROS = 250 * MILLISECOND;
 
-export function runBlocks(
-  measured: Measured,
+export function simulateBlockTransfer(
+  calibration: ModelCalibration,
   { bitsPerSecond, seed, prices }: SwarmOptions,
   until: number,
-): BlocksRun {
-  const { index, starts, parts, follows, disk, commits, source } = measured;
+): BlockTransferResult {
+  const { index, starts, parts, follows, disk, commits, source } = calibration;
   const timeline = createTimeline();
-  const prng = keyed(seed, "model");
-  const client = lineOf(bitsPerSecond);
-  const byAddress = new Map<Address, Server>();
+  const prng = keyedPrng(seed, "model");
+  const client = createLink(bitsPerSecond);
+  const byAddress = new Map<Address, ModelServer>();
   let done = 0;
-  let across = 0;
+  let crossZoneBlocks = 0;
   let took = 0;
 
-  const servers = starts.map((start, number): Server => {
-    const view = viewOf(timeline, keyed(seed, "server", start.address), (download) =>
+  const servers = starts.map((start, number): ModelServer => {
+    const view = createFetchView(timeline, keyedPrng(seed, "server", start.address), (download) =>
       candidatesOf(server.part, download),
     );
-    const { download } = startDownload(PATH, DIRECTORY, promiseOf(index), [], view);
-    const server: Server = {
+    const { download } = startDownload(PATH, DIRECTORY, pendingUploadOf(index), [], view);
+    const server: ModelServer = {
       number,
       start,
       part: null,
-      up: lineOf(start.bitsPerSecond),
-      down: lineOf(start.bitsPerSecond),
-      processor: prices === undefined ? null : createProcessor(timeline, prices),
+      up: createLink(start.bitsPerSecond),
+      down: createLink(start.bitsPerSecond),
+      processor: prices === undefined ? null : createCpuModel(timeline, prices),
       download,
       view,
-      credit: createCredit(),
+      credit: createFlowControl(),
       followers: new Set(),
       isReady: false,
       doneAt: null,
@@ -126,160 +126,191 @@ export function runBlocks(
   /**
    * Sends `bytes` to a server, or to the client if `to` is null. Returns the time at which they have left the sender.
    */
-  function carry(from: Lane, to: Server | null, bytes: number, delay: number, handle: () => void): number {
-    const arrived = to === null ? handle : () => work(to, bytes, handle);
-    const left = transmit(from, timeline.now(), bytes);
-    timeline.at(left + delay, () => {
-      const taken = receive(to?.down ?? client, from, timeline.now(), bytes);
-      if (taken === timeline.now()) arrived();
-      else timeline.at(taken, arrived);
+  function deliver(
+    from: BandwidthQueue,
+    to: ModelServer | null,
+    bytes: number,
+    delay: number,
+    handle: () => void,
+  ): number {
+    const arrived = to === null ? handle : () => runOnCpu(to, bytes, handle);
+    const departedAt = queueTransmit(from, timeline.now(), bytes);
+    timeline.at(departedAt + delay, () => {
+      const receivedAt = queueReceive(to?.down ?? client, from, timeline.now(), bytes);
+      if (receivedAt === timeline.now()) arrived();
+      else timeline.at(receivedAt, arrived);
     });
-    return left;
+    return departedAt;
   }
 
-  function work({ processor }: Server, bytes: number, run: () => void): void {
+  function runOnCpu({ processor }: ModelServer, bytes: number, run: () => void): void {
     if (processor === null) run();
     else processor.take(bytes, run);
   }
 
-  function afterDisk(server: Server, micros: number, run: () => void): void {
-    timeline.after(micros, () => work(server, 0, run));
+  function afterDisk(server: ModelServer, micros: number, run: () => void): void {
+    timeline.after(micros, () => runOnCpu(server, 0, run));
   }
 
-  function begins(server: Server): void {
+  function startServer(server: ModelServer): void {
     const { download, view } = server;
     server.isReady = true;
     perform(
       server,
-      diskDone(download, { kind: "load" }, { ok: true, value: { kind: "index", index } }, view),
+      handleDownloadDiskResult(
+        download,
+        { kind: "load" },
+        { ok: true, value: { kind: "index", index } },
+        view,
+      ),
     );
-    sweep(server);
+    tickServer(server);
   }
 
-  function sweep(server: Server): void {
+  function tickServer(server: ModelServer): void {
     if (server.doneAt !== null) return;
-    perform(server, tick(server.download, server.view));
-    timeline.after(SWEEP, () => sweep(server));
+    perform(server, tickDownload(server.download, server.view));
+    timeline.after(TICK_INTERVAL_MICROS, () => tickServer(server));
   }
 
-  function perform(server: Server, outs: readonly FetchOut[]): void {
+  function perform(server: ModelServer, outs: readonly DownloadOutput[]): void {
     const { download, view } = server;
     for (const out of outs) {
-      if (out.kind === "ask") ask(server, out);
-      else if (out.kind === "disk") store(server, out);
-      else if (out.kind === "follow") perform(server, followsNow(download, view));
+      if (out.kind === "ask") sendBlockRequest(server, out);
+      else if (out.kind === "disk") handleDiskRequest(server, out);
+      else if (out.kind === "follow") perform(server, handleNeighboursChosen(download, view));
       else if (out.kind === "done") {
         server.doneAt = timeline.now();
         done += 1;
         took = timeline.now();
-        for (const follower of server.followers) tell(server, follower, { kind: "whole" });
+        for (const follower of server.followers) sendHave(server, follower, { kind: "whole" });
       }
     }
-    if (download.unannounced.length > 0) tellFollowers(server);
+    if (download.unannounced.length > 0) announceToFollowers(server);
   }
 
   /**
    * Completes a disk request after a sampled latency. Preparing the stage is instant, because the start-up time
    * includes it.
    */
-  function store(server: Server, { purpose, request }: Extract<FetchOut, { kind: "disk" }>): void {
-    const answer = (result: DiskResult): void =>
-      perform(server, diskDone(server.download, purpose, result, server.view));
-    if (purpose.kind === "prepare") answer({ ok: true, value: emptyStage(index) });
+  function handleDiskRequest(
+    server: ModelServer,
+    { purpose, request }: Extract<DownloadOutput, { kind: "disk" }>,
+  ): void {
+    const complete = (result: DiskResult): void =>
+      perform(server, handleDownloadDiskResult(server.download, purpose, result, server.view));
+    if (purpose.kind === "prepare") complete({ ok: true, value: emptyStage(index) });
     else {
       const known = purpose.kind === "commit" ? commits.get(server.start.address) : undefined;
-      const took = known ?? drawn(disk, request.kind, prng);
-      afterDisk(server, took, () => answer({ ok: true, value: { kind: "done" } }));
+      const took = known ?? sampleLatency(disk, request.kind, prng);
+      afterDisk(server, took, () => complete({ ok: true, value: { kind: "done" } }));
     }
   }
 
-  function ask(server: Server, { purpose }: Extract<FetchOut, { kind: "ask" }>): void {
+  function sendBlockRequest(
+    server: ModelServer,
+    { purpose }: Extract<DownloadOutput, { kind: "ask" }>,
+  ): void {
     if (purpose.kind !== "blocks") return;
     const { blocks, holder, isNumbered } = purpose;
-    const answered = (bytes: number): void => {
+    const onResponse = (bytes: number): void => {
       if (server.doneAt !== null) return;
       const bits = isNumbered ? new Uint8Array(Math.ceil(blocks.length / 8)).fill(0xff) : null;
-      perform(server, answeredWith(server.download, purpose, DATA.subarray(0, bytes), server.view, bits));
+      perform(
+        server,
+        handleDataResponse(server.download, purpose, DATA.subarray(0, bytes), server.view, bits),
+      );
     };
-    const question: Question = { from: server, blocks, onResponse: answered };
+    const blockRequest: ModelBlockRequest = { from: server, blocks, onResponse };
     const other = byAddress.get(holder as Address);
-    const length = bytesOfRequest(index, PATH, blocks, isNumbered);
-    if (other !== undefined && other.start.zone !== server.start.zone) across += blocks.length;
+    const length = blockRequestBytes(index, PATH, blocks, isNumbered);
+    if (other !== undefined && other.start.zone !== server.start.zone) crossZoneBlocks += blocks.length;
     if (other !== undefined)
-      carry(server.up, other, length, delayOf(SERVER_DELAY, prng), () => asked(other, question));
+      deliver(server.up, other, length, sampleDelay(SERVER_DELAY, prng), () =>
+        handleBlockRequest(other, blockRequest),
+      );
     else
-      carry(server.up, null, length, delayOf(CLIENT_DELAY, prng), () => {
-        timeline.after(drawn(source, "read_source", prng), () => {
-          const bytes = lengthOf(index, blocks);
-          const delay = delayOf(CLIENT_DELAY, prng);
-          carry(client, server, bytesOfAnswer(bytes), delay, () => answered(bytes));
+      deliver(server.up, null, length, sampleDelay(CLIENT_DELAY, prng), () => {
+        timeline.after(sampleLatency(source, "read_source", prng), () => {
+          const bytes = totalBlockBytes(index, blocks);
+          const delay = sampleDelay(CLIENT_DELAY, prng);
+          deliver(client, server, blockResponseBytes(bytes), delay, () => onResponse(bytes));
         });
       });
   }
 
-  function asked(server: Server, question: Question): void {
-    const conn = question.from.number as ConnId;
-    const bytes = lengthOf(index, question.blocks);
-    const ask = { bytes, imageBytes: index.totalBytes };
-    if (begin(server.credit, conn, "follower", question, ask) === "now") read(server, question);
+  function handleBlockRequest(server: ModelServer, blockRequest: ModelBlockRequest): void {
+    const conn = blockRequest.from.number as ConnId;
+    const bytes = totalBlockBytes(index, blockRequest.blocks);
+    const sendBlockRequest = { bytes, imageBytes: index.totalBytes };
+    if (acquireCredit(server.credit, conn, "follower", blockRequest, sendBlockRequest) === "now")
+      serveBlocks(server, blockRequest);
   }
 
-  function read(server: Server, question: Question): void {
-    const conn = question.from.number as ConnId;
-    const bytes = lengthOf(index, question.blocks);
-    afterDisk(server, drawn(disk, "read_blocks", prng), () => {
-      const length = bytesOfAnswer(bytes);
-      given(server.credit, conn, length, server.view.now, bytes);
-      const { from, onResponse: answered } = question;
-      const delay = delayOf(SERVER_DELAY, prng);
-      const left = carry(server.up, from, length, delay, () => answered(bytes));
-      timeline.at(left, () => {
-        sent(server.credit, conn, server.view.now);
-        for (let more = next(server.credit); more !== null; more = next(server.credit)) read(server, more);
+  function serveBlocks(server: ModelServer, blockRequest: ModelBlockRequest): void {
+    const conn = blockRequest.from.number as ConnId;
+    const bytes = totalBlockBytes(index, blockRequest.blocks);
+    afterDisk(server, sampleLatency(disk, "read_blocks", prng), () => {
+      const length = blockResponseBytes(bytes);
+      markResponseQueued(server.credit, conn, length, server.view.now, bytes);
+      const { from, onResponse } = blockRequest;
+      const delay = sampleDelay(SERVER_DELAY, prng);
+      const departedAt = deliver(server.up, from, length, delay, () => onResponse(bytes));
+      timeline.at(departedAt, () => {
+        markFrameSent(server.credit, conn, server.view.now);
+        for (
+          let more = resumeNextParked(server.credit);
+          more !== null;
+          more = resumeNextParked(server.credit)
+        )
+          serveBlocks(server, more);
       });
     });
   }
 
   /** Announces new blocks to the server's followers, in the same way as `kernel/downloads/following.ts`. */
-  function tellFollowers(server: Server): void {
+  function announceToFollowers(server: ModelServer): void {
     const { download, followers, credit, view } = server;
     const isBusy = credit.shared >= CREDIT_SHARED_MAX;
-    const { byFollower: told, nextAt } = announcements(download, followers.size, isBusy, view.now);
+    const { byFollower, nextAt } = takeDueAnnouncements(download, followers.size, isBusy, view.now);
     for (const [at, follower] of [...followers].entries()) {
-      const blocks = told[at] ?? [];
-      if (blocks.length > 0) tell(server, follower, { kind: "blocks", blocks });
+      const blocks = byFollower[at] ?? [];
+      if (blocks.length > 0) sendHave(server, follower, { kind: "blocks", blocks });
     }
     const due = nextAt === null ? Infinity : nextAt * MILLISECOND;
     if (due === Infinity || server.announceAt === due) return;
     server.announceAt = due;
     timeline.at(due, () => {
       if (server.announceAt === due) server.announceAt = Infinity;
-      tellFollowers(server);
+      announceToFollowers(server);
     });
   }
 
-  function tell(server: Server, follower: Server, have: Have): void {
+  function sendHave(server: ModelServer, follower: ModelServer, have: BlockAvailability): void {
     if (follower.doneAt !== null) return;
-    carry(server.up, follower, bytesOfHave(have), delayOf(SERVER_DELAY, prng), () => {
+    deliver(server.up, follower, haveMessageBytes(have), sampleDelay(SERVER_DELAY, prng), () => {
       if (follower.doneAt === null)
-        perform(follower, haveCame(follower.download, server.start.address, have, follower.view));
+        perform(
+          follower,
+          handleBlockAnnouncement(follower.download, server.start.address, have, follower.view),
+        );
     });
   }
 
   for (const { start, download } of servers) {
     const others = starts.filter((each) => each !== start);
-    setPart(download.crossZone, around(start, others, index.image).part);
+    setCrossZoneShare(download.crossZone, selectZoneNeighbours(start, others, index.image).part);
   }
   for (const { by, of, at } of follows) {
     const [server, other] = [byAddress.get(by), byAddress.get(of)];
     if (server === undefined || other === undefined) continue;
     server.download.neighbours.all.set(of, newNeighbour(server.start.zone !== other.start.zone));
-    timeline.at(at + delayOf(SERVER_DELAY, prng), () => {
+    timeline.at(at + sampleDelay(SERVER_DELAY, prng), () => {
       other.followers.add(server);
       const { stored } = other.download;
-      if (other.doneAt !== null) tell(other, server, { kind: "whole" });
+      if (other.doneAt !== null) sendHave(other, server, { kind: "whole" });
       else if (stored.some((byte) => byte !== 0))
-        tell(other, server, { kind: "bits", from: 0, bits: stored.slice() });
+        sendHave(other, server, { kind: "bits", from: 0, bits: stored.slice() });
     });
   }
   for (const { to, part, at } of parts) {
@@ -287,41 +318,41 @@ export function runBlocks(
     if (server === undefined) continue;
     timeline.at(at, () => {
       server.part = part;
-      perform(server, sourcesChanged(server.download, server.view));
+      perform(server, handleSourcesChanged(server.download, server.view));
     });
   }
-  for (const server of servers) timeline.at(server.start.at, () => begins(server));
+  for (const server of servers) timeline.at(server.start.at, () => startServer(server));
   while (done < servers.length && timeline.now() < until)
     timeline.runUntil(timeline.now() + 10 * MILLISECOND);
   return {
     took: done < servers.length ? null : took,
     done,
-    across,
+    across: crossZoneBlocks,
     client,
     servers,
     events: timeline.count(),
   };
 }
 
-function lineOf(bitsPerSecond: number): Lane {
-  return { ...createLane(), bitsPerSecond };
+function createLink(bitsPerSecond: number): BandwidthQueue {
+  return { ...createBandwidthQueue(), bitsPerSecond };
 }
 
-function delayOf(
+function sampleDelay(
   { delayMin, delayMax }: { readonly delayMin: number; readonly delayMax: number },
   prng: Prng,
 ): number {
-  return delayMin + below(prng, delayMax - delayMin + 1);
+  return delayMin + randomBelow(prng, delayMax - delayMin + 1);
 }
 
-function drawn(samples: Samples, kind: string, prng: Prng): number {
+function sampleLatency(samples: LatencySamples, kind: string, prng: Prng): number {
   const known = samples.get(kind) ?? [];
-  return known[below(prng, Math.max(1, known.length))] ?? 0;
+  return known[randomBelow(prng, Math.max(1, known.length))] ?? 0;
 }
 
-function lengthOf(index: PackedIndex, blocks: readonly number[]): number {
+function totalBlockBytes(index: PackedIndex, blocks: readonly number[]): number {
   let bytes = 0;
-  for (const block of blocks) bytes += placeOfBlock(index, block).length;
+  for (const block of blocks) bytes += locateBlock(index, block).length;
   return bytes;
 }
 
@@ -343,13 +374,13 @@ const DIRECTORY = directoryConfig({
   keepRecentMs: 0,
 });
 
-function promiseOf({ image }: PackedIndex): Promised {
+function pendingUploadOf({ image }: PackedIndex): PendingUpload {
   return { image, timestamp: 0, signatures: [], stage: "stage", mode: "replace" };
 }
 
 /** Returns the block sources of a download: its neighbours, and the client if it has assigned a part. */
-function candidatesOf(part: Part | null, { neighbours }: Download): readonly Candidate[] {
-  const client: Candidate = {
+function candidatesOf(part: UploadShare | null, { neighbours }: Download): readonly SourceCandidate[] {
+  const client: SourceCandidate = {
     holder: CLIENT,
     client: true,
     mask: MASK_WHOLE,
@@ -359,10 +390,10 @@ function candidatesOf(part: Part | null, { neighbours }: Download): readonly Can
   };
   const peers = Array.from(
     neighbours.all,
-    ([holder, { hasWholeImage: isWhole }]): Candidate => ({
+    ([holder, { hasWholeImage }]): SourceCandidate => ({
       holder,
       client: false,
-      mask: isWhole ? MASK_WHOLE : MASK_INDEX,
+      mask: hasWholeImage ? MASK_WHOLE : MASK_INDEX,
       connected: true,
       announces: true,
       part: null,
@@ -371,7 +402,11 @@ function candidatesOf(part: Part | null, { neighbours }: Download): readonly Can
   return part === null ? peers : [client, ...peers];
 }
 
-function viewOf(timeline: Timeline, prng: Prng, candidates: FetchView["candidates"]): FetchView {
+function createFetchView(
+  timeline: Timeline,
+  prng: Prng,
+  candidates: DownloadContext["candidates"],
+): DownloadContext {
   return {
     limits: DEFAULT_LIMITS,
     get now() {

@@ -2,19 +2,19 @@
 import type { Address } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 
-export const DB = "/var/db" as RootName;
-/** The image directory that every server has. `KEY` is its name in virtual paths. */
-export const IMAGES = "/srv/site" as RootName;
-export const KEY = "site";
+export const DB_ROOT = "/var/db" as RootName;
+/** The image directory that every server has. `SITE_KEY` is its name in virtual paths. */
+export const IMAGES_ROOT = "/srv/site" as RootName;
+export const SITE_KEY = "site";
 const PORT = 24_783;
 
 /** Interns addresses, so that a thousand peer files share the same strings and comparisons are fast. */
 const addresses = new Map<string, Address>();
 
 export function addressOf(name: string): Address {
-  const known = addresses.get(name) ?? newAddress(name);
-  addresses.set(name, known);
-  return known;
+  const address = addresses.get(name) ?? newAddress(name);
+  addresses.set(name, address);
+  return address;
 }
 
 function newAddress(name: string): Address {

@@ -7,7 +7,7 @@
  */
 import { SECOND } from "../world/timeline.ts";
 
-export type Lane = {
+export type BandwidthQueue = {
   /** The link's bandwidth. `Infinity` means that transfers take no time. */
   bitsPerSecond: number;
   /** Virtual time, in microseconds, at which the queue becomes empty. */
@@ -16,16 +16,16 @@ export type Lane = {
   bytes: number;
 };
 
-export function createLane(): Lane {
+export function createBandwidthQueue(): BandwidthQueue {
   return { bitsPerSecond: Infinity, freeAt: 0, bytes: 0 };
 }
 
 /** Queues bytes for sending, and returns the time in whole microseconds at which the last byte leaves. */
-export function transmit(lane: Lane, now: number, bytes: number): number {
-  lane.bytes += bytes;
-  if (lane.bitsPerSecond === Infinity) return now;
-  lane.freeAt = Math.max(now, lane.freeAt) + microsOf(lane, bytes);
-  return Math.ceil(lane.freeAt);
+export function queueTransmit(queue: BandwidthQueue, now: number, bytes: number): number {
+  queue.bytes += bytes;
+  if (queue.bitsPerSecond === Infinity) return now;
+  queue.freeAt = Math.max(now, queue.freeAt) + transferMicros(queue, bytes);
+  return Math.ceil(queue.freeAt);
 }
 
 /**
@@ -33,14 +33,19 @@ export function transmit(lane: Lane, now: number, bytes: number): number {
  *
  * `now` is the earliest time at which the last byte could arrive from the sender, whose queue is `from`.
  */
-export function receive(lane: Lane, from: Lane, now: number, bytes: number): number {
-  lane.bytes += bytes;
-  if (lane.bitsPerSecond === Infinity) return now;
-  const first = now - microsOf(from, bytes);
-  lane.freeAt = Math.max(first, lane.freeAt) + microsOf(lane, bytes);
-  return Math.max(now, Math.ceil(lane.freeAt));
+export function queueReceive(
+  queue: BandwidthQueue,
+  from: BandwidthQueue,
+  now: number,
+  bytes: number,
+): number {
+  queue.bytes += bytes;
+  if (queue.bitsPerSecond === Infinity) return now;
+  const first = now - transferMicros(from, bytes);
+  queue.freeAt = Math.max(first, queue.freeAt) + transferMicros(queue, bytes);
+  return Math.max(now, Math.ceil(queue.freeAt));
 }
 
-function microsOf({ bitsPerSecond }: Lane, bytes: number): number {
+function transferMicros({ bitsPerSecond }: BandwidthQueue, bytes: number): number {
   return (bytes * 8 * SECOND) / bitsPerSecond;
 }

@@ -2,11 +2,11 @@
  * The HTTP layer of a simulated server: status codes, the machine ID header, and a model of
  * `adapters/page/status-relay.ts`.
  */
-import type { Pages } from "../../adapters/port.ts";
+import type { HttpPort } from "../../adapters/port.ts";
 import type { Address, MachineId } from "../../kernel/ids.ts";
-import { pageOf } from "../../kernel/page.ts";
+import { parseJsonPage } from "../../kernel/page.ts";
 import { type PageResponse, printRelayResponse } from "../../kernel/relay.ts";
-import type { Proof } from "../../kernel/security.ts";
+import type { AuthProof } from "../../kernel/security.ts";
 import type { RelayPlan } from "../../kernel/status.ts";
 import { utf8Encode } from "../../kernel/text.ts";
 import { MILLISECOND, type Timeline } from "../world/timeline.ts";
@@ -22,16 +22,16 @@ export type HttpAction =
   | { readonly kind: "relay"; readonly plan: RelayPlan };
 
 /** Routes an HTTP request. `proof` holds the requester's credentials, and is absent for a plaintext request. */
-export type HttpHandler = (path: string, proof?: Proof) => HttpAction;
+export type HttpHandler = (path: string, proof?: AuthProof) => HttpAction;
 
-type Fetch = (address: Address, path: string, done: Parameters<Pages["get"]>[2]) => void;
+type PageFetcher = (address: Address, path: string, done: Parameters<HttpPort["get"]>[2]) => void;
 
 /** Calls `reply` once, when all pages have arrived or the plan's timeout has passed. */
 export function relayPages(
   timeline: Timeline,
   { paths, timeoutMs }: RelayPlan,
   address: Address,
-  fetch: Fetch,
+  fetch: PageFetcher,
   reply: (body: Uint8Array) => void,
 ): void {
   const responses = paths.map((): PageResponse => ({ page: null, timedOut: true }));
@@ -44,7 +44,7 @@ export function relayPages(
   timeline.after(timeoutMs * MILLISECOND, finish);
   for (const [at, path] of paths.entries())
     fetch(address, path, (body, date, info) => {
-      responses[at] = { ...info, page: pageOf(body), ...(date === undefined ? {} : { date }) };
+      responses[at] = { ...info, page: parseJsonPage(body), ...(date === undefined ? {} : { date }) };
       outstanding -= 1;
       if (outstanding === 0) finish();
     });

@@ -4,9 +4,9 @@
  * The age is certain only if the server committed the image while it had a single signature, and has had no restart or
  * disk fault since.
  */
-import { type Ledger, placeOf } from "./ledger.ts";
+import { type UploadLedger, locationKey } from "./ledger.ts";
 
-export type Ages = {
+export type ImageAgeTracker = {
   /**
    * Forgets the recorded image ages after a restart or disk fault, because the server may no longer know the earlier
    * signatures.
@@ -21,32 +21,34 @@ export type Ages = {
   firstSignedAt(host: string, path: string, image: string, time: number): number | null;
 };
 
-type First = { readonly image: string; readonly timestamp: number; readonly time: number };
+type FirstSignature = { readonly image: string; readonly timestamp: number; readonly time: number };
 
-export function createAges(ledger: Ledger): Ages {
-  const firsts = new Map<string, First>();
+export function createImageAgeTracker(ledger: UploadLedger): ImageAgeTracker {
+  const firstSignatures = new Map<string, FirstSignature>();
 
-  function signings(path: string, image: string): readonly number[] {
+  function signatureTimes(path: string, image: string): readonly number[] {
     return ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id)?.timestamp ?? []);
   }
 
   return {
     invalidate(host, path) {
-      if (path !== undefined) firsts.delete(placeOf(host, path));
-      else for (const place of firsts.keys()) if (place.startsWith(`${host} `)) firsts.delete(place);
+      if (path !== undefined) firstSignatures.delete(locationKey(host, path));
+      else
+        for (const location of firstSignatures.keys())
+          if (location.startsWith(`${host} `)) firstSignatures.delete(location);
     },
     committed(host, path, image, time) {
-      const place = placeOf(host, path);
-      if (firsts.get(place)?.image === image) return; // a repaired image keeps its age
-      const [timestamp, other] = signings(path, image);
-      if (timestamp === undefined || other !== undefined) firsts.delete(place);
-      else firsts.set(place, { image, timestamp, time });
+      const location = locationKey(host, path);
+      if (firstSignatures.get(location)?.image === image) return; // a repaired image keeps its age
+      const [timestamp, other] = signatureTimes(path, image);
+      if (timestamp === undefined || other !== undefined) firstSignatures.delete(location);
+      else firstSignatures.set(location, { image, timestamp, time });
     },
     firstSignedAt(host, path, image, time) {
-      const first = firsts.get(placeOf(host, path));
+      const first = firstSignatures.get(locationKey(host, path));
       if (first === undefined || first.image !== image || first.time > time) return null;
       // A signature with an older timestamp may have been uploaded later, and this server may or may not know it.
-      return signings(path, image).every((each) => each >= first.timestamp) ? first.timestamp : null;
+      return signatureTimes(path, image).every((each) => each >= first.timestamp) ? first.timestamp : null;
     },
   };
 }

@@ -5,37 +5,45 @@
  * or image.
  */
 import type { TraceFields } from "../../kernel/log-events.ts";
-import { OLDER_GONE } from "../../kernel/storage/index-difference.ts";
-import { hasTextNames } from "../disk/content.ts";
-import type { Judge } from "./judge.ts";
-import type { Ledger } from "./ledger.ts";
+import { OLDER_INDEX_UNREADABLE } from "../../kernel/storage/index-difference.ts";
+import { hasOnlyUtf8Names } from "../disk/content.ts";
+import type { Checker } from "./judge.ts";
+import type { UploadLedger } from "./ledger.ts";
 import { Violation } from "./violation.ts";
 
-const ACCUSING = ["block_refused", "index_refused"];
+const CORRUPTION_EVENTS = ["block_refused", "index_refused"];
 
 /**
  * Checks that servers protect legacy peers from non-UTF-8 file names, which crash 0.6.12. A server must not pass such
  * an image to a legacy peer, or commit one while it lists such a peer. Images that a client uploads directly to the
  * legacy server are exempt.
  *
- * @param isBesideOld  returns true if the server's peer list has always included a 0.6.12 server
+ * @param hasLegacyPeer  returns true if the server's peer list has always included a 0.6.12 server
  */
-export function createGuests(ledger: Ledger, isBesideOld: (host: string) => boolean): Judge<"said"> {
-  const brought = new Set<string>();
+export function createLegacyPeerChecker(
+  ledger: UploadLedger,
+  hasLegacyPeer: (host: string) => boolean,
+): Checker<"said"> {
+  const uploadedDirectly = new Set<string>();
   return {
-    said({ host, server: { isLegacy: isOld }, mark, fields }) {
+    said({ host, server: { isLegacy }, mark, fields }) {
       const path = `${host} ${String(fields["path"])}`;
       // Even if the server rejects the upload, it has already requested the index from the client.
-      if (mark === "upload_accepted" || mark === "upload_refused") brought.add(path);
-      if (mark === "download_done" && isBesideOld(host)) {
+      if (mark === "upload_accepted" || mark === "upload_refused") uploadedDirectly.add(path);
+      if (mark === "download_done" && hasLegacyPeer(host)) {
         const uploads = ledger.uploadsOf(String(fields["path"]), String(fields["image"]));
-        if (uploads.some(({ content }) => !hasTextNames(content)))
+        if (uploads.some(({ content }) => !hasOnlyUtf8Names(content)))
           throw new Violation(
             "old_server_ended",
             `${host} accepted ${String(fields["path"])} although a peer runs 0.6.12`,
           );
       }
-      if (isOld && mark === "download_resting" && fields["code"] === "index_not_text" && !brought.has(path))
+      if (
+        isLegacy &&
+        mark === "download_resting" &&
+        fields["code"] === "index_not_text" &&
+        !uploadedDirectly.has(path)
+      )
         throw new Violation(
           "old_server_ended",
           `${host} runs 0.6.12, but received ${String(fields["detail"])}`,
@@ -44,7 +52,7 @@ export function createGuests(ledger: Ledger, isBesideOld: (host: string) => bool
   };
 }
 
-export type Faults = {
+export type InjectedFaults = {
   /** True if a file or message was corrupted, or some server is Byzantine. */
   readonly hasCorruption: boolean;
   /** True if a call to this server's disk has failed, or the disk has lost data. */
@@ -52,13 +60,13 @@ export type Faults = {
 };
 
 /** Fails if a trace event reports corrupt data or a disk failure although no such fault was injected. */
-export function judgeBlame(
+export function checkAccusation(
   host: string,
   mark: string,
   fields: TraceFields,
-  { hasCorruption: ofBytes, hasDiskFault: ofDisk }: Faults,
+  { hasCorruption, hasDiskFault }: InjectedFaults,
 ): void {
-  if (mark === "disk_failed" && !ofBytes && !ofDisk) {
+  if (mark === "disk_failed" && !hasCorruption && !hasDiskFault) {
     const [what, code, detail] = [fields["what"], fields["code"], fields["detail"]].map(String);
     throw new Violation(
       "falsely_blamed",
@@ -66,8 +74,9 @@ export function judgeBlame(
     );
   }
   // An index delta can fail without any fault, because the older index that it is based on may have been deleted.
-  const isUnfit = mark === "difference_refused" && !ofDisk && fields["detail"] !== OLDER_GONE;
-  if (ofBytes || !(isUnfit || ACCUSING.includes(mark))) return;
+  const isBadDelta =
+    mark === "difference_refused" && !hasDiskFault && fields["detail"] !== OLDER_INDEX_UNREADABLE;
+  if (hasCorruption || !(isBadDelta || CORRUPTION_EVENTS.includes(mark))) return;
   const [holder, path] = [String(fields["holder"]), String(fields["path"])];
   throw new Violation(
     "falsely_blamed",

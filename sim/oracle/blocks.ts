@@ -3,29 +3,29 @@
  * number.
  */
 import type { Content } from "../disk/content.ts";
-import { equalWords } from "../digest/pieces.ts";
+import { equalBytesFast } from "../digest/pieces.ts";
 
 const BLOCK_BYTES = 32_768;
-const NOTHING = new Uint8Array(0);
-const known = new WeakMap<Content, readonly Uint8Array[]>();
+const NO_BYTES = new Uint8Array(0);
+const blockCache = new WeakMap<Content, readonly Uint8Array[]>();
 
 /** Returns the blocks in index order: a directory's files sorted by name, then each subdirectory recursively. */
-export function blocksOf(content: Content): readonly Uint8Array[] {
-  const found = known.get(content);
+export function expectedBlocksOf(content: Content): readonly Uint8Array[] {
+  const found = blockCache.get(content);
   if (found !== undefined) return found;
-  const blocks = blocksReadIn(content, content);
-  known.set(content, blocks);
+  const blocks = blocksReadFromTree(content, content);
+  blockCache.set(content, blocks);
   return blocks;
 }
 
 /** Returns the bytes that a server would read as the blocks of `content` if the tree on disk were `present` instead. */
-export function blocksReadIn(present: Content, content: Content): readonly Uint8Array[] {
+export function blocksReadFromTree(present: Content, content: Content): readonly Uint8Array[] {
   const files = [...content].flatMap(([path, entry]) => {
     if (entry.kind !== "file") return [];
     // Prefix each path component so that files sort before their sibling directories.
     const parts = path.split("/").map((name, at, all) => `${at < all.length - 1 ? 1 : 0}${name}`);
     const found = present.get(path);
-    return [{ parts, size: entry.bytes.length, bytes: found?.kind === "file" ? found.bytes : NOTHING }];
+    return [{ parts, size: entry.bytes.length, bytes: found?.kind === "file" ? found.bytes : NO_BYTES }];
   });
   return files
     .toSorted((a, b) => compareParts(a.parts, b.parts))
@@ -37,25 +37,25 @@ export function blocksReadIn(present: Content, content: Content): readonly Uint8
 }
 
 function compareParts(a: readonly string[], b: readonly string[]): number {
-  const at = a.findIndex((part, place) => part !== b[place]);
+  const at = a.findIndex((part, index) => part !== b[index]);
   return (a[at] ?? "") < (b[at] ?? "") ? -1 : 1;
 }
 
 /**
- * Returns true if `data` is the concatenation of the requested blocks whose bit is set in `given` (least significant
+ * Returns true if `data` is the concatenation of the requested blocks whose bit is set in `includedBitmap` (least significant
  * bit first).
  */
-export function areBlocks(
+export function matchesBlocks(
   blocks: readonly Uint8Array[],
   numbers: readonly number[],
-  given: Uint8Array,
+  includedBitmap: Uint8Array,
   data: Uint8Array,
 ): boolean {
   let end = 0;
   for (const [at, number] of numbers.entries()) {
-    if (((given[at >> 3] ?? 0) & (1 << (at & 7))) === 0) continue;
+    if (((includedBitmap[at >> 3] ?? 0) & (1 << (at & 7))) === 0) continue;
     const block = blocks[number];
-    if (block === undefined || !equalWords(block, data.subarray(end, end + block.length))) return false;
+    if (block === undefined || !equalBytesFast(block, data.subarray(end, end + block.length))) return false;
     end += block.length;
   }
   return end === data.length;

@@ -3,24 +3,28 @@
  * and mounted volumes stay untouched.
  */
 import type { FsCall } from "../../kernel/storage/call.ts";
-import { equalWords } from "../digest/pieces.ts";
-import type { Judge } from "./judge.ts";
-import type { Ledger } from "./ledger.ts";
-import type { Site, Trees } from "./trees.ts";
+import { equalBytesFast } from "../digest/pieces.ts";
+import type { Checker } from "./judge.ts";
+import type { UploadLedger } from "./ledger.ts";
+import type { CheckedServer, PublishedTreeChecker } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Calls = Judge<"performed"> & {
+export type FileWriteChecker = Checker<"performed"> & {
   /** Records that a fault has corrupted an image file on this host. */
   damaged(host: string): void;
 };
 
-/** @param shared  interns a byte array, so that equal contents are the same object */
-export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8Array) => Uint8Array): Calls {
+/** @param intern  interns a byte array, so that equal contents are the same object */
+export function createFileWriteChecker(
+  ledger: UploadLedger,
+  trees: PublishedTreeChecker,
+  intern: (bytes: Uint8Array) => Uint8Array,
+): FileWriteChecker {
   /**
    * Caches the file offset at which each piece last matched an upload, because up to a thousand servers write the same
    * block.
    */
-  const found = new WeakMap<Uint8Array, number>();
+  const matchedOffsets = new WeakMap<Uint8Array, number>();
 
   /**
    * Hosts on which a fault has corrupted image files. A download may link such a file, and copy it if it needs a
@@ -30,19 +34,19 @@ export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8A
   const damagedHosts = new Set<string>();
 
   /** Fails if the written bytes belong to no uploaded file. Data corrupted in transit must never reach an image. */
-  function judgeWrite(
-    { host, disk, root }: Site,
+  function checkWrittenBytes(
+    { host, disk, root }: CheckedServer,
     { handle, offset, bytes }: Extract<FsCall, { call: "write" }>,
   ): void {
     if (disk.rootOf(handle) !== root || bytes.length === 0 || damagedHosts.has(host)) return;
-    const piece = shared(bytes);
-    if (found.get(piece) === offset) return;
+    const piece = intern(bytes);
+    if (matchedOffsets.get(piece) === offset) return;
     if (!isUploaded(piece, offset))
       throw new Violation(
         "wrong_bytes",
         `${host} wrote ${bytes.length} bytes at offset ${offset} that belong to no uploaded file`,
       );
-    found.set(piece, offset);
+    matchedOffsets.set(piece, offset);
   }
 
   function isUploaded(bytes: Uint8Array, offset: number): boolean {
@@ -50,7 +54,7 @@ export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8A
       for (const entry of content.values()) {
         if (entry.kind !== "file") continue;
         if (entry.bytes[offset] !== bytes[0]) continue;
-        if (equalWords(entry.bytes.subarray(offset, offset + bytes.length), bytes)) return true;
+        if (equalBytesFast(entry.bytes.subarray(offset, offset + bytes.length), bytes)) return true;
       }
     }
     return false;
@@ -58,18 +62,18 @@ export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8A
 
   return {
     damaged: (host) => void damagedHosts.add(host),
-    performed(site, call) {
-      const outside = site.disk.volumeWrite();
+    performed(server, call) {
+      const outside = server.disk.volumeWrite();
       if (outside !== null)
-        throw new Violation("outside_modified", `${site.host} modified a mounted volume: ${outside}`);
+        throw new Violation("outside_modified", `${server.host} modified a mounted volume: ${outside}`);
       switch (call.call) {
         case "write":
-          judgeChange(trees, site, call, damagedHosts.has(site.host));
-          return judgeWrite(site, call);
+          checkImmutability(trees, server, call, damagedHosts.has(server.host));
+          return checkWrittenBytes(server, call);
         case "truncate":
         case "set_mode":
         case "set_times":
-          return judgeChange(trees, site, call, damagedHosts.has(site.host));
+          return checkImmutability(trees, server, call, damagedHosts.has(server.host));
         default:
           return;
       }
@@ -81,26 +85,26 @@ export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8A
  * Fails if a call modifies a file that is or was published. Readers may have it open, and other images may share it by
  * hard link.
  */
-function judgeChange(
-  trees: Trees,
-  site: Site,
+function checkImmutability(
+  trees: PublishedTreeChecker,
+  server: CheckedServer,
   { call, handle }: Extract<FsCall, { call: "write" | "truncate" | "set_mode" | "set_times" }>,
   isDamaged: boolean,
 ): void {
-  const { host, disk, root } = site;
+  const { host, disk, root } = server;
   if (disk.rootOf(handle) !== root) return;
   const inode = disk.inodeOf(handle);
   if (inode === null || !trees.wasPublished(host, inode)) return;
   // The image that the file was linked from is deleted. Only the new image uses the file, so it may set the mode and
   // times.
-  const isAlone = disk.linksOf(handle) === 1;
-  if (isAlone && (call === "set_mode" || call === "set_times")) return;
+  const isLastLink = disk.linksOf(handle) === 1;
+  if (isLastLink && (call === "set_mode" || call === "set_times")) return;
   // A stage whose commit was interrupted is synced again, which rewrites each block with the same bytes.
-  if (isAlone && call === "write" && disk.hasRewritten()) return;
+  if (isLastLink && call === "write" && disk.hasRewritten()) return;
   // A resumed stage may hold the last link to a file that a fault has modified. That file is no longer published, and
   // the server cannot distinguish it from its own partial download.
-  if (isAlone && isDamaged && !trees.isPublished(site, inode)) return;
+  if (isLastLink && isDamaged && !trees.isPublished(server, inode)) return;
   // Restoring a retained image updates its mtimes. This is harmless while no published tree shares the file.
-  if (call === "set_times" && !trees.isPublished(site, inode)) return;
+  if (call === "set_times" && !trees.isPublished(server, inode)) return;
   throw new Violation("image_changed", `${host} called ${call} on a file of a published image`);
 }

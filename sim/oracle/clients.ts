@@ -1,15 +1,15 @@
 /** Checks that the result and exit status of each uploading client match the versions that the servers really hold. */
-import type { Report } from "../../kernel/report.ts";
-import { isLess, type Ledger, printIds, type Signed } from "./ledger.ts";
-import type { Site, Trees } from "./trees.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
+import { isOlderVersion, type UploadLedger, formatUploadIds, type LedgerVersion } from "./ledger.ts";
+import type { CheckedServer, PublishedTreeChecker } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Clients = {
-  /** Checks a client's upload report. `siteOf` returns undefined for a server whose receipts cannot be trusted. */
+export type UploadResultChecker = {
+  /** Checks a client's upload report. `serverOf` returns undefined for a server whose receipts cannot be trusted. */
   reported(
     upload: number,
-    report: Report,
-    siteOf: (host: string) => Site | undefined,
+    report: UploaderReport,
+    serverOf: (host: string) => CheckedServer | undefined,
     /** For the upload to succeed, at least `count` of these hosts must hold the image. */
     wanted: { readonly hosts: readonly string[]; readonly count: number },
   ): void;
@@ -19,43 +19,45 @@ export type Clients = {
   checkFaultFreeEnd(servers: readonly string[]): void;
 };
 
-export function createClients(
-  ledger: Ledger,
-  trees: Trees,
-  hasRemoved: (host: string, path: string, version: Signed) => boolean,
-): Clients {
-  const ends = new Map<number, { readonly ok: boolean; readonly servers: readonly string[] }>();
+export function createUploadResultChecker(
+  ledger: UploadLedger,
+  trees: PublishedTreeChecker,
+  hasRemoved: (host: string, path: string, version: LedgerVersion) => boolean,
+): UploadResultChecker {
+  const results = new Map<number, { readonly ok: boolean; readonly servers: readonly string[] }>();
 
   /**
    * Returns true if the server has the upload or a newer version, or has lost it only through a fault or auto-clean.
    */
-  function holds({ host, append, isChanged }: Site, path: string, upload: number): boolean {
-    const { ids, isCorrupted: spoilt } = trees.shownAt(host, path);
+  function holds({ host, append, isChanged }: CheckedServer, path: string, upload: number): boolean {
+    const { ids, isCorrupted } = trees.shownAt(host, path);
     const [wanted, present] = [ledger.signed.get(upload), ledger.versionOf(ids)];
     const has = ids.some((id) => id === upload || ledger.signed.get(id)?.image === wanted?.image);
-    if (has || spoilt || trees.hasLost(host, path)) return true;
+    if (has || isCorrupted || trees.hasLost(host, path)) return true;
     if (wanted !== undefined && hasRemoved(host, path, wanted)) return true;
     if (ledger.hasReportedBefore(host, upload)) return true;
-    return (!append || isChanged) && wanted !== undefined && present !== null && !isLess(present, wanted);
+    return (
+      (!append || isChanged) && wanted !== undefined && present !== null && !isOlderVersion(present, wanted)
+    );
   }
 
   return {
-    reported(id, report, siteOf, { hosts, count }) {
+    reported(id, report, serverOf, { hosts, count }) {
       const path = ledger.uploads.get(id)?.path;
       if (path === undefined || report.type !== "finished") return;
-      ends.set(id, { ok: report.ok, servers: report.servers });
+      results.set(id, { ok: report.ok, servers: report.servers });
       if (!report.ok) return;
       if (report.servers.length === 0)
         throw new Violation("false_success", `#${id} to ${path} succeeded, but no server has it`);
       for (const host of report.servers) {
-        const site = siteOf(host);
-        if (site === undefined || holds(site, path, id)) continue;
-        const has = printIds(trees.shownAt(host, path).ids);
+        const server = serverOf(host);
+        if (server === undefined || holds(server, path, id)) continue;
+        const has = formatUploadIds(trees.shownAt(host, path).ids);
         throw new Violation("false_success", `#${id} was confirmed for ${host}, which has ${has} at ${path}`);
       }
       const holding = hosts.filter((host) => {
-        const site = siteOf(host);
-        return site === undefined || holds(site, path, id);
+        const server = serverOf(host);
+        return server === undefined || holds(server, path, id);
       });
       if (holding.length < count)
         throw new Violation(
@@ -64,7 +66,7 @@ export function createClients(
         );
     },
     ended(id, ok) {
-      if ((ends.get(id)?.ok ?? false) === ok) return;
+      if ((results.get(id)?.ok ?? false) === ok) return;
       throw new Violation(
         "wrong_status",
         `the exit status for #${id} wrongly indicates ${ok ? "success" : "failure"}`,
@@ -73,16 +75,16 @@ export function createClients(
     checkFaultFreeEnd(servers) {
       for (const id of ledger.uploads.keys()) {
         if (!ledger.isWinner(id)) continue;
-        const end = ends.get(id);
-        const unknown = servers.find((host) => end?.servers.includes(host) !== true);
-        if (end?.ok === true && unknown === undefined) continue;
-        const what =
-          end === undefined
+        const result = results.get(id);
+        const unknown = servers.find((host) => result?.servers.includes(host) !== true);
+        if (result?.ok === true && unknown === undefined) continue;
+        const outcome =
+          result === undefined
             ? "did not exit"
-            : end.ok
+            : result.ok
               ? `exited without a confirmation from ${unknown}`
               : "reported a failure";
-        throw new Violation("client_forgotten", `#${id} is the winning version, but its client ${what}`);
+        throw new Violation("client_forgotten", `#${id} is the winning version, but its client ${outcome}`);
       }
     },
   };

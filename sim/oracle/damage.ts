@@ -5,27 +5,27 @@
 import { DEFAULT_LIMITS, type Limits } from "../../kernel/config.ts";
 import { byteString, fromHex } from "../../kernel/text.ts";
 import { MILLISECOND } from "../world/timeline.ts";
-import { blocksOf } from "./blocks.ts";
-import { memberOf, readFrame } from "./frames.ts";
-import type { Judge } from "./judge.ts";
-import { type Ledger, placeOf } from "./ledger.ts";
-import type { Site, Trees } from "./trees.ts";
+import { expectedBlocksOf } from "./blocks.ts";
+import { cborFieldOf, readFrame } from "./frames.ts";
+import type { Checker } from "./judge.ts";
+import { type UploadLedger, locationKey } from "./ledger.ts";
+import type { CheckedServer, PublishedTreeChecker } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Damage = Judge<"started" | "said" | "stepped"> & {
+export type DamageDetectionChecker = Checker<"started" | "said" | "stepped"> & {
   /** Records that a fault has modified a server's files or replaced its disk. */
   recordFault(host: string, time: number): void;
   /**
    * Returns the path of the first damaged image that the server should have detected. `isRegular` means that scrubs run
    * every few seconds.
    */
-  findUndetected(site: Site, isRegular: boolean): string | null;
+  findUndetected(server: CheckedServer, isRegular: boolean): string | null;
   /** Returns the number of disk requests that one scrub pass needs on this server, at `blocks` blocks per request. */
-  scrubRequestsOf(site: Site, blocks: number): number;
+  scrubRequestsOf(server: CheckedServer, blocks: number): number;
 };
 
 /** Trace events that show activity at a path. A scrub pass skips an image while its path is busy. */
-const CHANGES: readonly string[] = [
+const ACTIVITY_EVENTS: readonly string[] = [
   "upload_accepted",
   "download_started",
   "download_done",
@@ -34,27 +34,27 @@ const CHANGES: readonly string[] = [
 ];
 
 /** After these trace events, the disk may hold a version that the current process did not commit. */
-const BREAKS: readonly string[] = ["download_aborted", "directory_added", "disk_failed"];
+const INTERRUPTION_EVENTS: readonly string[] = ["download_aborted", "directory_added", "disk_failed"];
 /** The simulation does not wait for a first scrub pass that starts later than this. */
-const FIRST_TURN_MS_MAX = 12_000;
+const FIRST_PASS_MS_MAX = 12_000;
 
 /**
  * Creates the checker. A server may confirm an image of more than `readAtOnceBlocks` blocks before it has verified it
  * again.
  */
-export function createDamage(
-  ledger: Ledger,
-  trees: Pick<Trees, "shownAt">,
+export function createDamageDetectionChecker(
+  ledger: UploadLedger,
+  trees: Pick<PublishedTreeChecker, "shownAt">,
   { readAtOnceBlocks: atOnceBlocks, scrubAfterMs, spareEntriesMin }: Limits = DEFAULT_LIMITS,
-): Damage {
+): DamageDetectionChecker {
   /** By server: the time of the last file corruption, and the time at which the server detected an unclean shutdown. */
   const changedAt = new Map<string, number>();
-  const cutAt = new Map<string, number>();
+  const uncleanStartAt = new Map<string, number>();
   /**
    * By host and path: the damaged images that the current process has detected, and the time of the last upload
    * activity.
    */
-  const found = new Set<string>();
+  const detected = new Set<string>();
   const busyAt = new Map<string, number>();
   /** By host and path: the acceptance time of the first upload that has no receipt yet. */
   const acceptedAt = new Map<string, number>();
@@ -63,7 +63,7 @@ export function createDamage(
    * By server: the earliest possible start of its first scrub pass, allowing for a fast clock. By host and path: the
    * first commit since startup.
    */
-  const turnAt = new Map<string, number>();
+  const firstPassAt = new Map<string, number>();
   const committedAt = new Map<string, number>();
 
   /**
@@ -71,20 +71,20 @@ export function createDamage(
    * a spare tree does not verify every file. This applies only if all images use spare trees, and to damage that
    * precedes the first pass.
    */
-  function isOwed({ host, append }: Site, place: string): boolean {
-    if (spareEntriesMin > 1 || scrubAfterMs > FIRST_TURN_MS_MAX || append) return false;
+  function mustScrub({ host, append }: CheckedServer, location: string): boolean {
+    if (spareEntriesMin > 1 || scrubAfterMs > FIRST_PASS_MS_MAX || append) return false;
     const changed = changedAt.get(host) ?? 0;
-    return (committedAt.get(place) ?? Infinity) < changed && changed < (turnAt.get(host) ?? 0);
+    return (committedAt.get(location) ?? Infinity) < changed && changed < (firstPassAt.get(host) ?? 0);
   }
 
   function blocksAt(path: string, ids: readonly number[]): number {
     const upload = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
-    return upload === undefined ? 0 : blocksOf(upload.content).length;
+    return upload === undefined ? 0 : expectedBlocksOf(upload.content).length;
   }
 
   /** Returns true if all images together are small enough to be verified immediately, in any order of re-upload. */
-  function areFew(): boolean {
-    const all = [...ledger.uploads.values()].map(({ content }) => blocksOf(content).length);
+  function fitsImmediateCheck(): boolean {
+    const all = [...ledger.uploads.values()].map(({ content }) => expectedBlocksOf(content).length);
     return all.reduce((sum, blocks) => sum + blocks, 0) <= atOnceBlocks;
   }
 
@@ -92,66 +92,68 @@ export function createDamage(
    * Returns true if a new version may inherit damage from a spare tree, whose unchanged files are not read unless
    * damage was detected before.
    */
-  function mayInherit(place: string, path: string, ids: readonly number[]): boolean {
+  function mayInherit(location: string, path: string, ids: readonly number[]): boolean {
     const upload = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
-    return !found.has(place) && (upload?.content.size ?? 0) + 1 >= spareEntriesMin;
+    return !detected.has(location) && (upload?.content.size ?? 0) + 1 >= spareEntriesMin;
   }
 
-  function received(host: string, path: string, image: string, isCommit: boolean): void {
-    const place = placeOf(host, path);
-    const since = acceptedAt.get(place);
-    acceptedAt.delete(place);
-    const { ids, isCorrupted: spoilt } = trees.shownAt(host, path);
-    if (!spoilt || since === undefined || since <= (changedAt.get(host) ?? 0) || !areFew()) return;
-    if (isCommit && mayInherit(place, path, ids)) return;
-    const isShown = ids.some((id) => {
+  function checkReceipt(host: string, path: string, image: string, isCommit: boolean): void {
+    const location = locationKey(host, path);
+    const since = acceptedAt.get(location);
+    acceptedAt.delete(location);
+    const { ids, isCorrupted } = trees.shownAt(host, path);
+    if (!isCorrupted || since === undefined || since <= (changedAt.get(host) ?? 0) || !fitsImmediateCheck())
+      return;
+    if (isCommit && mayInherit(location, path, ids)) return;
+    const isServed = ids.some((id) => {
       const signed = ledger.signed.get(id);
       return signed !== undefined && byteString(fromHex(signed.image)) === image;
     });
-    if (isShown) throw new Violation("damage_unfound", `${host} confirmed ${path}, but its copy is damaged`);
+    if (isServed) throw new Violation("damage_unfound", `${host} confirmed ${path}, but its copy is damaged`);
   }
 
   return {
     started(host, time) {
-      turnAt.set(host, time + 0.9 * scrubAfterMs * MILLISECOND);
-      cutAt.delete(host);
-      for (const map of [found, acceptedAt, committedAt])
-        for (const place of map.keys()) if (place.startsWith(`${host} `)) map.delete(place);
+      firstPassAt.set(host, time + 0.9 * scrubAfterMs * MILLISECOND);
+      uncleanStartAt.delete(host);
+      for (const map of [detected, acceptedAt, committedAt])
+        for (const location of map.keys()) if (location.startsWith(`${host} `)) map.delete(location);
     },
     recordFault: (host, time) => void changedAt.set(host, time),
     said({ host, mark, path, time }) {
-      if (mark === "last_run_cut") cutAt.set(host, time);
-      const place = placeOf(host, path);
-      if (mark === "image_damaged") found.add(place);
-      if (mark === "download_done") for (const map of [found, acceptedAt]) map.delete(place);
-      if (mark === "download_done" && !committedAt.has(place)) committedAt.set(place, time);
-      if (BREAKS.includes(mark)) turnAt.delete(host);
-      if (mark === "upload_accepted" && !acceptedAt.has(place)) acceptedAt.set(place, time);
-      if (CHANGES.includes(mark)) busyAt.set(place, time);
+      if (mark === "last_run_cut") uncleanStartAt.set(host, time);
+      const location = locationKey(host, path);
+      if (mark === "image_damaged") detected.add(location);
+      if (mark === "download_done") for (const map of [detected, acceptedAt]) map.delete(location);
+      if (mark === "download_done" && !committedAt.has(location)) committedAt.set(location, time);
+      if (INTERRUPTION_EVENTS.includes(mark)) firstPassAt.delete(host);
+      if (mark === "upload_accepted" && !acceptedAt.has(location)) acceptedAt.set(location, time);
+      if (ACTIVITY_EVENTS.includes(mark)) busyAt.set(location, time);
     },
     stepped({ host, event, effects, isHostile }) {
-      const answer = event.kind === "disk_done" && event.result.ok ? event.result.value : null;
+      const result = event.kind === "disk_done" && event.result.ok ? event.result.value : null;
       // After an unclean shutdown, the first scrub pass starts immediately.
-      if (answer?.kind === "recovered" && !answer.wasClean) turnAt.delete(host);
+      if (result?.kind === "recovered" && !result.wasClean) firstPassAt.delete(host);
       if (isHostile) return;
       for (const effect of effects) {
         const frame =
           effect.kind === "send_frame" && isReceipt(effect.bytes) ? readFrame(effect.bytes) : null;
-        if (frame?.type !== "ReceivedImage" || memberOf(frame.body, "forwarded") === true) continue;
-        const [path, image] = [memberOf(frame.body, "path"), memberOf(frame.body, "id")];
+        if (frame?.type !== "ReceivedImage" || cborFieldOf(frame.body, "forwarded") === true) continue;
+        const [path, image] = [cborFieldOf(frame.body, "path"), cborFieldOf(frame.body, "id")];
         const isCommit = effects.some((each) => each.kind === "trace" && each.mark === "download_done");
         if (typeof path === "string" && image instanceof Uint8Array)
-          received(host, path, byteString(image), isCommit);
+          checkReceipt(host, path, byteString(image), isCommit);
       }
     },
-    findUndetected(site, isRegular) {
-      const { host, key } = site;
-      const cut = cutAt.get(host) ?? 0;
+    findUndetected(server, isRegular) {
+      const { host, key } = server;
+      const uncleanStart = uncleanStartAt.get(host) ?? 0;
       for (const path of ledger.pathsBelow(key)) {
-        const place = placeOf(host, path);
-        if (!trees.shownAt(host, path).isCorrupted || found.has(place)) continue;
-        const wasRead = cut > (changedAt.get(host) ?? 0) && cut > (busyAt.get(place) ?? 0);
-        if (isRegular || wasRead || isOwed(site, place)) return path;
+        const location = locationKey(host, path);
+        if (!trees.shownAt(host, path).isCorrupted || detected.has(location)) continue;
+        const wasRead =
+          uncleanStart > (changedAt.get(host) ?? 0) && uncleanStart > (busyAt.get(location) ?? 0);
+        if (isRegular || wasRead || mustScrub(server, location)) return path;
       }
       return null;
     },

@@ -6,47 +6,47 @@
 import { utf8Decode } from "../../kernel/text.ts";
 
 /** A decoded CBOR value. Byte strings are `Uint8Array`, maps are `Map`, and both null and undefined are null. */
-export type Plain =
+export type DecodedCbor =
   | null
   | boolean
   | number
   | string
   | Uint8Array
-  | readonly Plain[]
-  | ReadonlyMap<Plain, Plain>;
+  | readonly DecodedCbor[]
+  | ReadonlyMap<DecodedCbor, DecodedCbor>;
 
-export type Frame = {
+export type DecodedFrame = {
   readonly kind: "notification" | "request" | "response";
   readonly type: string;
   /** Request ID, or 0 for a notification. */
   readonly id: number;
-  readonly body: Plain;
+  readonly body: DecodedCbor;
 };
 
-const KINDS = ["notification", "request", "response"] as const;
+const FRAME_KINDS = ["notification", "request", "response"] as const;
 
 /** Decodes a protocol frame. Returns null if the bytes are not a valid frame. */
-export function readFrame(bytes: Uint8Array): Frame | null {
-  const frame = readPlain(bytes);
+export function readFrame(bytes: Uint8Array): DecodedFrame | null {
+  const frame = readCborItem(bytes);
   if (!Array.isArray(frame)) return null;
-  const [number, type] = frame as readonly Plain[];
-  const kind = KINDS[Number(number)];
+  const [number, type] = frame as readonly DecodedCbor[];
+  const kind = FRAME_KINDS[Number(number)];
   if (kind === undefined || typeof type !== "string") return null;
   const id = kind === "notification" ? 0 : frame[2];
-  return typeof id === "number" ? { kind, type, id, body: (frame.at(-1) ?? null) as Plain } : null;
+  return typeof id === "number" ? { kind, type, id, body: (frame.at(-1) ?? null) as DecodedCbor } : null;
 }
 
 /** Returns a field of a decoded map, or null if it is absent. */
-export function memberOf(value: Plain, name: string): Plain {
-  return value instanceof Map ? ((value as ReadonlyMap<Plain, Plain>).get(name) ?? null) : null;
+export function cborFieldOf(value: DecodedCbor, name: string): DecodedCbor {
+  return value instanceof Map ? ((value as ReadonlyMap<DecodedCbor, DecodedCbor>).get(name) ?? null) : null;
 }
 
 /** Decodes a CBOR value. Returns null unless the bytes hold exactly one item. */
-export function readPlain(bytes: Uint8Array): Plain {
+export function readCborItem(bytes: Uint8Array): DecodedCbor {
   let at = 0;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
-  function length(info: number): number {
+  function readLength(info: number): number {
     if (info < 24) return info;
     const width = 2 ** (info - 24);
     const from = at;
@@ -71,48 +71,48 @@ export function readPlain(bytes: Uint8Array): Plain {
     return bytes.subarray(at - count, at);
   }
 
-  function item(): Plain {
+  function readItem(): DecodedCbor {
     const head = view.getUint8(at);
     at += 1;
     const info = head & 31;
     switch (head >> 5) {
       case 0:
-        return length(info);
+        return readLength(info);
       case 1:
-        return -1 - length(info);
+        return -1 - readLength(info);
       case 2:
-        return take(length(info));
+        return take(readLength(info));
       case 3:
-        return utf8Decode(take(length(info)));
+        return utf8Decode(take(readLength(info)));
       case 4: {
-        const out: Plain[] = [];
-        for (let left = length(info); left > 0; left--) out.push(item());
+        const out: DecodedCbor[] = [];
+        for (let left = readLength(info); left > 0; left--) out.push(readItem());
         return out;
       }
       case 5: {
-        const out = new Map<Plain, Plain>();
-        for (let left = length(info); left > 0; left--) out.set(item(), item());
+        const out = new Map<DecodedCbor, DecodedCbor>();
+        for (let left = readLength(info); left > 0; left--) out.set(readItem(), readItem());
         return out;
       }
       case 6:
-        length(info);
-        return item();
+        readLength(info);
+        return readItem();
       default:
-        return simple(info);
+        return readSimpleValue(info);
     }
   }
 
-  function simple(info: number): Plain {
+  function readSimpleValue(info: number): DecodedCbor {
     if (info === 27) return view.getFloat64((at += 8) - 8);
-    length(info);
+    readLength(info);
     return info === 20 || info === 21 ? info === 21 : null;
   }
 
   try {
-    const value = item();
+    const value = readItem();
     return at === bytes.length ? value : null;
-  } catch (failure) {
-    if (failure instanceof RangeError) return null;
-    throw failure;
+  } catch (error) {
+    if (error instanceof RangeError) return null;
+    throw error;
   }
 }

@@ -3,31 +3,31 @@
  * under a newer signature.
  */
 import { CHECK_REFUSED } from "../../kernel/hook-report.ts";
-import type { Judge } from "./judge.ts";
-import { placeOf } from "./ledger.ts";
+import type { Checker } from "./judge.ts";
+import { locationKey } from "./ledger.ts";
 import { Violation } from "./violation.ts";
 
-export type Gone = Judge<"said" | "forget">;
+export type RejectedVersionChecker = Checker<"said" | "forget">;
 
-export function createGone(): Gone {
+export function createRejectedVersionChecker(): RejectedVersionChecker {
   /**
    * Signature timestamps (Unix milliseconds) of the downloading and of the rejected versions, by host, path and image.
    */
-  const fetched = new Map<string, number>();
-  const gone = new Map<string, number>();
+  const downloading = new Map<string, number>();
+  const rejected = new Map<string, number>();
 
   function forget(host: string): void {
-    for (const version of gone.keys()) if (version.startsWith(`${host} `)) gone.delete(version);
+    for (const version of rejected.keys()) if (version.startsWith(`${host} `)) rejected.delete(version);
   }
 
   return {
     said({ host, mark, fields }) {
       if (mark === "config_changed") return forget(host); // the check hook may have been changed or removed
-      const version = `${placeOf(host, String(fields["path"]))} ${String(fields["image"])}`;
-      if (mark === "download_started") fetched.set(version, Number(fields["timestamp"]));
-      const isForGood = [CHECK_REFUSED, "canary_failed"].includes(String(fields["reason"]));
-      if (mark === "download_aborted" && isForGood) gone.set(version, fetched.get(version) ?? 0);
-      const before = gone.get(version);
+      const version = `${locationKey(host, String(fields["path"]))} ${String(fields["image"])}`;
+      if (mark === "download_started") downloading.set(version, Number(fields["timestamp"]));
+      const isPermanent = [CHECK_REFUSED, "canary_failed"].includes(String(fields["reason"]));
+      if (mark === "download_aborted" && isPermanent) rejected.set(version, downloading.get(version) ?? 0);
+      const before = rejected.get(version);
       if (mark === "download_done" && before !== undefined && Number(fields["timestamp"]) <= before)
         throw new Violation(
           "shown_again",

@@ -9,26 +9,32 @@ import type { Event } from "../../kernel/event.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
 import type { FsCall } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
-import type { Site } from "./trees.ts";
+import type { CheckedServer } from "./trees.ts";
 
-export type Handlers = {
+export type CheckerHandlers = {
   /** Called when a process starts. `server` is undefined for a client. */
-  started(host: string, time: number, site?: Site): void;
+  started(host: string, time: number, server?: CheckedServer): void;
   /** Called after a server or client has handled an event and returned its effects. */
-  stepped(step: Step): void;
+  stepped(step: ObservedStep): void;
   /** Called instead of `stepped` for a datagram that produced no effects. */
-  heard(step: Step): void;
+  heard(step: ObservedStep): void;
   /** Called for each trace event that any server logs, including Byzantine servers. */
-  claimed(said: Said): void;
+  claimed(event: ObservedTraceEvent): void;
   /** Called for each trace event that an honest (non-Byzantine) server logs. */
-  said(said: Said): void;
+  said(event: ObservedTraceEvent): void;
   /** Called after each file-system call of a storage routine. */
-  performed(site: Site, call: FsCall, request: DiskRequest["kind"]): void;
+  performed(server: CheckedServer, call: FsCall, request: DiskRequest["kind"]): void;
   /**
    * Called when the tree at a path changes to match the uploads `ids`. `isTruncated` is true after a power cut, which may
    * restore an older version.
    */
-  shows(site: Site, path: string, ids: readonly number[], isCut: boolean, time: number): void;
+  shows(
+    server: CheckedServer,
+    path: string,
+    ids: readonly number[],
+    afterPowerCut: boolean,
+    time: number,
+  ): void;
   /** Called when the addresses in a server's peer file change. */
   listed(host: string, addresses: readonly string[], time: number): void;
   /** Called when a server's wall clock is stepped by `step` milliseconds. */
@@ -42,11 +48,11 @@ export type Handlers = {
 };
 
 /** A checker that implements the named handlers. */
-export type Judge<Name extends keyof Handlers> = Pick<Handlers, Name>;
+export type Checker<Name extends keyof CheckerHandlers> = Pick<CheckerHandlers, Name>;
 
-export type Step = {
+export type ObservedStep = {
   readonly host: string;
-  readonly server: Site | undefined;
+  readonly server: CheckedServer | undefined;
   readonly event: Event;
   readonly effects: readonly Effect[];
   readonly time: number;
@@ -56,9 +62,9 @@ export type Step = {
   readonly isHostile: boolean;
 };
 
-export type Said = {
+export type ObservedTraceEvent = {
   readonly host: string;
-  readonly server: Site;
+  readonly server: CheckedServer;
   readonly mark: string;
   readonly fields: TraceFields;
   /** `path`, `image` and `reason` are copied from `fields`, and are empty if the trace event does not have them. */
@@ -72,12 +78,12 @@ export type Said = {
 };
 
 /** Returns a function that calls the named handler of every checker, in order. */
-export function toAll<Name extends keyof Handlers>(
-  judges: readonly Partial<Handlers>[],
+export function combineHandlers<Name extends keyof CheckerHandlers>(
+  checkers: readonly Partial<CheckerHandlers>[],
   name: Name,
-): Handlers[Name] {
-  const handlers = judges.flatMap((judge) => judge[name] ?? []) as ((...told: unknown[]) => void)[];
-  return (...told: unknown[]) => {
-    for (const handler of handlers) handler(...told);
+): CheckerHandlers[Name] {
+  const handlers = checkers.flatMap((checker) => checker[name] ?? []) as ((...args: unknown[]) => void)[];
+  return (...args: unknown[]) => {
+    for (const handler of handlers) handler(...args);
   };
 }

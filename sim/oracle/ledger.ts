@@ -9,7 +9,7 @@ import type { Content } from "../disk/content.ts";
 import type { SigningKey } from "../script/life.ts";
 
 /** An upload in the script. `id` is its position among the script's uploads. */
-export type Upload = {
+export type LedgerUpload = {
   readonly id: number;
   readonly path: string;
   readonly content: Content;
@@ -20,7 +20,7 @@ export type Upload = {
 };
 
 /** An observed step of an upload. `signed` must be recorded before the other kinds. */
-export type Observation =
+export type UploadObservation =
   | { readonly kind: "signed"; readonly upload: number; readonly timestamp: number; readonly image: string }
   /** A server accepted the upload. `fresh` is true if it has just sent the acceptance response to the client. */
   | {
@@ -42,15 +42,15 @@ export type Observation =
       readonly hearsay?: boolean;
     };
 
-export type Signed = { readonly timestamp: number; readonly image: string };
+export type LedgerVersion = { readonly timestamp: number; readonly image: string };
 
-export type Ledger = {
-  readonly uploads: ReadonlyMap<number, Upload>;
-  readonly signed: ReadonlyMap<number, Signed>;
+export type UploadLedger = {
+  readonly uploads: ReadonlyMap<number, LedgerUpload>;
+  readonly signed: ReadonlyMap<number, LedgerVersion>;
   /** The servers that accepted each upload, by upload ID. */
   readonly accepted: ReadonlyMap<number, ReadonlySet<string>>;
-  expect(upload: Upload): void;
-  note(observation: Observation): void;
+  expect(upload: LedgerUpload): void;
+  note(observation: UploadObservation): void;
   /** Returns the uploads that a server has confirmed at a path. */
   reportedAt(host: string, path: string): ReadonlySet<number>;
   /**
@@ -64,24 +64,24 @@ export type Ledger = {
   releaseAcceptance(host: string): void;
   /** Returns the uploaded paths in the directory with this key. */
   pathsBelow(key: string): readonly string[];
-  uploadsAt(path: string): readonly Upload[];
+  uploadsAt(path: string): readonly LedgerUpload[];
   /** Returns the uploads of this image to this path, regardless of their signing key. */
-  uploadsOf(path: string, image: string): readonly Upload[];
+  uploadsOf(path: string, image: string): readonly LedgerUpload[];
   /** Returns true if the upload was accepted, and no newer version was accepted at its path. */
   isWinner(upload: number): boolean;
   /**
    * Returns the newest version among these uploads. If any of them was accepted by a server, only accepted uploads
    * count.
    */
-  versionOf(ids: readonly number[]): Signed | null;
+  versionOf(ids: readonly number[]): LedgerVersion | null;
 };
 
-const NONE: ReadonlySet<number> = new Set();
+const NO_UPLOADS: ReadonlySet<number> = new Set();
 
-/** @param speaks  true if servers report the uploads that they accept, and not only those that they have committed */
-export function createLedger(speaks = true): Ledger {
-  const uploads = new Map<number, Upload>();
-  const signed = new Map<number, Signed>();
+/** @param reportsAcceptance  true if servers report the uploads that they accept, and not only those that they have committed */
+export function createUploadLedger(reportsAcceptance = true): UploadLedger {
+  const uploads = new Map<number, LedgerUpload>();
+  const signed = new Map<number, LedgerVersion>();
   const accepted = new Map<number, Set<string>>();
   const images = new Map<number, string>();
   const reported = new Map<string, Set<number>>();
@@ -91,14 +91,14 @@ export function createLedger(speaks = true): Ledger {
    * Discarded receipts, by server, path and image. A repeated receipt does not identify the signature that it confirms.
    */
   const released = new Set<string>();
-  const byPath = new Map<string, Upload[]>();
+  const byPath = new Map<string, LedgerUpload[]>();
   const byKey = new Map<string, string[]>();
 
   /**
    * Returns true if another accepted upload has the same image. That explains a download for which the server did not
    * identify a signature.
    */
-  function isExplained({ id, path }: Upload): boolean {
+  function isExplained({ id, path }: LedgerUpload): boolean {
     const image = signed.get(id)?.image;
     return (byPath.get(path) ?? []).some(
       (each) => each.id !== id && signed.get(each.id)?.image === image && accepted.has(each.id),
@@ -110,16 +110,16 @@ export function createLedger(speaks = true): Ledger {
    * the signature. It is stale if the server has not accepted this upload, or if the last image that the server
    * confirmed is a different one.
    */
-  function isOldNews(upload: Upload, host: string): boolean {
+  function isStaleReceipt(upload: LedgerUpload, host: string): boolean {
     if (!hasReportedBefore(upload, host)) return false;
-    const last = [...(everReported.get(placeOf(host, upload.path)) ?? [])].at(-1) ?? upload.id;
+    const last = [...(everReported.get(locationKey(host, upload.path)) ?? [])].at(-1) ?? upload.id;
     return accepted.get(upload.id)?.has(host) !== true || images.get(last) !== images.get(upload.id);
   }
 
   /** Returns true if the server has confirmed this upload's image for another upload to the same path. */
-  function hasReportedBefore({ id, path }: Upload, host: string): boolean {
+  function hasReportedBefore({ id, path }: LedgerUpload, host: string): boolean {
     const image = images.get(id);
-    return [...(everReported.get(placeOf(host, path)) ?? [])].some(
+    return [...(everReported.get(locationKey(host, path)) ?? [])].some(
       (each) => each !== id && images.get(each) === image,
     );
   }
@@ -134,13 +134,13 @@ export function createLedger(speaks = true): Ledger {
     accepted,
     expect(upload) {
       uploads.set(upload.id, upload);
-      const here = byPath.get(upload.path);
-      if (here !== undefined) {
-        here.push(upload);
+      const atPath = byPath.get(upload.path);
+      if (atPath !== undefined) {
+        atPath.push(upload);
         return;
       }
       byPath.set(upload.path, [upload]);
-      const key = keyOf(upload.path);
+      const key = directoryKeyOf(upload.path);
       byKey.set(key, [...(byKey.get(key) ?? []), upload.path]);
     },
     note(observation) {
@@ -153,15 +153,18 @@ export function createLedger(speaks = true): Ledger {
           signed.set(upload.id, { timestamp: observation.timestamp, image: observation.image });
           return;
         case "accepted":
-          const isSure = observation.fresh === true || observation.exact === true;
-          if (!isSure && !accepted.has(upload.id) && isExplained(upload)) return;
+          const isCertain = observation.fresh === true || observation.exact === true;
+          if (!isCertain && !accepted.has(upload.id) && isExplained(upload)) return;
           return accept(upload.id, observation.host);
         case "acknowledged": {
-          const name = placeOf(observation.host, upload.path);
-          const said = `${name} ${images.get(upload.id)}`;
-          if (observation.hearsay === true && (released.has(said) || isOldNews(upload, observation.host)))
+          const name = locationKey(observation.host, upload.path);
+          const receiptKey = `${name} ${images.get(upload.id)}`;
+          if (
+            observation.hearsay === true &&
+            (released.has(receiptKey) || isStaleReceipt(upload, observation.host))
+          )
             return;
-          released.delete(said);
+          released.delete(receiptKey);
           if (accepted.has(upload.id) || !isExplained(upload)) accept(upload.id, observation.host);
           for (const each of [reported, everReported])
             each.set(name, (each.get(name) ?? new Set()).add(upload.id));
@@ -169,15 +172,15 @@ export function createLedger(speaks = true): Ledger {
         }
       }
     },
-    reportedAt: (host, path) => reported.get(placeOf(host, path)) ?? NONE,
+    reportedAt: (host, path) => reported.get(locationKey(host, path)) ?? NO_UPLOADS,
     hasReportedBefore(host, id) {
       const upload = uploads.get(id);
       return upload !== undefined && hasReportedBefore(upload, host);
     },
     releaseReports(host, path) {
-      const place = placeOf(host, path);
-      for (const id of reported.get(place) ?? []) released.add(`${place} ${images.get(id)}`);
-      reported.delete(place);
+      const location = locationKey(host, path);
+      for (const id of reported.get(location) ?? []) released.add(`${location} ${images.get(id)}`);
+      reported.delete(location);
     },
     releaseAcceptance(host) {
       for (const [id, hosts] of accepted) if (hosts.delete(host) && hosts.size === 0) accepted.delete(id);
@@ -188,49 +191,49 @@ export function createLedger(speaks = true): Ledger {
     isWinner(id) {
       const path = uploads.get(id)?.path ?? "";
       const ids = (byPath.get(path) ?? []).map((upload) => upload.id).filter((each) => accepted.has(each));
-      return ids.includes(id) && sameVersion(signed.get(id) ?? null, versionOf(ids));
+      return ids.includes(id) && isSameLedgerVersion(signed.get(id) ?? null, versionOf(ids));
     },
     versionOf,
   };
 
-  function versionOf(ids: readonly number[]): Signed | null {
-    let greatest: Signed | null = null;
+  function versionOf(ids: readonly number[]): LedgerVersion | null {
+    let newest: LedgerVersion | null = null;
     // An upload that no server has accepted cannot be on any server, even if its content is.
-    const some = speaks && ids.some((id) => accepted.has(id));
+    const anyAccepted = reportsAcceptance && ids.some((id) => accepted.has(id));
     for (const id of ids) {
-      if (some && !accepted.has(id)) continue;
+      if (anyAccepted && !accepted.has(id)) continue;
       const each = signed.get(id);
-      if (each !== undefined && (greatest === null || isLess(greatest, each))) greatest = each;
+      if (each !== undefined && (newest === null || isOlderVersion(newest, each))) newest = each;
     }
-    return greatest;
+    return newest;
   }
 }
 
 /** Returns the map key for a path on a server. */
-export function placeOf(host: string, path: string): string {
+export function locationKey(host: string, path: string): string {
   return `${host} ${path}`;
 }
 
 /** Returns the number of components in a virtual path, not counting the first (the directory key). */
-export function levelOf(path: string): number {
+export function pathDepthOf(path: string): number {
   return path.split("/").length - 2;
 }
 
 /** Returns the directory key, which is the first component of a virtual path. */
-export function keyOf(path: string): string {
+export function directoryKeyOf(path: string): string {
   return path.split("/")[1] ?? "";
 }
 
 /** Orders versions by timestamp, then by image ID. Hex strings sort in the same order as their bytes. */
-export function isLess(a: Signed, b: Signed): boolean {
+export function isOlderVersion(a: LedgerVersion, b: LedgerVersion): boolean {
   return a.timestamp < b.timestamp || (a.timestamp === b.timestamp && a.image < b.image);
 }
 
-export function sameVersion(a: Signed | null, b: Signed | null): boolean {
+export function isSameLedgerVersion(a: LedgerVersion | null, b: LedgerVersion | null): boolean {
   return a?.timestamp === b?.timestamp && a?.image === b?.image;
 }
 
 /** Formats upload IDs for an error message, for example `#1 or #2`. */
-export function printIds(ids: readonly number[]): string {
+export function formatUploadIds(ids: readonly number[]): string {
   return ids.length === 0 ? "nothing" : `#${ids.join(" or #")}`;
 }

@@ -6,41 +6,41 @@
 import { SECOND } from "../world/timeline.ts";
 
 /** One version of the keep list, as delivered to a server. `text` is null if the file was unreadable. */
-export type ToldList = { readonly time: number; readonly text: string | null };
+export type KeepListSnapshot = { readonly time: number; readonly text: string | null };
 
 /** Matches a file-system path that is truncated before it reaches the images. */
-const UNENDED = /^\/srv(\/site)?$/m;
+const TRUNCATED_PATH = /^\/srv(\/site)?$/m;
 /**
  * Lower and upper bounds of the two-minute grace period for a delisted image. They allow for a fast clock and for
  * further list changes.
  */
-const SURELY = 105 * SECOND;
-const PERHAPS = 160 * SECOND;
+const GRACE_MIN_MICROS = 105 * SECOND;
+const GRACE_MAX_MICROS = 160 * SECOND;
 
 /**
  * Returns true if the image must be retained: the current keep list names it, or a recently replaced list did while the
  * image existed.
  */
-export function mustStay(
-  lists: readonly ToldList[],
+export function mustRetainByKeepList(
+  lists: readonly KeepListSnapshot[],
   path: string,
   time: number,
-  wasHere: (time: number) => boolean,
+  existedAt: (time: number) => boolean,
 ): boolean {
-  const told = lists.filter((list) => list.time <= time);
-  return told.some((list, at) => {
-    const until = told[at + 1]?.time;
-    if (!names(list, path)) return false;
-    return until === undefined || (time - until < SURELY && wasHere(until));
+  const delivered = lists.filter((list) => list.time <= time);
+  return delivered.some((list, at) => {
+    const until = delivered[at + 1]?.time;
+    if (!mentionsPath(list, path)) return false;
+    return until === undefined || (time - until < GRACE_MIN_MICROS && existedAt(until));
   });
 }
 
 /** Returns true if the image may be retained, because a keep list from the last few minutes names it. */
-export function mayStay(lists: readonly ToldList[], path: string, time: number): boolean {
-  const told = lists.filter((list) => list.time <= time);
-  const last = told.at(-1);
-  if (last === undefined || names(last, path)) return last !== undefined;
-  return time - last.time < PERHAPS && told.some((list) => names(list, path));
+export function mayRetainByKeepList(lists: readonly KeepListSnapshot[], path: string, time: number): boolean {
+  const delivered = lists.filter((list) => list.time <= time);
+  const last = delivered.at(-1);
+  if (last === undefined || mentionsPath(last, path)) return last !== undefined;
+  return time - last.time < GRACE_MAX_MICROS && delivered.some((list) => mentionsPath(list, path));
 }
 
 /**
@@ -48,38 +48,38 @@ export function mayStay(lists: readonly ToldList[], path: string, time: number):
  *
  * @param hadNames  true if the keep list had entries before the first of `lists`
  * @param paths  the paths of the current images, because the last line may be a truncated name of one
- * @param surely if true, returns false when the last line is also the complete name of an image, where the server may
+ * @param onlyIfCertain if true, returns false when the last line is also the complete name of an image, where the server may
  *   pause but need not
  */
-export function isOpen(
-  lists: readonly ToldList[],
+export function isKeepListIncomplete(
+  lists: readonly KeepListSnapshot[],
   time: number,
   hadNames: boolean,
   paths: readonly string[],
-  surely: boolean,
+  onlyIfCertain: boolean,
 ): boolean {
-  const told = lists.filter((list) => list.time <= time);
-  const last = told.at(-1);
+  const delivered = lists.filter((list) => list.time <= time);
+  const last = delivered.at(-1);
   if (last === undefined || last.text === null) return true;
-  if (UNENDED.test(last.text)) return true;
-  if (isEmpty(last)) return hadNames || told.some((list) => !isEmpty(list));
-  const cut = /[^\r\n/]*$/.exec(last.text)?.[0] ?? "";
+  if (TRUNCATED_PATH.test(last.text)) return true;
+  if (isKeepListEmpty(last)) return hadNames || delivered.some((list) => !isKeepListEmpty(list));
+  const lastName = /[^\r\n/]*$/.exec(last.text)?.[0] ?? "";
   const present = paths.map((path) => path.slice(path.lastIndexOf("/") + 1));
-  if (cut === "" || (surely && present.includes(cut))) return false;
-  return present.some((name) => name !== cut && name.startsWith(cut));
+  if (lastName === "" || (onlyIfCertain && present.includes(lastName))) return false;
+  return present.some((name) => name !== lastName && name.startsWith(lastName));
 }
 
 /** Returns true if the keep list contains `=`, which makes its names ambiguous, so the server may suspend removals. */
-export function isUnclear(lists: readonly ToldList[], time: number): boolean {
+export function isKeepListAmbiguous(lists: readonly KeepListSnapshot[], time: number): boolean {
   return /=/.test(lists.findLast((list) => list.time <= time)?.text ?? "");
 }
 
 /** Returns true if the keep list is unreadable or contains only comments and whitespace. */
-export function isEmpty({ text }: ToldList): boolean {
+export function isKeepListEmpty({ text }: KeepListSnapshot): boolean {
   return text === null || text.replaceAll(/#.*/g, "").trim() === "";
 }
 
-function names({ text }: ToldList, path: string): boolean {
+function mentionsPath({ text }: KeepListSnapshot, path: string): boolean {
   const name = path.split("/").slice(2).join("/");
   const words = (text ?? "").replace(/\p{Cc}\[[0-9;]*m/gu, " ");
   for (let at = words.indexOf(name); at >= 0; at = words.indexOf(name, at + 1)) {

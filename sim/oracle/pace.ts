@@ -3,45 +3,56 @@
  * burst allowance and one message.
  */
 import { SECOND } from "../world/timeline.ts";
-import { type Frame, memberOf, readFrame } from "./frames.ts";
-import type { Judge } from "./judge.ts";
+import { type DecodedFrame, cborFieldOf, readFrame } from "./frames.ts";
+import type { Checker } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
 /** Bandwidth limits in bytes per second. Null means unlimited. */
-export type Rates = { readonly uploadRate: number | null; readonly downloadRate: number | null };
+export type BandwidthLimits = { readonly uploadRate: number | null; readonly downloadRate: number | null };
 
-export type Paces = Judge<"started" | "stepped">;
+export type BandwidthChecker = Checker<"started" | "stepped">;
 
-type Moved = { readonly time: number; readonly bytes: number };
-type Ways = {
-  readonly sent: Moved[];
-  readonly received: Moved[];
+type Transfer = { readonly time: number; readonly bytes: number };
+type HostTransfers = {
+  readonly sent: Transfer[];
+  readonly received: Transfer[];
   /** Send time of each request, by connection and request ID. */
   readonly requestTimes: Map<string, number>;
 };
 
 /** Burst allowance as a fraction of the per-second limit. It includes a margin for fast clocks. */
-const BURST = 0.45;
+const BURST_FRACTION = 0.45;
 /** Responses later than this are not counted, because the server has stopped waiting for them. */
-const LATE = 3 * SECOND;
-const BULK: readonly string[] = ["GetIndex", "GetIndexAt", "GetBlock", "GetBlocks"];
+const LATE_RESPONSE_MICROS = 3 * SECOND;
+const BULK_MESSAGE_TYPES: readonly string[] = ["GetIndex", "GetIndexAt", "GetBlock", "GetBlocks"];
 
-export function createPaces(ratesOf: (host: string) => Rates | undefined): Paces {
-  const all = new Map<string, Ways>();
+export function createBandwidthChecker(
+  ratesOf: (host: string) => BandwidthLimits | undefined,
+): BandwidthChecker {
+  const all = new Map<string, HostTransfers>();
 
-  function waysOf(host: string): Ways {
-    const ways = all.get(host) ?? { sent: [], received: [], requestTimes: new Map() };
-    all.set(host, ways);
-    return ways;
+  function transfersOf(host: string): HostTransfers {
+    const transfers = all.get(host) ?? { sent: [], received: [], requestTimes: new Map() };
+    all.set(host, transfers);
+    return transfers;
   }
 
-  function judge(host: string, way: string, moved: Moved[], rate: number, next: Moved): void {
-    moved.push(next);
-    while (next.time - (moved[0]?.time ?? next.time) >= SECOND) moved.shift();
-    const sum = moved.reduce((bytes, each) => bytes + each.bytes, 0);
-    const longest = Math.max(...moved.map(({ bytes }) => bytes));
-    if (sum - longest <= rate * (1 + BURST)) return;
-    throw new Violation("too_fast", `${host} ${way} ${sum} bytes in one second, but its limit is ${rate}`);
+  function checkRate(
+    host: string,
+    direction: string,
+    window: Transfer[],
+    rate: number,
+    next: Transfer,
+  ): void {
+    window.push(next);
+    while (next.time - (window[0]?.time ?? next.time) >= SECOND) window.shift();
+    const sum = window.reduce((bytes, each) => bytes + each.bytes, 0);
+    const longest = Math.max(...window.map(({ bytes }) => bytes));
+    if (sum - longest <= rate * (1 + BURST_FRACTION)) return;
+    throw new Violation(
+      "too_fast",
+      `${host} ${direction} ${sum} bytes in one second, but its limit is ${rate}`,
+    );
   }
 
   return {
@@ -50,25 +61,30 @@ export function createPaces(ratesOf: (host: string) => Rates | undefined): Paces
       const rates = isHostile ? undefined : ratesOf(host);
       if (rates === undefined || (rates.uploadRate === null && rates.downloadRate === null)) return;
       const { uploadRate, downloadRate } = rates;
-      const { sent, received, requestTimes: asked } = waysOf(host);
+      const { sent, received, requestTimes } = transfersOf(host);
       if (event.kind === "frame" && downloadRate !== null) {
         const frame = readFrame(event.bytes);
-        const since = frame?.kind === "response" ? asked.get(`${event.conn} ${frame.id}`) : undefined;
-        if (frame !== null && since !== undefined && time - since < LATE && frame.type.startsWith("GetBlock"))
-          judge(host, "receives", received, downloadRate, { time, bytes: bytesIn(frame) });
+        const since = frame?.kind === "response" ? requestTimes.get(`${event.conn} ${frame.id}`) : undefined;
+        if (
+          frame !== null &&
+          since !== undefined &&
+          time - since < LATE_RESPONSE_MICROS &&
+          frame.type.startsWith("GetBlock")
+        )
+          checkRate(host, "receives", received, downloadRate, { time, bytes: bytesIn(frame) });
       }
       for (const effect of effects) {
         const frame = effect.kind === "send_frame" ? readFrame(effect.bytes) : null;
         if (effect.kind !== "send_frame" || frame === null) continue;
-        if (frame.kind === "request") asked.set(`${effect.conn} ${frame.id}`, time);
-        if (frame.kind === "response" && uploadRate !== null && BULK.includes(frame.type))
-          judge(host, "sends", sent, uploadRate, { time, bytes: bytesIn(frame) });
+        if (frame.kind === "request") requestTimes.set(`${effect.conn} ${frame.id}`, time);
+        if (frame.kind === "response" && uploadRate !== null && BULK_MESSAGE_TYPES.includes(frame.type))
+          checkRate(host, "sends", sent, uploadRate, { time, bytes: bytesIn(frame) });
       }
     },
   };
 }
 
-function bytesIn({ body }: Frame): number {
-  const data = memberOf(body, "data");
+function bytesIn({ body }: DecodedFrame): number {
+  const data = cborFieldOf(body, "data");
   return data instanceof Uint8Array ? data.length : 0;
 }

@@ -7,7 +7,7 @@ import { parseRfc3339 } from "../../kernel/rfc3339.ts";
 import type { Metric } from "../../kernel/status.ts";
 
 /** The real state of a server, as the oracle knows it. */
-export type Truth = {
+export type ExpectedServerState = {
   readonly host: string;
   /** By path: the images that the tree on disk matches. The list is empty if there is no tree. */
   readonly served: ReadonlyMap<string, readonly string[]>;
@@ -22,61 +22,63 @@ export type Truth = {
   readonly keys: readonly string[] | null;
 };
 
-export type Pages = (path: string) => unknown;
+export type StatusPageReader = (path: string) => unknown;
 
 /** Describes the first error on a server's status pages, or returns null if they are correct. */
-export function wrongOnPages(truth: Truth, page: Pages): string | null {
-  const { host, served: shown, fetched, isStable: isSteady, keys } = truth;
-  const downloading = membersIn(page("/downloading/"));
-  for (const [path, member] of downloading) {
-    const [image, expected] = [textIn(member, "image_id"), fetched.get(path)];
+export function findStatusError(expectedState: ExpectedServerState, page: StatusPageReader): string | null {
+  const { host, served, fetched, isStable, keys } = expectedState;
+  const downloading = entriesOf(page("/downloading/"));
+  for (const [path, record] of downloading) {
+    const [image, expected] = [stringField(record, "image_id"), fetched.get(path)];
     if (image !== expected)
-      return `${host} reports a download of ${short(image)} to ${path}, expected ${short(expected)}`;
-    const committed = textIn(memberOf(member, "committed"), "image");
-    if (isSteady && committed !== undefined && !isAmong(committed, shown.get(path)))
-      return `${host} wrongly reports ${short(committed)} as committed at ${path} during a download`;
+      return `${host} reports a download of ${abbreviate(image)} to ${path}, expected ${abbreviate(expected)}`;
+    const committed = stringField(objectField(record, "committed"), "image");
+    if (isStable && committed !== undefined && !isAmong(committed, served.get(path)))
+      return `${host} wrongly reports ${abbreviate(committed)} as committed at ${path} during a download`;
   }
-  const untold = [...fetched.keys()].find((path) => !downloading.has(path));
-  if (untold !== undefined) return `${host} is downloading ${untold}, but does not report it`;
-  const overview = page("/overview/") as Member;
+  const unreported = [...fetched.keys()].find((path) => !downloading.has(path));
+  if (unreported !== undefined) return `${host} is downloading ${unreported}, but does not report it`;
+  const overview = page("/overview/") as JsonRecord;
   if (overview["downloads"] !== fetched.size)
     return `${host} is downloading ${fetched.size} images, but its dashboard data reports ${String(overview["downloads"])}`;
   const metrics = page("/metrics") as readonly Metric[];
-  if (valueIn(metrics, "ciruela_downloads") !== fetched.size)
-    return `${host} is downloading ${fetched.size} images, but its metrics report ${valueIn(metrics, "ciruela_downloads")}`;
-  const lacking = wrongBehind(downloading, metrics) ?? wrongSince(page("/status/") as Member, overview);
-  if (lacking !== null) return `${host} ${lacking}`;
-  const told = [
+  if (metricValue(metrics, "ciruela_downloads") !== fetched.size)
+    return `${host} is downloading ${fetched.size} images, but its metrics report ${metricValue(metrics, "ciruela_downloads")}`;
+  const lagError =
+    findPathsBehindError(downloading, metrics) ??
+    findProblemTimeError(page("/status/") as JsonRecord, overview);
+  if (lagError !== null) return `${host} ${lagError}`;
+  const reportedCounts = [
     /^ciruela_downloads (\d+)$/m.exec(String(page("/metrics as text"))),
     /, downloading (\d+)/.exec(String(page("words for systemd"))) ?? ["", 0],
   ].map((found) => Number(found?.[1]));
-  if (told.some((count) => count !== fetched.size))
-    return `${host} is downloading ${fetched.size} images, but reports ${told.join(" and ")} to monitoring and to systemd`;
-  const configs = [...membersIn(page("/configs/")).keys()];
+  if (reportedCounts.some((count) => count !== fetched.size))
+    return `${host} is downloading ${fetched.size} images, but reports ${reportedCounts.join(" and ")} to monitoring and to systemd`;
+  const configs = [...entriesOf(page("/configs/")).keys()];
   if (keys !== null && configs.join() !== keys.join())
     return `${host} wrongly reports its base directories as ${configs.join(", ")}`;
-  if (!isSteady) return null;
-  for (const [path, images] of shown) {
+  if (!isStable) return null;
+  for (const [path, images] of served) {
     const end = path.lastIndexOf("/");
-    const listed = membersIn(page(`/list-dir${path.slice(0, end)}`)).get(path.slice(end + 1));
-    const image = listed === undefined ? undefined : textIn(listed, "image");
+    const listed = entriesOf(page(`/list-dir${path.slice(0, end)}`)).get(path.slice(end + 1));
+    const image = listed === undefined ? undefined : stringField(listed, "image");
     if (image === undefined ? images.length > 0 : image !== fetched.get(path) && !images.includes(image))
-      return `${host} lists ${short(image)} at ${path}, but has ${images.map(short).join(" or ") || "nothing"}`;
+      return `${host} lists ${abbreviate(image)} at ${path}, but has ${images.map(abbreviate).join(" or ") || "nothing"}`;
   }
   if (fetched.size === 0) {
-    const versions = membersIn(overview["all"]);
-    for (const [path, images] of shown) {
-      const image = textIn(versions.get(path) ?? {}, "image");
+    const versions = entriesOf(overview["all"]);
+    for (const [path, images] of served) {
+      const image = stringField(versions.get(path) ?? {}, "image");
       if (image === undefined ? images.length > 0 : !images.includes(image))
-        return `${host} wrongly reports ${short(image)} at ${path} in its dashboard data`;
+        return `${host} wrongly reports ${abbreviate(image)} at ${path} in its dashboard data`;
     }
     if (JSON.stringify(overview["all"]) !== JSON.stringify(overview["paths"]))
       return `${host} reports different versions for a single path than in the full listing`;
-    const wrong = wrongChange(page, metrics);
+    const wrong = findLastChangeError(page, metrics);
     if (wrong !== null) return `${host} ${wrong}`;
   }
-  for (const [base, scan] of membersIn(page("/base-dirs/"))) {
-    const { size } = membersIn(page(`/list-dir${base}`));
+  for (const [base, scan] of entriesOf(page("/base-dirs/"))) {
+    const { size } = entriesOf(page(`/list-dir${base}`));
     if (scan["num_subdirs"] !== size)
       return `${host} counts ${String(scan["num_subdirs"])} images in ${base}, but lists ${size}`;
   }
@@ -84,9 +86,12 @@ export function wrongOnPages(truth: Truth, page: Pages): string | null {
 }
 
 /** Checks that `ciruela_paths_behind` counts every download that is not waiting for another server. */
-function wrongBehind(downloading: ReadonlyMap<string, Member>, metrics: readonly Metric[]): string | null {
+function findPathsBehindError(
+  downloading: ReadonlyMap<string, JsonRecord>,
+  metrics: readonly Metric[],
+): string | null {
   const due = [...downloading].filter(
-    ([, member]) => (member["waits_for"] as readonly unknown[]).length === 0,
+    ([, record]) => (record["waits_for"] as readonly unknown[]).length === 0,
   );
   for (const { labels, value } of metrics.find(({ name }) => name === "ciruela_paths_behind")?.samples ??
     []) {
@@ -98,22 +103,23 @@ function wrongBehind(downloading: ReadonlyMap<string, Member>, metrics: readonly
 }
 
 /** Checks that each problem has a start time, and that the status page and the dashboard agree on it. */
-function wrongSince(status: Member, overview: Member): string | null {
+function findProblemTimeError(status: JsonRecord, overview: JsonRecord): string | null {
   if (status["run"] === undefined) return null; // a 0.6.12 server does not report problems
-  const rowsOf = (page: Member): readonly Member[] => page["problems"] as readonly Member[];
-  const times = new Map(rowsOf(status).map((row) => [row["about"], textIn(row, "since")]));
+  const rowsOf = (page: JsonRecord): readonly JsonRecord[] => page["problems"] as readonly JsonRecord[];
+  const times = new Map(rowsOf(status).map((row) => [row["about"], stringField(row, "since")]));
   const wrong = rowsOf(overview).find(
-    (row) => parseRfc3339(textIn(row, "since") ?? "") === null || times.get(row["about"]) !== row["since"],
+    (row) =>
+      parseRfc3339(stringField(row, "since") ?? "") === null || times.get(row["about"]) !== row["since"],
   );
   return wrong === undefined ? null : `reports no start time for the problem ${String(wrong["about"])}`;
 }
 
 /** Checks that the last-change metric of each directory equals the time of its newest signature. */
-function wrongChange(page: Pages, metrics: readonly Metric[]): string | null {
+function findLastChangeError(page: StatusPageReader, metrics: readonly Metric[]): string | null {
   const newest = new Map<string, number>();
-  for (const base of membersIn(page("/base-dirs/")).keys()) {
+  for (const base of entriesOf(page("/base-dirs/")).keys()) {
     const key = `/${base.split("/")[1]}`;
-    for (const { signatures } of membersIn(page(`/list-dir${base}`)).values())
+    for (const { signatures } of entriesOf(page(`/list-dir${base}`)).values())
       for (const { timestamp } of signatures as readonly { readonly timestamp: string }[])
         newest.set(key, Math.max(newest.get(key) ?? 0, (parseRfc3339(timestamp) ?? 0) / 1_000));
   }
@@ -124,7 +130,7 @@ function wrongChange(page: Pages, metrics: readonly Metric[]): string | null {
     : `has a newest image in ${wrong.labels["directory"]} that disagrees with its metric, ${wrong.value}`;
 }
 
-function valueIn(metrics: readonly Metric[], name: string): number | undefined {
+function metricValue(metrics: readonly Metric[], name: string): number | undefined {
   return metrics.find((each) => each.name === name)?.samples[0]?.value;
 }
 
@@ -132,21 +138,21 @@ function isAmong(image: string | undefined, images: readonly string[] | undefine
   return image !== undefined && images?.includes(image) === true;
 }
 
-type Member = Readonly<Record<string, unknown>>;
+type JsonRecord = Readonly<Record<string, unknown>>;
 
-function membersIn(page: unknown): ReadonlyMap<string, Member> {
-  return new Map(Object.entries((page ?? {}) as Record<string, Member>));
+function entriesOf(page: unknown): ReadonlyMap<string, JsonRecord> {
+  return new Map(Object.entries((page ?? {}) as Record<string, JsonRecord>));
 }
 
-function memberOf(member: Member, name: string): Member {
-  return (member[name] ?? {}) as Member;
+function objectField(record: JsonRecord, name: string): JsonRecord {
+  return (record[name] ?? {}) as JsonRecord;
 }
 
-function textIn(member: Member, name: string): string | undefined {
-  const value = member[name];
+function stringField(record: JsonRecord, name: string): string | undefined {
+  const value = record[name];
   return typeof value === "string" ? value : undefined;
 }
 
-function short(image: string | undefined): string {
+function abbreviate(image: string | undefined): string {
   return image === undefined ? "nothing" : image.slice(0, 8);
 }

@@ -2,26 +2,26 @@
  * Checks that a server's log agrees with the problems on its status page. Each problem is logged once per distinct
  * message, and again only after it has been resolved.
  */
-import type { Judge } from "./judge.ts";
+import type { Checker } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
-export type Problems = Judge<"started" | "said"> & {
+export type ProblemLogChecker = Checker<"started" | "said"> & {
   /** Returns the problems that have left the status page but are not yet logged as resolved, which may take a while. */
   unresolved(host: string, page: readonly string[]): readonly string[];
 };
 
-export function createProblems(): Problems {
+export function createProblemLogChecker(): ProblemLogChecker {
   /** By server and problem subject: the messages logged since the problem began. */
   const open = new Map<string, Map<string, Set<string>>>();
 
-  const ofHost = (host: string): Map<string, Set<string>> => open.get(host) ?? new Map();
+  const problemsOf = (host: string): Map<string, Set<string>> => open.get(host) ?? new Map();
 
   return {
     started: (host) => void open.set(host, new Map()),
     said({ host, mark, fields }) {
       if (mark !== "problem" && mark !== "problem_over") return;
       const [about, what] = [String(fields["about"]), String(fields["what"])];
-      const problems = ofHost(host);
+      const problems = problemsOf(host);
       const texts = problems.get(about);
       if (mark === "problem_over") {
         if (!problems.delete(about))
@@ -35,11 +35,11 @@ export function createProblems(): Problems {
       open.set(host, problems);
     },
     unresolved(host, page) {
-      const told = [...ofHost(host).keys()];
-      const silent = page.find((about) => !told.includes(about));
-      if (silent !== undefined)
-        throw new Violation("problem_untold", `${host} has a problem that it did not log: ${silent}`);
-      return told.filter((about) => !page.includes(about)).map((about) => `${host}: ${about}`);
+      const logged = [...problemsOf(host).keys()];
+      const unlogged = page.find((about) => !logged.includes(about));
+      if (unlogged !== undefined)
+        throw new Violation("problem_untold", `${host} has a problem that it did not log: ${unlogged}`);
+      return logged.filter((about) => !page.includes(about)).map((about) => `${host}: ${about}`);
     },
   };
 }

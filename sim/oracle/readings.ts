@@ -2,30 +2,30 @@
  * Checks the results of client reads and surveys. A read must return data from one uploaded image that some server held
  * during the read.
  */
-import type { Reading, ReadingCode } from "../../kernel/client/reader.ts";
+import type { ReadResult, ReadErrorCode } from "../../kernel/client/reader.ts";
 import type { Address } from "../../kernel/ids.ts";
-import type { Surveyed } from "../../kernel/client/survey.ts";
+import type { SurveyedServer } from "../../kernel/client/survey.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
 import { entryOf } from "../../kernel/index/view.ts";
 import type { Content } from "../disk/content.ts";
 import type { Subtree } from "../disk/trees.ts";
-import { equalWords } from "../digest/pieces.ts";
+import { equalBytesFast } from "../digest/pieces.ts";
 import type { ReadVerb } from "../script/script.ts";
 import { SECOND } from "../world/timeline.ts";
-import { type Ledger, placeOf, printIds, type Upload } from "./ledger.ts";
-import { differenceOf, type Site, type Trees } from "./trees.ts";
+import { type UploadLedger, locationKey, formatUploadIds, type LedgerUpload } from "./ledger.ts";
+import { describeTreeDifference, type CheckedServer, type PublishedTreeChecker } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Readings = {
+export type ReadResultChecker = {
   /** Records that the tree at a path now matches the uploads `ids`. */
   shows(host: string, path: string, ids: readonly number[], time: number): void;
   /**
    * Returns true if the server has an intact image at the path, and has had an image there since shortly before
    * `since`.
    */
-  isIntact(site: Site, path: string, since: number): boolean;
+  isIntact(server: CheckedServer, path: string, since: number): boolean;
   /** Like `isIntact`, but also requires every upload that matches the tree to satisfy `isWanted`. */
-  has(site: Site, path: string, since: number, isWanted: (content: Content) => boolean): boolean;
+  has(server: CheckedServer, path: string, since: number, isWanted: (content: Content) => boolean): boolean;
   /** Returns the uploaded content of an image, or null if no client uploaded it. */
   contentOf(path: string, image: string): Content | null;
   /**
@@ -34,7 +34,7 @@ export type Readings = {
    */
   signed(
     client: string,
-    site: Site,
+    server: CheckedServer,
     path: string,
     timestamp: number,
     time: number,
@@ -45,15 +45,15 @@ export type Readings = {
   /** Returns the virtual paths of the base directories in which a server has images. */
   basesOf(host: string): readonly string[];
   /** Checks the result of a read that succeeded, or that failed because the image has no such file. */
-  read(read: Read, reading: Outcome): void;
+  read(read: ObservedRead, result: ReadOutcome): void;
   /** Checks the result of a client's survey of which servers have an image. */
-  surveyed(survey: Survey, machines: readonly Surveyed[]): void;
+  surveyed(survey: ObservedSurvey, machines: readonly SurveyedServer[]): void;
 };
 
-type Whole = Pick<Extract<Reading, { ok: true }>, "ok" | "index" | "file">;
-export type Outcome = Whole | Extract<Reading, { ok: false }>;
+type SuccessfulRead = Pick<Extract<ReadResult, { ok: true }>, "ok" | "index" | "file">;
+export type ReadOutcome = SuccessfulRead | Extract<ReadResult, { ok: false }>;
 
-export type Read = {
+export type ObservedRead = {
   readonly client: string;
   readonly verb: ReadVerb;
   /** Start time of the read. */
@@ -64,7 +64,7 @@ export type Read = {
   readonly hasByzantineSource: boolean;
 };
 
-export type Survey = Pick<Read, "client" | "verb" | "since"> & {
+export type ObservedSurvey = Pick<ObservedRead, "client" | "verb" | "since"> & {
   /** Servers that had an image at the path, and no fault, throughout the survey. */
   readonly steady: ReadonlySet<string>;
   /** Healthy servers that the client can reach only by relaying through a server in `steady`. */
@@ -73,7 +73,7 @@ export type Survey = Pick<Read, "client" | "verb" | "since"> & {
 };
 
 /** Read errors that follow from the image's content, so trying another server cannot help. */
-export const OF_THE_IMAGE: readonly ReadingCode[] = [
+export const IMAGE_CONTENT_ERRORS: readonly ReadErrorCode[] = [
   "no_such_file",
   "is_a_directory",
   "not_a_directory",
@@ -83,76 +83,83 @@ export const OF_THE_IMAGE: readonly ReadingCode[] = [
  * A server may keep serving a replaced version for this long, because it learns of the change from its disk with a
  * delay.
  */
-const LATE = 10 * SECOND;
-const KNOWN = SECOND;
+const STALE_READ_MICROS = 10 * SECOND;
+const SETTLE_MICROS = SECOND;
 /** Maximum time between a client's query of the current version and its signature. */
-const ASKED = SECOND;
+const QUERY_LEAD_MICROS = SECOND;
 
-export function createReadings(ledger: Ledger, trees: Trees): Readings {
+export function createReadResultChecker(
+  ledger: UploadLedger,
+  trees: PublishedTreeChecker,
+): ReadResultChecker {
   /**
    * By host and path: the uploads currently served. By path and image: the last time at which a server held that image.
    */
-  const shown = new Map<string, readonly number[]>();
-  const until = new Map<string, number>();
+  const served = new Map<string, readonly number[]>();
+  const lastServedAt = new Map<string, number>();
   /** By host and path: the time since which an image has been served without interruption. */
-  const begun = new Map<string, number>();
+  const servedSince = new Map<string, number>();
   /** By host and path: the time of the last version change. */
-  const changed = new Map<string, number>();
+  const changedAt = new Map<string, number>();
   const isSettled = (host: string, path: string, time: number): boolean =>
-    (changed.get(placeOf(host, path)) ?? Infinity) <= time - KNOWN;
+    (changedAt.get(locationKey(host, path)) ?? Infinity) <= time - SETTLE_MICROS;
   const nameOf = (path: string, id: number): string => `${path} ${ledger.signed.get(id)?.image}`;
 
-  function versionsSince(path: string, time: number): readonly Upload[] {
+  function versionsSince(path: string, time: number): readonly LedgerUpload[] {
     const present = new Set<string>();
-    for (const [place, ids] of shown)
-      if (place.endsWith(` ${path}`)) for (const id of ids) present.add(nameOf(path, id));
+    for (const [location, ids] of served)
+      if (location.endsWith(` ${path}`)) for (const id of ids) present.add(nameOf(path, id));
     return ledger.uploadsAt(path).filter(({ id }) => {
       const name = nameOf(path, id);
-      return present.has(name) || (until.get(name) ?? -1) >= time;
+      return present.has(name) || (lastServedAt.get(name) ?? -1) >= time;
     });
   }
 
   return {
     shows(host, path, ids, time) {
-      const place = placeOf(host, path);
-      for (const id of shown.get(place) ?? []) until.set(nameOf(path, id), time);
-      shown.set(place, ids);
-      changed.set(place, time);
-      if (ids.length === 0) begun.delete(place);
-      else if (!begun.has(place)) begun.set(place, time);
+      const location = locationKey(host, path);
+      for (const id of served.get(location) ?? []) lastServedAt.set(nameOf(path, id), time);
+      served.set(location, ids);
+      changedAt.set(location, time);
+      if (ids.length === 0) servedSince.delete(location);
+      else if (!servedSince.has(location)) servedSince.set(location, time);
     },
     isIntact({ host }, path, since) {
-      const { ids, isCorrupted: spoilt } = trees.shownAt(host, path);
-      const from = begun.get(placeOf(host, path)) ?? Infinity;
+      const { ids, isCorrupted } = trees.shownAt(host, path);
+      const from = servedSince.get(locationKey(host, path)) ?? Infinity;
       return (
         ids.length > 0 &&
-        !spoilt &&
+        !isCorrupted &&
         !trees.isDamaged(host) &&
         !trees.hasLost(host, path) &&
-        from <= since - KNOWN
+        from <= since - SETTLE_MICROS
       );
     },
-    has(site, path, since, isWanted) {
-      if (!this.isIntact(site, path, since)) return false;
-      return trees.shownAt(site.host, path).ids.every((id) => {
+    has(server, path, since, isWanted) {
+      if (!this.isIntact(server, path, since)) return false;
+      return trees.shownAt(server.host, path).ids.every((id) => {
         const content = ledger.uploads.get(id)?.content;
         return content !== undefined && isWanted(content);
       });
     },
     contentOf: (path, image) => ledger.uploadsOf(path, image)[0]?.content ?? null,
-    signed(client, site, path, timestamp, time, counts) {
-      if (!this.isIntact(site, path, time - ASKED) || !isSettled(site.host, path, time - ASKED)) return;
-      const there = ledger.versionOf(trees.shownAt(site.host, path).ids);
-      if (there !== null && there.timestamp >= timestamp && counts(there.timestamp))
+    signed(client, server, path, timestamp, time, counts) {
+      if (
+        !this.isIntact(server, path, time - QUERY_LEAD_MICROS) ||
+        !isSettled(server.host, path, time - QUERY_LEAD_MICROS)
+      )
+        return;
+      const current = ledger.versionOf(trees.shownAt(server.host, path).ids);
+      if (current !== null && current.timestamp >= timestamp && counts(current.timestamp))
         throw new Violation(
           "signed_early",
-          `${client} signed ${path} with a timestamp older than the version on ${site.host}`,
+          `${client} signed ${path} with a timestamp older than the version on ${server.host}`,
         );
     },
     isKnown: (path, image) => ledger.uploadsOf(path, image).length > 0,
     basesOf(host) {
       const paths = [...ledger.uploads.values()].map(({ path }) => path);
-      const present = paths.filter((path) => (shown.get(placeOf(host, path)) ?? []).length > 0);
+      const present = paths.filter((path) => (served.get(locationKey(host, path)) ?? []).length > 0);
       return [...new Set(present.map((path) => path.slice(0, path.lastIndexOf("/"))))];
     },
     surveyed({ client, verb, since, steady, behindRelay, hostOf }, machines) {
@@ -181,53 +188,53 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
         const has = complete === undefined ? "nothing" : complete.image.slice(0, 8);
         throw new Violation(
           "wrong_survey",
-          `${about} with ${has} at ${path}, but that server has ${printIds(ids)}`,
+          `${about} with ${has} at ${path}, but that server has ${formatUploadIds(ids)}`,
         );
       }
       for (const host of [...steady, ...behindRelay])
         if (!named.has(host)) throw new Violation("wrong_survey", `the survey of ${client} omits ${host}`);
     },
-    read({ client, verb, since, copy, hasByzantineSource: isLiedTo }, reading) {
+    read({ client, verb, since, copy, hasByzantineSource }, result) {
       const { path, wanted } = verb;
       if (wanted === "servers") return;
-      const versions = versionsSince(path, since - LATE);
-      if (!reading.ok) {
-        const { code } = reading;
-        if (typeof wanted !== "object" || isLiedTo || !OF_THE_IMAGE.includes(code)) return;
-        if (versions.some(({ content }) => codeOf(content, wanted.file) === code)) return;
+      const versions = versionsSince(path, since - STALE_READ_MICROS);
+      if (!result.ok) {
+        const { code } = result;
+        if (typeof wanted !== "object" || hasByzantineSource || !IMAGE_CONTENT_ERRORS.includes(code)) return;
+        if (versions.some(({ content }) => expectedErrorCode(content, wanted.file) === code)) return;
         throw new Violation(
           "wrong_reading",
           `${client} wrongly received ${code} for ${wanted.file} at ${path}`,
         );
       }
-      const { image } = reading.index;
+      const { image } = result.index;
       const uploads = ledger.uploadsOf(path, image);
       const [upload] = uploads;
       const about = `${client} read ${image.slice(0, 8)} at ${path}`;
       if (upload === undefined) {
-        if (isLiedTo && !verb.isSigned) return;
+        if (hasByzantineSource && !verb.isSigned) return;
         throw new Violation("wrong_reading", `${about}, which no client uploaded there`);
       }
-      if (!isLiedTo && !uploads.some((each) => versions.includes(each)))
+      if (!hasByzantineSource && !uploads.some((each) => versions.includes(each)))
         throw new Violation(
           "wrong_reading",
-          `${about}, but the servers had ${printIds(versions.map(({ id }) => id))}`,
+          `${about}, but the servers had ${formatUploadIds(versions.map(({ id }) => id))}`,
         );
-      const wrong = wrongIn(reading, wanted, upload.content, copy);
+      const wrong = findReadError(result, wanted, upload.content, copy);
       if (wrong !== null)
         throw new Violation("wrong_reading", `${client} read #${upload.id} incorrectly: ${wrong}`);
     },
   };
 }
 
-function wrongIn(
-  { index, file }: Whole,
+function findReadError(
+  { index, file }: SuccessfulRead,
   wanted: Exclude<ReadVerb["wanted"], "servers">,
   content: Content,
   copy: Subtree | null,
 ): string | null {
   if (wanted === "tree")
-    return copy === null ? "no local copy exists" : differenceOf(copy, content, () => false);
+    return copy === null ? "no local copy exists" : describeTreeDifference(copy, content, () => false);
   if (wanted === "names" || wanted === "blocks") {
     const names = new Set(content.keys());
     for (let at = 0; at < index.entryCount; at++) {
@@ -245,12 +252,12 @@ function wrongIn(
   const own = content.get(byteStringOfText(wanted.file));
   if (own?.kind !== "file" || file === null) return `${wanted.file} is not a file of that image`;
   if (file.executable !== own.executable) return `${wanted.file} has the wrong mode`;
-  const isSame = file.bytes.length === own.bytes.length && equalWords(file.bytes, own.bytes);
+  const isSame = file.bytes.length === own.bytes.length && equalBytesFast(file.bytes, own.bytes);
   return isSame ? null : `${wanted.file} has the wrong content`;
 }
 
 /** Returns the error code expected when reading `file` from this content, or null if the read should succeed. */
-function codeOf(content: Content, file: string): string | null {
+function expectedErrorCode(content: Content, file: string): string | null {
   const name = byteStringOfText(file);
   const own = content.get(name);
   if (own !== undefined)

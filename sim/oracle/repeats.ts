@@ -5,63 +5,64 @@
  * It may request one position from several peers, to find out whether any of them has a missing block.
  */
 import { toHex } from "../../kernel/text.ts";
-import { blocksOf } from "./blocks.ts";
-import { type Frame, memberOf, type Plain } from "./frames.ts";
-import type { Ledger } from "./ledger.ts";
+import { expectedBlocksOf } from "./blocks.ts";
+import { type DecodedFrame, cborFieldOf, type DecodedCbor } from "./frames.ts";
+import type { UploadLedger } from "./ledger.ts";
 import { Violation } from "./violation.ts";
 
-export type SentFrame = { readonly conn: number; readonly frame: Frame };
+export type SentFrame = { readonly conn: number; readonly frame: DecodedFrame };
 
 /** `content` identifies the bytes, and `position` their position in the image. */
 type RequestedBlock = { readonly content: string | Uint8Array; readonly position: string | number };
-type Requests = { readonly position: RequestedBlock["position"]; readonly conns: Set<number> };
+type BlockRequests = { readonly position: RequestedBlock["position"]; readonly conns: Set<number> };
 
-/** @param shared  interns a byte array, so that equal contents are the same object */
-export function judgeRepeats(
+/** @param intern  interns a byte array, so that equal contents are the same object */
+export function checkDuplicateBlockRequests(
   host: string,
   frames: readonly SentFrame[],
-  ledger: Ledger,
-  shared: (bytes: Uint8Array) => Uint8Array,
+  ledger: UploadLedger,
+  intern: (bytes: Uint8Array) => Uint8Array,
 ): void {
-  const asked = new Map<string, Map<RequestedBlock["content"], Requests>>();
+  const requested = new Map<string, Map<RequestedBlock["content"], BlockRequests>>();
   for (const { conn, frame } of frames) {
     const { kind, type, body } = frame;
     if (kind !== "request") continue;
-    const [path, blocks] = type === "GetBlock" ? one(body) : type === "GetBlocks" ? many(body) : ["", []];
-    const before = asked.get(path) ?? new Map<RequestedBlock["content"], Requests>();
-    asked.set(path, before);
-    for (const { content, position: place } of blocks) {
-      const requests = before.get(content) ?? { position: place, conns: new Set() };
-      if (requests.position !== place || requests.conns.has(conn))
+    const [path, blocks] =
+      type === "GetBlock" ? parseGetBlock(body) : type === "GetBlocks" ? parseGetBlocks(body) : ["", []];
+    const before = requested.get(path) ?? new Map<RequestedBlock["content"], BlockRequests>();
+    requested.set(path, before);
+    for (const { content, position } of blocks) {
+      const requests = before.get(content) ?? { position, conns: new Set() };
+      if (requests.position !== position || requests.conns.has(conn))
         throw new Violation("sent_twice", `${host} requested the same block of ${path} twice`);
       requests.conns.add(conn);
       before.set(content, requests);
     }
   }
 
-  function many(body: Plain): readonly [string, readonly RequestedBlock[]] {
-    const [image, path, numbers] = ["image", "path", "blocks"].map((name) => memberOf(body, name));
+  function parseGetBlocks(body: DecodedCbor): readonly [string, readonly RequestedBlock[]] {
+    const [image, path, numbers] = ["image", "path", "blocks"].map((name) => cborFieldOf(body, name));
     if (!(image instanceof Uint8Array) || !(numbers instanceof Uint8Array) || typeof path !== "string")
       return ["", []];
     const [upload] = ledger.uploadsOf(path, toHex(image));
     if (upload === undefined) return ["", []];
-    const all = blocksOf(upload.content);
+    const all = expectedBlocksOf(upload.content);
     const view = new DataView(numbers.buffer, numbers.byteOffset, numbers.length);
-    const places = Array.from({ length: numbers.length / 4 }, (_, at) => view.getUint32(4 * at));
-    const blocks = places.flatMap((place) => {
-      const block = all[place];
-      return block === undefined ? [] : [{ content: shared(block), position: place }];
+    const positions = Array.from({ length: numbers.length / 4 }, (_, at) => view.getUint32(4 * at));
+    const blocks = positions.flatMap((position) => {
+      const block = all[position];
+      return block === undefined ? [] : [{ content: intern(block), position }];
     });
     return [`${path} ${toHex(image)}`, blocks];
   }
 }
 
-function one(body: Plain): readonly [string, readonly RequestedBlock[]] {
-  const hint = memberOf(body, "hint");
-  const hash = memberOf(body, "hash");
+function parseGetBlock(body: DecodedCbor): readonly [string, readonly RequestedBlock[]] {
+  const hint = cborFieldOf(body, "hint");
+  const hash = cborFieldOf(body, "hash");
   if (!Array.isArray(hint) || !(hash instanceof Uint8Array)) return ["", []];
-  const [path, ...place] = hint as readonly Plain[];
+  const [path, ...position] = hint as readonly DecodedCbor[];
   return typeof path === "string"
-    ? [path, [{ content: toHex(hash), position: JSON.stringify(place) }]]
+    ? [path, [{ content: toHex(hash), position: JSON.stringify(position) }]]
     : ["", []];
 }

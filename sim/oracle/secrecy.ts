@@ -8,26 +8,26 @@ import type { KeyRing } from "../../kernel/config.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { Address, ConnId } from "../../kernel/ids.ts";
-import { OPEN, type Proof, type Seal, type Security } from "../../kernel/security.ts";
-import { originOf } from "../network/secrets.ts";
+import { OPEN_SECURITY, type AuthProof, type DatagramSeal, type Security } from "../../kernel/security.ts";
+import { originOfSeal } from "../network/secrets.ts";
 import { Violation } from "./violation.ts";
 
 /** The number of datagrams that a server has rejected so far, and whether it is accepting datagrams at all. */
-export type Refusals = { readonly count: number; readonly isRunning: boolean };
+export type RejectionCount = { readonly count: number; readonly isRunning: boolean };
 
-export type Said = { readonly event: Event; readonly effects: readonly Effect[] };
+export type EventAndEffects = { readonly event: Event; readonly effects: readonly Effect[] };
 
-export type Secrecy = {
+export type ClusterAuthChecker = {
   /** Records that a server has started. `time` is in virtual microseconds. */
   started(host: string, security: Security, time: number): void;
   /**
    * Checks a step, and returns its plaintext equivalent. A datagram that the server rejected becomes
    * `datagram_unopened`.
    */
-  stepped(host: string, said: Said, refusals: Refusals): Said;
+  stepped(host: string, step: EventAndEffects, refusals: RejectionCount): EventAndEffects;
 };
 
-type Known = {
+type ServerAuthState = {
   startedAt: number;
   /** The server's current security mode and keys. */
   security: Security;
@@ -42,25 +42,25 @@ type Known = {
   /** True if the server has received a datagram from a server in another mode, or a status page that may reveal one. */
   hasSeenOtherMode: boolean;
   /** Authenticated connections that are open, and that the server has not asked to close. */
-  readonly proofs: Map<ConnId, Proof>;
+  readonly proofs: Map<ConnId, AuthProof>;
 };
 
-export type SecrecyOptions = {
+export type ClusterAuthOptions = {
   /** Returns true if the address belongs to this server, or to another server with the same machine ID. */
   readonly isAt: (host: string, address: Address) => boolean;
   /** Returns true if a server is Byzantine. Such a server has a valid cluster key. */
   readonly isHostile: (host: string) => boolean;
 };
 
-export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
-  const servers = new Map<string, Known>();
+export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions): ClusterAuthChecker {
+  const servers = new Map<string, ServerAuthState>();
 
-  function knownOf(host: string): Known {
+  function stateOf(host: string): ServerAuthState {
     const found = servers.get(host);
     if (found !== undefined) return found;
-    const made: Known = {
+    const created: ServerAuthState = {
       startedAt: 0,
-      security: OPEN,
+      security: OPEN_SECURITY,
       refused: 0,
       trusted: new Set(),
       listed: new Set(),
@@ -69,74 +69,80 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
       hasSeenOtherMode: false,
       proofs: new Map(),
     };
-    servers.set(host, made);
-    return made;
+    servers.set(host, created);
+    return created;
   }
 
-  function judgeSealed(host: string, known: Known, from: string, seal: Seal, isNamed: boolean): void {
-    const origin = originOf(seal);
-    const wrong = (what: string): never => {
-      throw new Violation("deceived", `${host} trusted a datagram ${what}`);
+  function checkEncryptedDatagram(
+    host: string,
+    state: ServerAuthState,
+    from: string,
+    seal: DatagramSeal,
+    namesReceiver: boolean,
+  ): void {
+    const origin = originOfSeal(seal);
+    const fail = (detail: string): never => {
+      throw new Violation("deceived", `${host} trusted a datagram ${detail}`);
     };
-    if (origin === undefined) return wrong("that no server encrypted");
+    if (origin === undefined) return fail("that no server encrypted");
     if (machineAt(origin.address) !== machineAt(from))
-      return wrong(`of ${origin.host} that arrived from ${from}`);
-    if (origin.at < known.startedAt) return wrong(`that ${origin.host} sent before ${host} started`);
+      return fail(`of ${origin.host} that arrived from ${from}`);
+    if (origin.at < state.startedAt) return fail(`that ${origin.host} sent before ${host} started`);
     // A sender that does not know the receiver's ID yet cannot bind the datagram to it, so another server may accept
     // the datagram.
-    if (isNamed && !isHostile(origin.host) && !isAt(host, origin.to))
-      return wrong(`that ${origin.host} sent to ${origin.to}`);
-    if (known.security.follows === true && origin.mode === "closed" && !isHostile(origin.host))
+    if (namesReceiver && !isHostile(origin.host) && !isAt(host, origin.to))
+      return fail(`that ${origin.host} sent to ${origin.to}`);
+    if (state.security.follows === true && origin.mode === "closed" && !isHostile(origin.host))
       throw new Violation(
         "cluster_opened",
         `${host} is unencrypted, but trusted the closed server ${origin.host}`,
       );
     const name = `${seal.run} ${seal.count}`;
-    if (known.trusted.has(name)) return wrong(`of ${origin.host} a second time`);
-    known.trusted.add(name);
-    if (known.listed.has(from)) known.authenticated.add(from);
+    if (state.trusted.has(name)) return fail(`of ${origin.host} a second time`);
+    state.trusted.add(name);
+    if (state.listed.has(from)) state.authenticated.add(from);
   }
 
-  function heard(
+  function unwrapDatagram(
     host: string,
-    known: Known,
+    state: ServerAuthState,
     { mode }: Security,
     event: Extract<Event, { kind: "datagram" }>,
   ): Event {
     const { from, seal, bytes } = event;
     if (seal === undefined) {
-      if (mode === "closed" || known.authenticated.has(from))
+      if (mode === "closed" || state.authenticated.has(from))
         throw new Violation("deceived", `${host} trusted an unencrypted datagram from ${from}`);
       return event;
     }
-    const packet = packetIn(bytes);
+    const packet = packetInEnvelope(bytes);
     if (packet === null) return { kind: "datagram_unopened", from };
-    judgeSealed(host, known, from, seal, ((bytes[0] ?? 0) & RECEIVER) !== 0);
+    checkEncryptedDatagram(host, state, from, seal, ((bytes[0] ?? 0) & RECEIVER_FLAG) !== 0);
     return { kind: "datagram", from, bytes: packet };
   }
 
   return {
     started(host, security, time) {
       servers.delete(host);
-      Object.assign(knownOf(host), { startedAt: time, security });
+      Object.assign(stateOf(host), { startedAt: time, security });
     },
     stepped(host, { event, effects }, { count, isRunning }) {
-      const known = knownOf(host);
+      const state = stateOf(host);
       // Take the mode from the event, because a paused server sees a security change only after the events queued
       // before it.
-      if (event.kind === "security_changed") known.security = event.security;
-      const { security } = known;
+      if (event.kind === "security_changed") state.security = event.security;
+      const { security } = state;
       // A reload discards the record of which peers have authenticated.
-      if (event.kind === "config_changed") known.authenticated.clear();
-      if (event.kind === "peers_resolved") known.listed = new Set(event.peers.map(({ address }) => address));
-      for (const address of known.authenticated)
-        if (security.mode === "open" || !known.listed.has(address)) known.authenticated.delete(address);
-      const hasRefused = count > known.refused || !isRunning;
-      known.refused = count;
+      if (event.kind === "config_changed") state.authenticated.clear();
+      if (event.kind === "peers_resolved") state.listed = new Set(event.peers.map(({ address }) => address));
+      for (const address of state.authenticated)
+        if (security.mode === "open" || !state.listed.has(address)) state.authenticated.delete(address);
+      const hasRefused = count > state.refused || !isRunning;
+      state.refused = count;
       if (security.mode === "open") return { event, effects };
-      judgeProofs(host, known, { event, effects });
-      judgeModes(host, known, { event, effects });
-      const unheard: Event = {
+      checkConnectionKeys(host, state, { event, effects });
+      checkModeHandling(host, state, { event, effects });
+      const rejected: Event = {
         kind: "datagram_unopened",
         from: "from" in event ? event.from : ("" as never),
       };
@@ -145,25 +151,30 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
         event: !isDatagram
           ? event
           : hasRefused || isHostile(host)
-            ? unheard
-            : heard(host, known, security, event),
-        effects: effects.flatMap((effect) => inPlain(host, known, security, effect)),
+            ? rejected
+            : unwrapDatagram(host, state, security, event),
+        effects: effects.flatMap((effect) => unwrapEffect(host, state, security, effect)),
       };
     },
   };
 }
 
-function judgeProofs(host: string, { proofs, security }: Known, { event, effects }: Said): void {
+function checkConnectionKeys(
+  host: string,
+  { proofs, security }: ServerAuthState,
+  { event, effects }: EventAndEffects,
+): void {
   if (event.kind === "conn_open" && event.proof !== undefined) proofs.set(event.conn, event.proof);
   if (event.kind === "conn_closed") proofs.delete(event.conn);
   for (const effect of effects) if (effect.kind === "close") proofs.delete(effect.conn);
-  const users = event.kind === "keys_changed" && security.mode === "closed" ? usersIn(event.keys) : null;
+  const users =
+    event.kind === "keys_changed" && security.mode === "closed" ? authorisedKeysIn(event.keys) : null;
   for (const [conn, proof] of proofs) {
-    const counts =
+    const isValid =
       proof.by === "cluster"
         ? security.keys.includes(proof.key)
         : users === null || proof.keys.some((key) => users.includes(key));
-    if (!counts)
+    if (!isValid)
       throw new Violation(
         "removed_key_opens",
         `${host} kept connection ${conn} open after its ${proof.by} key was removed`,
@@ -171,22 +182,24 @@ function judgeProofs(host: string, { proofs, security }: Known, { event, effects
   }
 }
 
-function judgeModes(host: string, known: Known, { event, effects }: Said): void {
-  const { follows, mode } = known.security;
+function checkModeHandling(host: string, state: ServerAuthState, { event, effects }: EventAndEffects): void {
+  const { follows, mode } = state.security;
   if (event.kind === "datagram")
-    known.hasSeenOtherMode ||= event.seal === undefined || originOf(event.seal)?.mode !== mode;
-  known.hasSeenOtherMode ||= event.kind === "security_changed" || (follows === true && event.kind === "http_got");
+    state.hasSeenOtherMode ||= event.seal === undefined || originOfSeal(event.seal)?.mode !== mode;
+  state.hasSeenOtherMode ||=
+    event.kind === "security_changed" || (follows === true && event.kind === "http_got");
   for (const effect of effects) {
-    const isBlame =
+    const reportsMismatch =
       effect.kind === "trace" && effect.mark === "problem" && effect.fields["about"] === "modes";
-    if (isBlame && !known.hasSeenOtherMode)
+    if (reportsMismatch && !state.hasSeenOtherMode)
       throw new Violation(
         "falsely_blamed",
         `${host} reports a mode mismatch, but has only seen its own mode`,
       );
-    known.hasQueriedPeer ||= effect.kind === "http_get" && effect.tls === true;
-    const isPlain = effect.kind === "ready" || (effect.kind === "send_datagram" && effect.sealed !== true);
-    if (follows === true && isPlain && known.listed.size > 0 && !known.hasQueriedPeer)
+    state.hasQueriedPeer ||= effect.kind === "http_get" && effect.tls === true;
+    const isPlaintext =
+      effect.kind === "ready" || (effect.kind === "send_datagram" && effect.sealed !== true);
+    if (follows === true && isPlaintext && state.listed.size > 0 && !state.hasQueriedPeer)
       throw new Violation(
         "cluster_opened",
         `${host} is new, and sent unencrypted traffic before it queried its peers' mode`,
@@ -194,20 +207,25 @@ function judgeModes(host: string, known: Known, { event, effects }: Said): void 
   }
 }
 
-function usersIn({ master, named, ending }: KeyRing): readonly string[] {
+function authorisedKeysIn({ master, named, ending }: KeyRing): readonly string[] {
   const dated = ending.filter(({ uploads }) => uploads).map(({ key }) => key);
   return [...master, ...[...named.values()].flat(), ...dated];
 }
 
-function inPlain(host: string, known: Known, { mode }: Security, effect: Effect): readonly Effect[] {
+function unwrapEffect(
+  host: string,
+  state: ServerAuthState,
+  { mode }: Security,
+  effect: Effect,
+): readonly Effect[] {
   if (effect.kind !== "send_datagram" && effect.kind !== "dial" && effect.kind !== "http_get")
     return [effect];
   const to = effect.kind === "send_datagram" ? effect.to : effect.address;
-  const isSafe = effect.kind === "send_datagram" ? effect.sealed === true : effect.tls === true;
-  if (!isSafe && (mode === "closed" || known.authenticated.has(to)))
+  const isEncrypted = effect.kind === "send_datagram" ? effect.sealed === true : effect.tls === true;
+  if (!isEncrypted && (mode === "closed" || state.authenticated.has(to)))
     throw new Violation("spoke_plainly", `${host} attempted an unencrypted ${effect.kind} to ${to}`);
-  if (effect.kind !== "send_datagram" || !isSafe) return [effect];
-  const packet = packetIn(effect.bytes);
+  if (effect.kind !== "send_datagram" || !isEncrypted) return [effect];
+  const packet = packetInEnvelope(effect.bytes);
   return packet === null ? [] : [{ kind: "send_datagram", to: effect.to, bytes: packet }];
 }
 
@@ -219,22 +237,22 @@ function machineAt(address: string): string {
   return address.replace(/^10\.\d+\./, "");
 }
 
-const NUMBERS = 3; // two flag bits, each indicating an 8-byte number
+const NUMBER_FLAGS = 3; // two flag bits, each indicating an 8-byte number
 const NUMBER_BYTES = 8;
-const RECEIVER = 4; // both the flag bit and the byte length of the receiver field
-const ID_BYTES = 4;
+const RECEIVER_FLAG = 4; // both the flag bit and the byte length of the receiver field
+const KEY_ID_BYTES = 4;
 const KEYS_MAX = 8;
 
 /**
  * Returns the packet inside an envelope, after the flags, numbers, receiver and key IDs. Returns null if there is no
  * packet.
  */
-export function packetIn(envelope: Uint8Array): Uint8Array | null {
+export function packetInEnvelope(envelope: Uint8Array): Uint8Array | null {
   const flags = envelope[0] ?? 0;
-  const numbers = (flags & 1) + ((flags & NUMBERS) >> 1);
-  const keysAt = 1 + NUMBER_BYTES * numbers + (flags & RECEIVER);
+  const numbers = (flags & 1) + ((flags & NUMBER_FLAGS) >> 1);
+  const keysAt = 1 + NUMBER_BYTES * numbers + (flags & RECEIVER_FLAG);
   const keys = envelope[keysAt] ?? 0;
   if (keys === 0 || keys > KEYS_MAX) return null; // a Byzantine server may encrypt a malformed envelope
-  const packet = envelope.subarray(keysAt + 1 + ID_BYTES * keys);
+  const packet = envelope.subarray(keysAt + 1 + KEY_ID_BYTES * keys);
   return packet.length === 0 ? null : packet;
 }

@@ -8,16 +8,16 @@ import type { Host } from "../world/host-types.ts";
 import { type Oracle, Violation } from "./oracle.ts";
 
 type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json };
-type Claim = readonly [path: string, image: string];
+type ListedImage = readonly [path: string, image: string];
 
 /** For each endpoint, a function that extracts the (path, image) pairs that it lists. */
-const CLAIMS: Readonly<Record<string, (page: Json) => readonly Claim[]>> = {
-  "/downloading/": arriving,
-  "/deleted/": pairs,
-  "/watched/": (page) => membersOf(page).filter(([, image]) => image !== "absent") as readonly Claim[],
-  "/cluster/downloading/": (page) => membersOf(page).flatMap(([, each]) => arriving(each)),
-  "/cluster/complete/": (page) => membersOf(page).flatMap(([, each]) => pairs(each)),
-  "/cluster/deleted/": (page) => membersOf(page).flatMap(([, each]) => pairs(each)),
+const IMAGE_EXTRACTORS: Readonly<Record<string, (page: Json) => readonly ListedImage[]>> = {
+  "/downloading/": downloadingImages,
+  "/deleted/": pathImagePairs,
+  "/watched/": (page) => entriesOf(page).filter(([, image]) => image !== "absent") as readonly ListedImage[],
+  "/cluster/downloading/": (page) => entriesOf(page).flatMap(([, each]) => downloadingImages(each)),
+  "/cluster/complete/": (page) => entriesOf(page).flatMap(([, each]) => pathImagePairs(each)),
+  "/cluster/deleted/": (page) => entriesOf(page).flatMap(([, each]) => pathImagePairs(each)),
 };
 
 /**
@@ -26,10 +26,10 @@ const CLAIMS: Readonly<Record<string, (page: Json) => readonly Claim[]>> = {
  * @param bases  the virtual paths of the base directories in which the server has images
  * @param isDamaged  true if messages were corrupted in transit, so gossip may have named images that do not exist
  */
-export function judgePages(
+export function checkStatusEndpoints(
   host: Host,
   bases: readonly string[],
-  { clientReads: readings }: Oracle,
+  { clientReads }: Oracle,
   isDamaged: boolean,
 ): void {
   const read = (path: string): Json => {
@@ -37,31 +37,31 @@ export function judgePages(
     if (body === null) throw new Violation("wrong_page", `${host.name} does not serve the endpoint ${path}`);
     return JSON.parse(utf8Decode(body) ?? "") as Json;
   };
-  const check = (page: string, claims: readonly Claim[]): void => {
-    const wrong = claims.find(([path, image]) => !readings.isKnown(path, image));
+  const check = (page: string, listed: readonly ListedImage[]): void => {
+    const wrong = listed.find(([path, image]) => !clientReads.isKnown(path, image));
     if (wrong !== undefined)
       throw new Violation(
         "wrong_page",
         `${page} of ${host.name} lists ${wrong.join(" ")}, which no client uploaded`,
       );
   };
-  const names = membersOf(read("/")).flatMap(([, pages]) => pages as readonly string[]);
+  const names = entriesOf(read("/")).flatMap(([, pages]) => pages as readonly string[]);
   for (const name of names) {
     if (/^\/(list-dir|history)\//.test(name)) continue; // these endpoints need a path argument
     const page = read(name);
-    if (!(isDamaged && name.startsWith("/cluster/"))) check(name, CLAIMS[name]?.(page) ?? []);
+    if (!(isDamaged && name.startsWith("/cluster/"))) check(name, IMAGE_EXTRACTORS[name]?.(page) ?? []);
   }
-  judgeUsers(host, names);
+  checkReadAccess(host, names);
   for (const base of bases) {
     // Percent-encode the first letter, because a client may encode any character of a URL.
     const name = `/list-dir/%${base.charCodeAt(1).toString(16)}${base.slice(2)}/`;
     // The disk may hold images in a directory that the server does not currently serve.
     if (host.station.handler.page(name) === null) continue;
     const page = read(name);
-    const claims = membersOf(page).map(
-      ([name, entry]): Claim => [`${base}/${name}`, imageIn(entry, "image")],
+    const listed = entriesOf(page).map(
+      ([name, entry]): ListedImage => [`${base}/${name}`, imageIn(entry, "image")],
     );
-    check(`/list-dir${base}`, claims);
+    check(`/list-dir${base}`, listed);
   }
 }
 
@@ -69,7 +69,7 @@ export function judgePages(
  * Checks access control in closed mode: only master keys may see the `beside-N` directories, and only those that this
  * server has.
  */
-function judgeUsers(host: Host, pages: readonly string[]): void {
+function checkReadAccess(host: Host, pages: readonly string[]): void {
   const state = host.inspect() as NodeState | null;
   if (state?.config.security.mode !== "closed") return;
   const { master, named } = state.auth.keys;
@@ -79,7 +79,8 @@ function judgeUsers(host: Host, pages: readonly string[]): void {
     [[...named.values()].flat(), []],
   ] as const) {
     for (const page of pages) {
-      const text = utf8Decode(host.station.handler.page(page, { by: "user", keys }) ?? new Uint8Array()) ?? "";
+      const text =
+        utf8Decode(host.station.handler.page(page, { by: "user", keys }) ?? new Uint8Array()) ?? "";
       const name = text.match(/beside-\d+-(long)+/g)?.find((each) => !readable.some((key) => key === each));
       if (name !== undefined)
         throw new Violation(
@@ -90,23 +91,24 @@ function judgeUsers(host: Host, pages: readonly string[]): void {
   }
 }
 
-function membersOf(page: Json): readonly (readonly [string, Json])[] {
+function entriesOf(page: Json): readonly (readonly [string, Json])[] {
   return typeof page === "object" && page !== null ? Object.entries(page) : [];
 }
 
-function pairs(page: Json): readonly Claim[] {
-  return membersOf(page).map(([, pair]) => pair as unknown as Claim);
+function pathImagePairs(page: Json): readonly ListedImage[] {
+  return entriesOf(page).map(([, pair]) => pair as unknown as ListedImage);
 }
 
-function arriving(page: Json): readonly Claim[] {
-  return membersOf(page).flatMap(([path, entry]): readonly Claim[] => {
-    const committed = Object.fromEntries(membersOf(entry))["committed"] ?? null;
-    const there: readonly Claim[] = committed === null ? [] : [[path, imageIn(committed, "image")]];
-    return [[path, imageIn(entry, "image_id")], ...there];
+function downloadingImages(page: Json): readonly ListedImage[] {
+  return entriesOf(page).flatMap(([path, entry]): readonly ListedImage[] => {
+    const committed = Object.fromEntries(entriesOf(entry))["committed"] ?? null;
+    const committedImages: readonly ListedImage[] =
+      committed === null ? [] : [[path, imageIn(committed, "image")]];
+    return [[path, imageIn(entry, "image_id")], ...committedImages];
   });
 }
 
 function imageIn(entry: Json, name: string): string {
-  const image = membersOf(entry).find(([each]) => each === name)?.[1];
+  const image = entriesOf(entry).find(([each]) => each === name)?.[1];
   return typeof image === "string" ? image : "no image";
 }

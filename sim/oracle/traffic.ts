@@ -7,17 +7,22 @@
 import type { Event } from "../../kernel/event.ts";
 import { byteStringOfText, toHex } from "../../kernel/text.ts";
 import type { Content } from "../disk/content.ts";
-import { equalWords } from "../digest/pieces.ts";
+import { equalBytesFast } from "../digest/pieces.ts";
 import { SECOND } from "../world/timeline.ts";
-import { areBlocks, blocksOf, blocksReadIn } from "./blocks.ts";
-import { judgeBlocksAsked, judgeIndexMembers, judgeMessage, offered } from "./features.ts";
-import { type Frame, memberOf, type Plain, readFrame } from "./frames.ts";
-import type { Judge } from "./judge.ts";
-import type { Ledger } from "./ledger.ts";
-import { judgeRepeats, type SentFrame } from "./repeats.ts";
+import { matchesBlocks, expectedBlocksOf, blocksReadFromTree } from "./blocks.ts";
+import {
+  checkBlockRequestSize,
+  checkIndexFields,
+  checkMessageFeature,
+  parseOfferedFeatures,
+} from "./features.ts";
+import { type DecodedFrame, cborFieldOf, type DecodedCbor, readFrame } from "./frames.ts";
+import type { Checker } from "./judge.ts";
+import type { UploadLedger } from "./ledger.ts";
+import { checkDuplicateBlockRequests, type SentFrame } from "./repeats.ts";
 import { Violation } from "./violation.ts";
 
-export type Traffic = Judge<"listed" | "started" | "stepped"> & {
+export type MessageChecker = Checker<"listed" | "started" | "stepped"> & {
   /** Returns true if a server has sent blocks from a tree that a fault substituted for the image at this path. */
   hasSentReplaced(path: string): boolean;
   /** Returns the number of datagrams that a server has sent so far. */
@@ -33,8 +38,8 @@ export type Traffic = Judge<"listed" | "started" | "stepped"> & {
   oldestPendingRequest(host: string): { readonly type: string; readonly since: number } | null;
 };
 
-export type TrafficOptions = {
-  readonly ledger: Ledger;
+export type MessageCheckerOptions = {
+  readonly ledger: UploadLedger;
   /** Returns the 32-byte hash of a block, in hex. */
   readonly digest: (bytes: Uint8Array) => string;
   /** Interns a byte array, so that equal contents are the same object. */
@@ -48,21 +53,21 @@ export type TrafficOptions = {
   readonly replacedBy: (host: string, path: string) => Content | null;
 };
 
-type Question = { readonly type: string; readonly body: Plain; readonly since: number };
-type Line = {
+type IncomingRequest = { readonly type: string; readonly body: DecodedCbor; readonly since: number };
+type ConnectionRecord = {
   /** The dialled address, or null for an inbound connection. */
   readonly address: string | null;
   open: boolean;
   /** The protocol features that the peer offered. */
   features: readonly string[];
-  readonly incoming: Map<number, Question[]>;
+  readonly incoming: Map<number, IncomingRequest[]>;
   /** Send time of each outgoing request in flight, by request ID. */
   readonly outgoing: Map<number, number>;
   /** The images that the peer has announced on this connection. */
   readonly images: Set<string>;
 };
-type Talk = {
-  readonly connections: Map<number, Line>;
+type HostTraffic = {
+  readonly connections: Map<number, ConnectionRecord>;
   readonly failedAt: Map<string, number>;
   /** By image: the time at which the last connection that offered it was closed. */
   readonly lastOfferedAt: Map<string, number>;
@@ -74,29 +79,35 @@ type Talk = {
 
 const BLOCK_BYTES = 32_768;
 /** Copies of the kernel's limits: requests in flight per connection, dials per second, and bytes per datagram. */
-const QUESTIONS_MAX = 256;
+const REQUESTS_IN_FLIGHT_MAX = 256;
 const DIALS_MAX = 100;
 const PACKET_BYTES_MAX = 1_400;
-const RETRY = SECOND;
-const DRIFT = SECOND / 100; // margin for fast clocks
-const PATIENCE = 90 * SECOND; // the longest request timeout
+const REDIAL_DELAY_MICROS = SECOND;
+const DRIFT_MICROS = SECOND / 100; // margin for fast clocks
+const REQUEST_TIMEOUT_MICROS = 90 * SECOND; // the longest request timeout
 
 /** Decodes the file name in a block request's hint. As in an index, a non-UTF-8 byte is escaped as `\xff`. */
-function escapedName(file: string): string {
+function unescapeName(file: string): string {
   return file.replace(/\\x([0-9a-f]{2})/g, (_, digits: string) =>
     String.fromCharCode(Number.parseInt(digits, 16)),
   );
 }
 
-export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }: TrafficOptions): Traffic {
-  const talks = new Map<string, Talk>();
-  const lists = new Map<string, Set<string>>();
+export function createMessageChecker({
+  ledger,
+  digest,
+  shared: intern,
+  isDamaged,
+  replacedBy,
+}: MessageCheckerOptions): MessageChecker {
+  const trafficByHost = new Map<string, HostTraffic>();
+  const peerLists = new Map<string, Set<string>>();
   const replacements = new Set<string>();
 
-  function talkOf(host: string): Talk {
-    const found = talks.get(host);
+  function trafficOf(host: string): HostTraffic {
+    const found = trafficByHost.get(host);
     if (found !== undefined) return found;
-    const made: Talk = {
+    const created: HostTraffic = {
       connections: new Map(),
       failedAt: new Map(),
       lastOfferedAt: new Map(),
@@ -104,40 +115,43 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
       datagrams: 0,
       contacted: new Set(),
     };
-    talks.set(host, made);
-    return made;
+    trafficByHost.set(host, created);
+    return created;
   }
 
-  function hear(talk: Talk, event: Event, time: number, doubt: boolean): void {
+  function recordEvent(traffic: HostTraffic, event: Event, time: number, mayBeCorrupt: boolean): void {
     switch (event.kind) {
       case "conn_open": {
-        const line = talk.connections.get(event.conn) ?? newLine(null, true);
-        talk.connections.set(event.conn, line);
-        line.open = true;
-        line.features = offered(event.offer);
+        const connection = traffic.connections.get(event.conn) ?? newConnection(null, true);
+        traffic.connections.set(event.conn, connection);
+        connection.open = true;
+        connection.features = parseOfferedFeatures(event.offer);
         return;
       }
       case "conn_closed": {
-        const line = talk.connections.get(event.conn);
-        if (line?.address !== null && line?.address !== undefined && !line.open)
-          talk.failedAt.set(line.address, time);
-        lineEnds(talk, event.conn, time);
+        const connection = traffic.connections.get(event.conn);
+        if (connection?.address !== null && connection?.address !== undefined && !connection.open)
+          traffic.failedAt.set(connection.address, time);
+        onConnectionClosed(traffic, event.conn, time);
         return;
       }
       case "frame": {
         const frame = readFrame(event.bytes);
-        const line = talk.connections.get(event.conn);
-        if (frame === null || line === undefined) return;
-        if (frame.kind === "response") line.outgoing.delete(frame.id);
+        const connection = traffic.connections.get(event.conn);
+        if (frame === null || connection === undefined) return;
+        if (frame.kind === "response") connection.outgoing.delete(frame.id);
         if (frame.type === "PublishImage") {
-          const image = memberOf(frame.body, "id");
-          if (image instanceof Uint8Array) line.images.add(toHex(image));
+          const image = cborFieldOf(frame.body, "id");
+          if (image instanceof Uint8Array) connection.images.add(toHex(image));
         }
         if (frame.kind !== "request") return;
         const { type, body } = frame;
         // A corrupted frame may not be a real request, so do not require a response.
-        const since = doubt ? Infinity : time;
-        line.incoming.set(frame.id, [...(line.incoming.get(frame.id) ?? []), { type, body, since }]);
+        const since = mayBeCorrupt ? Infinity : time;
+        connection.incoming.set(frame.id, [
+          ...(connection.incoming.get(frame.id) ?? []),
+          { type, body, since },
+        ]);
         return;
       }
       default:
@@ -145,84 +159,94 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     }
   }
 
-  function lineEnds(talk: Talk, conn: number, time: number): void {
-    for (const image of talk.connections.get(conn)?.images ?? []) talk.lastOfferedAt.set(image, time);
-    talk.connections.delete(conn);
+  function onConnectionClosed(traffic: HostTraffic, conn: number, time: number): void {
+    for (const image of traffic.connections.get(conn)?.images ?? []) traffic.lastOfferedAt.set(image, time);
+    traffic.connections.delete(conn);
   }
 
-  function dialled(host: string, talk: Talk, conn: number, address: string, time: number): void {
-    const list = lists.get(host);
+  function checkDial(host: string, traffic: HostTraffic, conn: number, address: string, time: number): void {
+    const list = peerLists.get(host);
     if (list !== undefined && !list.has(address))
       throw new Violation("wrong_address", `${host} connected to the unlisted address ${address}`);
-    const failed = talk.failedAt.get(address);
-    if (failed !== undefined && time - failed < RETRY - DRIFT)
+    const failed = traffic.failedAt.get(address);
+    if (failed !== undefined && time - failed < REDIAL_DELAY_MICROS - DRIFT_MICROS)
       throw new Violation(
         "too_many",
         `${host} redialled ${address} only ${time - failed} us after a failure`,
       );
-    talk.dials.push(time);
-    while (time - (talk.dials[0] ?? time) >= SECOND) talk.dials.shift();
+    traffic.dials.push(time);
+    while (time - (traffic.dials[0] ?? time) >= SECOND) traffic.dials.shift();
     // The kernel counts dials in fixed one-second windows, so a sliding window may contain twice the limit.
-    if (talk.dials.length > 2 * DIALS_MAX)
-      throw new Violation("too_many", `${host} dialled ${talk.dials.length} times in one second`);
-    talk.connections.set(conn, newLine(address, false));
+    if (traffic.dials.length > 2 * DIALS_MAX)
+      throw new Violation("too_many", `${host} dialled ${traffic.dials.length} times in one second`);
+    traffic.connections.set(conn, newConnection(address, false));
   }
 
-  function sent(host: string, talk: Talk, conn: number, frame: Frame, time: number, doubt: boolean): void {
-    const line = talk.connections.get(conn);
-    if (line === undefined) return;
+  function checkSentFrame(
+    host: string,
+    traffic: HostTraffic,
+    conn: number,
+    frame: DecodedFrame,
+    time: number,
+    mayBeCorrupt: boolean,
+  ): void {
+    const connection = traffic.connections.get(conn);
+    if (connection === undefined) return;
     // Skip responses, which repeat the type of their request. A Byzantine server may request a feature that it has not
     // offered.
-    if (frame.kind !== "response") judgeMessage(host, frame.type, line.features);
-    judgeIndexMembers(host, frame, line.features);
+    if (frame.kind !== "response") checkMessageFeature(host, frame.type, connection.features);
+    checkIndexFields(host, frame, connection.features);
     if (frame.kind === "request") {
-      if (frame.type === "GetBlocks") judgeBlocksAsked(host, bytesAsked(frame.body), line.features);
-      line.outgoing.set(frame.id, time);
-      if (line.outgoing.size <= QUESTIONS_MAX) return;
-      for (const [id, at] of line.outgoing) if (time - at > PATIENCE) line.outgoing.delete(id);
-      if (line.outgoing.size > QUESTIONS_MAX)
+      if (frame.type === "GetBlocks")
+        checkBlockRequestSize(host, requestedBytes(frame.body), connection.features);
+      connection.outgoing.set(frame.id, time);
+      if (connection.outgoing.size <= REQUESTS_IN_FLIGHT_MAX) return;
+      for (const [id, at] of connection.outgoing)
+        if (time - at > REQUEST_TIMEOUT_MICROS) connection.outgoing.delete(id);
+      if (connection.outgoing.size > REQUESTS_IN_FLIGHT_MAX)
         throw new Violation(
           "too_many",
-          `${host} has ${line.outgoing.size} requests in flight on one connection`,
+          `${host} has ${connection.outgoing.size} requests in flight on one connection`,
         );
       return;
     }
     if (frame.kind !== "response") return;
-    const waiting = line.incoming.get(frame.id);
-    const question = waiting?.shift();
-    if (waiting?.length === 0) line.incoming.delete(frame.id);
-    if (doubt) return;
-    if (question === undefined)
+    const waiting = connection.incoming.get(frame.id);
+    const request = waiting?.shift();
+    if (waiting?.length === 0) connection.incoming.delete(frame.id);
+    if (mayBeCorrupt) return;
+    if (request === undefined)
       throw new Violation("wrong_answer", `${host} sent an unsolicited or duplicate ${frame.type} response`);
     if (frame.type === "Error") return;
-    if (frame.type !== question.type)
+    if (frame.type !== request.type)
       throw new Violation(
         "wrong_answer",
-        `${host} sent a ${frame.type} response to a ${question.type} request`,
+        `${host} sent a ${frame.type} response to a ${request.type} request`,
       );
     if (isDamaged(host)) return;
-    if (frame.type === "GetBlock") checkBlock(host, question.body, frame.body);
-    if (frame.type === "GetBlocks") checkBlocks(host, question.body, frame.body);
+    if (frame.type === "GetBlock") checkBlock(host, request.body, frame.body);
+    if (frame.type === "GetBlocks") checkBlocks(host, request.body, frame.body);
   }
 
   /** Compares two blocks, first by interned identity, because the same block may be served a thousand times. */
   function isSame(a: Uint8Array, b: Uint8Array): boolean {
-    return a.length === b.length && (shared(a) === shared(b) || equalWords(a, b));
+    return a.length === b.length && (intern(a) === intern(b) || equalBytesFast(a, b));
   }
 
   /**
    * Checks that a `GetBlock` response comes from a file uploaded to that path. If several versions differ there, it
    * must also match the hash.
    */
-  function checkBlock(host: string, question: Plain, answer: Plain): void {
-    const data = memberOf(answer, "data");
-    const hint = memberOf(question, "hint");
-    const hash = memberOf(question, "hash");
+  function checkBlock(host: string, request: DecodedCbor, response: DecodedCbor): void {
+    const data = cborFieldOf(response, "data");
+    const hint = cborFieldOf(request, "hint");
+    const hash = cborFieldOf(request, "hash");
     if (!(data instanceof Uint8Array) || !Array.isArray(hint) || !(hash instanceof Uint8Array)) return;
-    const [path, file, offset] = hint as readonly Plain[];
+    const [path, file, offset] = hint as readonly DecodedCbor[];
     if (typeof path !== "string" || typeof file !== "string") return;
     const blockIn = (content: Content | null): Uint8Array | null => {
-      const entry = content?.get(byteStringOfText(file).slice(1)) ?? content?.get(escapedName(file).slice(1));
+      const entry =
+        content?.get(byteStringOfText(file).slice(1)) ?? content?.get(unescapeName(file).slice(1));
       if (entry?.kind !== "file") return null;
       return entry.bytes.subarray(Number(offset), Number(offset) + BLOCK_BYTES);
     };
@@ -244,18 +268,18 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
   }
 
   /** Checks that a `GetBlocks` response contains the requested block numbers of the requested image. */
-  function checkBlocks(host: string, question: Plain, answer: Plain): void {
-    const [image, path, numbers] = ["image", "path", "blocks"].map((name) => memberOf(question, name));
-    const [given, data] = ["given", "data"].map((name) => memberOf(answer, name));
+  function checkBlocks(host: string, request: DecodedCbor, response: DecodedCbor): void {
+    const [image, path, numbers] = ["image", "path", "blocks"].map((name) => cborFieldOf(request, name));
+    const [given, data] = ["given", "data"].map((name) => cborFieldOf(response, name));
     if (!(image instanceof Uint8Array) || !(numbers instanceof Uint8Array) || typeof path !== "string")
       return;
     const [upload] = ledger.uploadsOf(path, toHex(image));
-    const list = numbersIn(numbers);
+    const list = decodeBlockNumbers(numbers);
     if (upload !== undefined && given instanceof Uint8Array && data instanceof Uint8Array) {
       const { content } = upload;
-      if (areBlocks(blocksOf(content), list, given, data)) return;
+      if (matchesBlocks(expectedBlocksOf(content), list, given, data)) return;
       const present = replacedBy(host, path);
-      if (present !== null && areBlocks(blocksReadIn(present, content), list, given, data))
+      if (present !== null && matchesBlocks(blocksReadFromTree(present, content), list, given, data))
         return void replacements.add(path);
     }
     throw new Violation(
@@ -265,57 +289,57 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
   }
 
   /** Returns the total size of the requested blocks, or 0 if no client uploaded the image. */
-  function bytesAsked(question: Plain): number {
-    const [image, path, numbers] = ["image", "path", "blocks"].map((name) => memberOf(question, name));
+  function requestedBytes(request: DecodedCbor): number {
+    const [image, path, numbers] = ["image", "path", "blocks"].map((name) => cborFieldOf(request, name));
     if (!(image instanceof Uint8Array) || !(numbers instanceof Uint8Array) || typeof path !== "string")
       return 0;
     const [upload] = ledger.uploadsOf(path, toHex(image));
-    const blocks = upload === undefined ? [] : blocksOf(upload.content);
-    return numbersIn(numbers).reduce((sum, number) => sum + (blocks[number]?.length ?? 0), 0);
+    const blocks = upload === undefined ? [] : expectedBlocksOf(upload.content);
+    return decodeBlockNumbers(numbers).reduce((sum, number) => sum + (blocks[number]?.length ?? 0), 0);
   }
 
-  function fedAt(host: string, image: string, time: number): number {
-    const talk = talks.get(host);
-    if (talk === undefined) return -Infinity;
-    for (const { images } of talk.connections.values()) if (images.has(image)) return time;
-    return talk.lastOfferedAt.get(image) ?? -Infinity;
+  function lastOfferedAt(host: string, image: string, time: number): number {
+    const traffic = trafficByHost.get(host);
+    if (traffic === undefined) return -Infinity;
+    for (const { images } of traffic.connections.values()) if (images.has(image)) return time;
+    return traffic.lastOfferedAt.get(image) ?? -Infinity;
   }
 
   return {
     listed(host, addresses) {
-      const list = lists.get(host) ?? new Set();
+      const list = peerLists.get(host) ?? new Set();
       for (const address of addresses) list.add(address);
-      lists.set(host, list);
+      peerLists.set(host, list);
     },
     started(host) {
-      const talk = talks.get(host);
-      if (talk === undefined) return;
-      talk.connections.clear();
-      talk.failedAt.clear();
-      talk.dials = [];
+      const traffic = trafficByHost.get(host);
+      if (traffic === undefined) return;
+      traffic.connections.clear();
+      traffic.failedAt.clear();
+      traffic.dials = [];
     },
-    stepped({ host, event, effects, time, mayBeCorrupt: doubt }) {
-      const talk = talkOf(host);
-      hear(talk, event, time, doubt);
-      const list = effects.length === 0 ? undefined : lists.get(host);
+    stepped({ host, event, effects, time, mayBeCorrupt }) {
+      const traffic = trafficOf(host);
+      recordEvent(traffic, event, time, mayBeCorrupt);
+      const list = effects.length === 0 ? undefined : peerLists.get(host);
       const frames: SentFrame[] = [];
       for (const effect of effects) {
         switch (effect.kind) {
           case "dial":
-            dialled(host, talk, effect.conn, effect.address, time);
+            checkDial(host, traffic, effect.conn, effect.address, time);
             break;
           case "close":
-            lineEnds(talk, effect.conn, time);
+            onConnectionClosed(traffic, effect.conn, time);
             break;
           case "send_frame": {
             const frame = readFrame(effect.bytes);
             if (frame === null) break;
-            sent(host, talk, effect.conn, frame, time, doubt);
+            checkSentFrame(host, traffic, effect.conn, frame, time, mayBeCorrupt);
             frames.push({ conn: effect.conn, frame });
             break;
           }
           case "send_datagram":
-            talk.datagrams += 1;
+            traffic.datagrams += 1;
             if (list?.has(effect.to) === false)
               throw new Violation(
                 "wrong_address",
@@ -323,12 +347,12 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
               );
             // An oversized list of base directories may be sent only to a peer that has not responded to an earlier
             // packet with its digest.
-            if (effect.bytes.length > PACKET_BYTES_MAX && !talk.contacted.has(effect.to))
+            if (effect.bytes.length > PACKET_BYTES_MAX && !traffic.contacted.has(effect.to))
               throw new Violation(
                 "too_many",
                 `${host} sent an oversized datagram of ${effect.bytes.length} bytes`,
               );
-            talk.contacted.add(effect.to);
+            traffic.contacted.add(effect.to);
             break;
           default:
             break;
@@ -336,28 +360,29 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
       }
       // Check deduplication only on servers, because a reading client requests every block position.
       if (frames.length > 0 && list !== undefined && !isDamaged(host))
-        judgeRepeats(host, frames, ledger, shared);
+        checkDuplicateBlockRequests(host, frames, ledger, intern);
     },
     hasSentReplaced: (path) => replacements.has(path),
-    datagrams: (host) => talks.get(host)?.datagrams ?? 0,
-    lastOfferedAt: fedAt,
-    lastOfferedAnywhere: (image, time) => Math.max(...[...talks.keys()].map((host) => fedAt(host, image, time))),
+    datagrams: (host) => trafficByHost.get(host)?.datagrams ?? 0,
+    lastOfferedAt,
+    lastOfferedAnywhere: (image, time) =>
+      Math.max(...[...trafficByHost.keys()].map((host) => lastOfferedAt(host, image, time))),
     oldestPendingRequest(host) {
-      let oldest: Question | null = null;
-      for (const { incoming: asked } of talks.get(host)?.connections.values() ?? [])
-        for (const questions of asked.values())
-          for (const each of questions)
+      let oldest: IncomingRequest | null = null;
+      for (const { incoming } of trafficByHost.get(host)?.connections.values() ?? [])
+        for (const requests of incoming.values())
+          for (const each of requests)
             if (each.since !== Infinity && (oldest === null || each.since < oldest.since)) oldest = each;
       return oldest;
     },
   };
 }
 
-function numbersIn(bytes: Uint8Array): readonly number[] {
+function decodeBlockNumbers(bytes: Uint8Array): readonly number[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   return Array.from({ length: bytes.length / 4 }, (_, at) => view.getUint32(4 * at));
 }
 
-function newLine(address: string | null, open: boolean): Line {
+function newConnection(address: string | null, open: boolean): ConnectionRecord {
   return { address, open, features: [], incoming: new Map(), outgoing: new Map(), images: new Set() };
 }

@@ -3,17 +3,17 @@
  * the configured limit.
  */
 import { versionOf } from "../../kernel/catalog/version.ts";
-import { decodePromise } from "../../kernel/storage/promise.ts";
-import { recordFile, stageName } from "../../kernel/storage/names.ts";
+import { decodeUploadRecord } from "../../kernel/storage/promise.ts";
+import { retainedRecordFile, stageName } from "../../kernel/storage/names.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import { byteString, byteStringOfText } from "../../kernel/text.ts";
-import type { Ledger } from "./ledger.ts";
-import { differenceOf, type Site } from "./trees.ts";
+import type { UploadLedger } from "./ledger.ts";
+import { describeTreeDifference, type CheckedServer } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type VersionsOptions = {
-  readonly ledger: Ledger;
+export type RetainedVersionOptions = {
+  readonly ledger: UploadLedger;
   readonly db: RootName;
   /** Maximum number of replaced versions to retain per path. */
   readonly limit: number;
@@ -27,62 +27,64 @@ export type VersionsOptions = {
 };
 
 /** Returns true if the server's database records the image as a retained version of the path. */
-export function keepsVersion(
-  { disk, key }: Site,
+export function hasRetainedVersion(
+  { disk, key }: CheckedServer,
   db: RootName,
   path: string,
-  { image, limit: most }: { readonly image: string; readonly limit: number },
+  { image, limit }: { readonly image: string; readonly limit: number },
 ): boolean {
-  const kept = [...disk.tree(db)].flatMap(([file, entry]) => {
+  const retained = [...disk.tree(db)].flatMap(([file, entry]) => {
     if (!file.startsWith(`history/${key}/`) || entry.kind !== "file") return [];
-    const record = decodePromise(entry.bytes);
-    const name = `/${recordFile(path as VPath, record?.stage ?? "")}`;
+    const record = decodeUploadRecord(entry.bytes);
+    const name = `/${retainedRecordFile(path as VPath, record?.stage ?? "")}`;
     return record !== null && file.endsWith(name) ? (versionOf(record.state) ?? []) : [];
   });
   // Versions beyond the limit are about to be deleted, and are no longer served.
-  const newest = kept.toSorted((a, b) => b.timestamp - a.timestamp).slice(0, most);
+  const newest = retained.toSorted((a, b) => b.timestamp - a.timestamp).slice(0, limit);
   return newest.some((each) => each.image === image);
 }
 
 /** Checks the retained versions and returns the names of their trees. Any other hidden tree is a leftover. */
-export function keptTrees(
-  { host, disk, key, root }: Site,
-  { ledger, db, limit: most, presentAt, isDamaged }: VersionsOptions,
+export function checkRetainedTrees(
+  { host, disk, key, root }: CheckedServer,
+  { ledger, db, limit, presentAt, isDamaged }: RetainedVersionOptions,
 ): ReadonlySet<string> {
   const names = new Set<string>();
   const images = new Map<string, string[]>();
-  const takenBack = new Set<string>();
+  const rolledBack = new Set<string>();
   for (const [file, entry] of disk.tree(db)) {
     if (!file.startsWith(`history/${key}/`) || entry.kind !== "file") continue;
-    const record = decodePromise(entry.bytes);
+    const record = decodeUploadRecord(entry.bytes);
     const stage = record?.stage ?? "";
-    const path = ledger.pathsBelow(key).find((each) => file.endsWith(`/${recordFile(each as VPath, stage)}`));
+    const path = ledger
+      .pathsBelow(key)
+      .find((each) => file.endsWith(`/${retainedRecordFile(each as VPath, stage)}`));
     if (record === null || path === undefined)
       throw new Violation("version_lost", `${host} has ${file}, which is not a valid version record`);
     const { image } = record.state;
     const name = path.slice(path.lastIndexOf("/") + 1);
     const tree = stageName(name, stage);
-    const folder = byteStringOfText(path.slice(key.length + 2, path.lastIndexOf("/") + 1));
-    const subtree = disk.subtree(root, `${folder}${tree}`);
+    const directory = byteStringOfText(path.slice(key.length + 2, path.lastIndexOf("/") + 1));
+    const subtree = disk.subtree(root, `${directory}${tree}`);
     const [upload] = ledger.uploadsOf(path, image);
     const why =
       subtree === null
         ? "its tree is missing"
         : upload === undefined
           ? "it was never uploaded"
-          : differenceOf(subtree, upload.content, () => isDamaged(host));
+          : describeTreeDifference(subtree, upload.content, () => isDamaged(host));
     if (why !== null)
       throw new Violation("version_lost", `${host} retains ${image.slice(0, 8)} of ${path}, but ${why}`);
     names.add(tree);
     images.set(path, [...(images.get(path) ?? []), image]);
-    if (byteString(entry.bytes).includes("taken_back")) takenBack.add(path);
+    if (byteString(entry.bytes).includes("taken_back")) rolledBack.add(path);
   }
   for (const [path, all] of images) {
     // The most recently rolled-back version may be retained in addition to the limit.
-    if (all.length > most + (takenBack.has(path) ? 1 : 0))
+    if (all.length > limit + (rolledBack.has(path) ? 1 : 0))
       throw new Violation(
         "version_lost",
-        `${host} retains ${all.length} versions of ${path}, but the limit is ${most}`,
+        `${host} retains ${all.length} versions of ${path}, but the limit is ${limit}`,
       );
     if (presentAt(host, path).some((image) => all.includes(image)))
       throw new Violation("version_lost", `${host} retains the current version of ${path} as an old one`);

@@ -5,11 +5,11 @@
  * A change of machine ID must be logged only once, unless a packet with the former ID arrives again.
  */
 import { toHex } from "../../kernel/text.ts";
-import type { Judge, Step } from "./judge.ts";
+import type { Checker, ObservedStep } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
 /** A live server, with the addresses in its peer file. */
-export type Member = {
+export type LiveServer = {
   readonly host: string;
   readonly address: string;
   readonly machine: string;
@@ -20,16 +20,20 @@ export type Member = {
 export type KnownPeer = { readonly machine: string; readonly address: string };
 
 /** Describes the first error in the peers that a server knows, or returns null if they are correct. */
-export function wrongIn(own: Member, known: readonly KnownPeer[], members: readonly Member[]): string | null {
+export function findPeerViewError(
+  own: LiveServer,
+  known: readonly KnownPeer[],
+  members: readonly LiveServer[],
+): string | null {
   for (const { machine, address } of known) {
     const id = machine.slice(0, 8);
     if (!own.peers.includes(address))
       return `${own.host} knows ${id} at ${address}, which is not in its peer file`;
     if (known.filter((each) => each.address === address).length > 1)
       return `${own.host} knows several servers at ${address}`;
-    const there = members.find((each) => each.address === address);
-    if (there !== undefined && there.machine !== machine)
-      return `${own.host} knows ${there.host} as ${id}, but its machine ID is ${there.machine.slice(0, 8)}`;
+    const actual = members.find((each) => each.address === address);
+    if (actual !== undefined && actual.machine !== machine)
+      return `${own.host} knows ${actual.host} as ${id}, but its machine ID is ${actual.machine.slice(0, 8)}`;
   }
   // Require only peers that list this server too, because other peers may never contact it.
   const missing = members.find(
@@ -42,30 +46,31 @@ export function wrongIn(own: Member, known: readonly KnownPeer[], members: reado
   return missing === undefined ? null : `${own.host} does not know ${missing.host}`;
 }
 
-export type Identities = Judge<"started" | "stepped" | "heard" | "said">;
+export type MachineIdChecker = Checker<"started" | "stepped" | "heard" | "said">;
 
 /** Byte range of the machine ID in a packet. It directly follows the name of the first field. */
-const ID_FROM = 13;
-const ID_TO = 29;
+const MACHINE_ID_START = 13;
+const MACHINE_ID_END = 29;
 
 /** Checks that a server logs the same machine ID change again only after a late datagram from the former machine. */
-export function createIdentities(): Identities {
+export function createMachineIdChecker(): MachineIdChecker {
   /** By server and former machine ID: the changes logged since that ID was last seen. */
-  const noticed = new Map<string, Map<string, Set<string>>>();
-  function heard({ host, event }: Step): void {
-    if (event.kind === "datagram") noticed.get(host)?.delete(toHex(event.bytes.subarray(ID_FROM, ID_TO)));
+  const loggedChanges = new Map<string, Map<string, Set<string>>>();
+  function onStep({ host, event }: ObservedStep): void {
+    if (event.kind === "datagram")
+      loggedChanges.get(host)?.delete(toHex(event.bytes.subarray(MACHINE_ID_START, MACHINE_ID_END)));
   }
 
   return {
     started(host) {
-      noticed.delete(host);
+      loggedChanges.delete(host);
     },
-    stepped: heard,
-    heard,
-    said({ host, mark, fields: { address, before, machine }, mayBeCorrupt: doubt }) {
-      if (mark !== "peer_id_changed" || doubt) return;
-      const changes = noticed.get(host) ?? new Map<string, Set<string>>();
-      noticed.set(host, changes);
+    stepped: onStep,
+    heard: onStep,
+    said({ host, mark, fields: { address, before, machine }, mayBeCorrupt }) {
+      if (mark !== "peer_id_changed" || mayBeCorrupt) return;
+      const changes = loggedChanges.get(host) ?? new Map<string, Set<string>>();
+      loggedChanges.set(host, changes);
       const former = changes.get(String(before)) ?? new Set<string>();
       changes.set(String(before), former);
       const change = `${String(address)} ${String(machine)}`;

@@ -1,7 +1,7 @@
 /** The invariants that the simulator checks, and the error that reports a violation. */
 
 /** The description of each invariant, by its oracle code. The codes are frozen. */
-export const PROMISES = {
+export const INVARIANTS = {
   mixed_tree: "a path always holds exactly one complete uploaded image",
   wrong_bytes: "only data from uploaded files is written into an image",
   image_changed: "the content, mode and mtime of a published file never change",
@@ -95,7 +95,7 @@ export const PROMISES = {
   machine_failed: "no input makes a state machine throw",
 } as const;
 
-export type ViolationCode = keyof typeof PROMISES;
+export type ViolationCode = keyof typeof INVARIANTS;
 
 export class Violation extends Error {
   readonly code: ViolationCode;

@@ -1,12 +1,12 @@
 /** The Blocks tab of the HTML report: the block transfers between hosts for each image, up to the selected event. */
-import { type Flow, flowsUntil } from "../view/flow.ts";
-import { printBytes } from "../view/words-of.ts";
-import { fill, h } from "../../adapters/page/browser/dom.ts";
-import type { Store } from "./store.ts";
+import { type TransferTotal, sumTransfersUntil } from "../view/flow.ts";
+import { formatByteCount } from "../view/words-of.ts";
+import { setChildren, h } from "../../adapters/page/browser/dom.ts";
+import type { ReportStore } from "./store.ts";
 
 const FLOWS_MAX = 60; // transfers displayed per image
 
-export function createBlocks(store: Store): HTMLElement {
+export function createBlocksPanel(store: ReportStore): HTMLElement {
   const images = h("div", {});
   const element = h(
     "div",
@@ -16,13 +16,13 @@ export function createBlocks(store: Store): HTMLElement {
   );
   store.onChange(({ recording, chosen, tab }) => {
     if (tab !== "blocks") return;
-    const flows = flowsUntil(recording.blocks, chosen);
+    const flows = sumTransfersUntil(recording.blocks, chosen);
     const names = [...new Set(flows.map(({ image }) => image))];
-    if (flows.length === 0) return fill(images, h("p", {}, "No block has been sent yet."));
-    fill(
+    if (flows.length === 0) return setChildren(images, h("p", {}, "No block has been sent yet."));
+    setChildren(
       images,
       ...names.map((image) =>
-        imageOf(
+        renderImage(
           image,
           flows.filter((flow) => flow.image === image),
         ),
@@ -31,21 +31,24 @@ export function createBlocks(store: Store): HTMLElement {
   });
   return element;
 
-  function imageOf(image: string, flows: readonly Flow[]): HTMLElement {
-    const most = Math.max(...flows.map(({ bytes }) => bytes), 1);
-    const more = flows.length - FLOWS_MAX;
+  function renderImage(image: string, flows: readonly TransferTotal[]): HTMLElement {
+    const maxBytes = Math.max(...flows.map(({ bytes }) => bytes), 1);
+    const omitted = flows.length - FLOWS_MAX;
     return h(
       "section",
       { class: "image" },
       h("h3", {}, image),
-      h("ul", { class: "flows" }, ...flows.slice(0, FLOWS_MAX).map((flow) => flowOf(flow, most))),
-      more > 0 ? h("p", { class: "quiet" }, `and ${more} smaller ones`) : null,
+      h("ul", { class: "flows" }, ...flows.slice(0, FLOWS_MAX).map((flow) => renderTransfer(flow, maxBytes))),
+      omitted > 0 ? h("p", { class: "quiet" }, `and ${omitted} smaller ones`) : null,
     );
   }
 
-  function flowOf({ from, to, blocks, bytes, last, lastEntry }: Flow, most: number): HTMLElement {
+  function renderTransfer(
+    { from, to, blocks, bytes, last, lastEntry }: TransferTotal,
+    maxBytes: number,
+  ): HTMLElement {
     const bar = h("span", { class: "amount" });
-    bar.style.width = `${Math.max(2, (100 * bytes) / most)}%`;
+    bar.style.width = `${Math.max(2, (100 * bytes) / maxBytes)}%`;
     return h(
       "li",
       {},
@@ -53,7 +56,11 @@ export function createBlocks(store: Store): HTMLElement {
         "button",
         { type: "button", onclick: () => store.choose(lastEntry) },
         h("span", { class: "way" }, `${from} \u2192 ${to}`),
-        h("span", { class: "quiet" }, `${blocks} ${blocks === 1 ? "block" : "blocks"}, ${printBytes(bytes)}`),
+        h(
+          "span",
+          { class: "quiet" },
+          `${blocks} ${blocks === 1 ? "block" : "blocks"}, ${formatByteCount(bytes)}`,
+        ),
         h("span", { class: "quiet last" }, `last ${last}`),
         bar,
       ),

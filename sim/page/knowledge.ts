@@ -2,23 +2,29 @@
  * The State and Disk tabs of the HTML report: one host's state and disk contents at the selected event, and their
  * changes since the previously selected event.
  */
-import { differenceOf, byKey, type Difference, type Table, tableAt } from "../view/moment.ts";
-import type { Changes } from "../view/recording.ts";
-import { type TreeLine, treeOf } from "../view/tree.ts";
-import { printBytes } from "../view/words-of.ts";
+import {
+  diffSnapshots,
+  compareByKey,
+  type SnapshotDifference,
+  type HostSnapshot,
+  snapshotAt,
+} from "../view/moment.ts";
+import type { ChangesByHost } from "../view/recording.ts";
+import { type DiskTreeLine, buildDiskTree } from "../view/tree.ts";
+import { formatByteCount } from "../view/words-of.ts";
 import type { Durability } from "../disk/layers.ts";
-import { fill, h } from "../../adapters/page/browser/dom.ts";
-import { isKnown, type Shown, type Store } from "./store.ts";
+import { setChildren, h } from "../../adapters/page/browser/dom.ts";
+import { hasRecordedState, type ReportState, type ReportStore } from "./store.ts";
 
 const ROWS_MAX = 400;
-const DURABILITY: Readonly<Record<Durability, string>> = {
+const DURABILITY_LABELS: Readonly<Record<Durability, string>> = {
   durable: "durable",
   bytes_volatile: "bytes volatile",
   name_volatile: "name volatile",
   removed_volatile: "removal volatile",
 };
 
-export function createState(store: Store): HTMLElement {
+export function createStatePanel(store: ReportStore): HTMLElement {
   const filter = h("input", {
     id: "filter",
     type: "search",
@@ -40,19 +46,22 @@ export function createState(store: Store): HTMLElement {
   store.onChange(draw);
   return element;
 
-  function draw(shown: Shown): void {
-    if (shown.tab !== "state") return;
-    const pair = tablesOf(shown, shown.recording.states);
-    title.textContent = sinceText(shown);
-    if (pair === null) return fill(changed, unknown());
-    const differences = differenceOf(pair.before, pair.now);
-    fill(changed, differences.length === 0 ? h("p", { class: "quiet" }, "Nothing.") : table(differences));
-    const word = filter.value.toLowerCase();
+  function draw(state: ReportState): void {
+    if (state.tab !== "state") return;
+    const pair = snapshotsToCompare(state, state.recording.states);
+    title.textContent = changesHeading(state);
+    if (pair === null) return setChildren(changed, renderRecomputingNotice());
+    const differences = diffSnapshots(pair.before, pair.now);
+    setChildren(
+      changed,
+      differences.length === 0 ? h("p", { class: "quiet" }, "Nothing.") : renderChangeTable(differences),
+    );
+    const filterText = filter.value.toLowerCase();
     const rows = Array.from(pair.now, ([key, value]) => ({ key, value }))
-      .filter(({ key, value }) => `${key} ${value}`.toLowerCase().includes(word))
-      .toSorted(byKey);
+      .filter(({ key, value }) => `${key} ${value}`.toLowerCase().includes(filterText))
+      .toSorted(compareByKey);
     const more = rows.length - ROWS_MAX;
-    fill(
+    setChildren(
       all,
       h(
         "table",
@@ -66,7 +75,7 @@ export function createState(store: Store): HTMLElement {
   }
 }
 
-export function createDisk(store: Store): HTMLElement {
+export function createDiskPanel(store: ReportStore): HTMLElement {
   const title = h("h3", {});
   const tree = h("ul", { class: "tree" });
   const gone = h("ul", { class: "tree" });
@@ -75,7 +84,7 @@ export function createDisk(store: Store): HTMLElement {
   const legend = h(
     "p",
     { class: "legend" },
-    ...Object.entries(DURABILITY).map(([name, text]) => h("span", { class: `pill ${name}` }, text)),
+    ...Object.entries(DURABILITY_LABELS).map(([name, text]) => h("span", { class: `pill ${name}` }, text)),
   );
   const element = h(
     "div",
@@ -91,56 +100,59 @@ export function createDisk(store: Store): HTMLElement {
     tree,
     more,
   );
-  store.onChange((shown) => {
-    if (shown.tab !== "disk") return;
-    const pair = tablesOf(shown, shown.recording.disks);
-    title.textContent = `Disk of ${shown.host}. ${sinceText(shown)}`;
-    if (pair === null) return fill(tree, unknown());
-    const lines = treeOf(pair.before, pair.now);
-    const [ghosts, visible] = [lines.filter(isGhost), lines.filter((line) => !isGhost(line))];
-    fill(
+  store.onChange((state) => {
+    if (state.tab !== "disk") return;
+    const pair = snapshotsToCompare(state, state.recording.disks);
+    title.textContent = `Disk of ${state.host}. ${changesHeading(state)}`;
+    if (pair === null) return setChildren(tree, renderRecomputingNotice());
+    const lines = buildDiskTree(pair.before, pair.now);
+    const [unsyncedDeletions, visible] = [
+      lines.filter(isUnsyncedDeletion),
+      lines.filter((line) => !isUnsyncedDeletion(line)),
+    ];
+    setChildren(
       tree,
-      ...(visible.length === 0 ? [h("li", {}, "Nothing.")] : visible.slice(0, ROWS_MAX).map(treeLine)),
+      ...(visible.length === 0 ? [h("li", {}, "Nothing.")] : visible.slice(0, ROWS_MAX).map(renderTreeLine)),
     );
-    fill(gone, ...ghosts.slice(0, ROWS_MAX).map(treeLine));
-    more.hidden = ghosts.length === 0;
-    count.textContent = `${ghosts.length} deleted entries that a power cut may restore`;
+    setChildren(gone, ...unsyncedDeletions.slice(0, ROWS_MAX).map(renderTreeLine));
+    more.hidden = unsyncedDeletions.length === 0;
+    count.textContent = `${unsyncedDeletions.length} deleted entries that a power cut may restore`;
   });
   return element;
 }
 
 /** Returns true if the entry was deleted but the deletion is not yet durable, so a power cut may restore it. */
-function isGhost({ durability, change }: TreeLine): boolean {
+function isUnsyncedDeletion({ durability, change }: DiskTreeLine): boolean {
   return durability === "removed_volatile" && change !== "gone";
 }
 
-function treeLine({ name, kind, bytes, durability, change, depth }: TreeLine): HTMLElement {
+function renderTreeLine({ name, kind, bytes, durability, change, depth }: DiskTreeLine): HTMLElement {
   const line = h(
     "li",
     { class: `${kind} ${change ?? "same"}` },
     h("span", { class: "name" }, kind === "directory" ? `${name}/` : name),
-    bytes === null ? null : h("span", { class: "quiet" }, printBytes(bytes)),
-    h("span", { class: `pill ${durability}` }, DURABILITY[durability]),
+    bytes === null ? null : h("span", { class: "quiet" }, formatByteCount(bytes)),
+    h("span", { class: `pill ${durability}` }, DURABILITY_LABELS[durability]),
     change === null ? null : h("span", { class: `pill change-${change}` }, change),
   );
   line.style.paddingInlineStart = `${depth * 16}px`;
   return line;
 }
 
-function tablesOf(
-  { recording, chosen, before, host }: Shown,
-  changes: Changes,
-): { readonly before: Table; readonly now: Table } | null {
-  if (!isKnown(recording, host)) return null;
+function snapshotsToCompare(
+  { recording, chosen, before, host }: ReportState,
+  changes: ChangesByHost,
+): { readonly before: HostSnapshot; readonly now: HostSnapshot } | null {
+  if (!hasRecordedState(recording, host)) return null;
   const list = changes[host] ?? [];
-  return { before: tableAt(list, before), now: tableAt(list, chosen) };
+  return { before: snapshotAt(list, before), now: snapshotAt(list, chosen) };
 }
 
-function sinceText({ before, host }: Shown): string {
+function changesHeading({ before, host }: ReportState): string {
   return `Changes on ${host} since the previously selected event, ${before + 1}`;
 }
 
-function unknown(): HTMLElement {
+function renderRecomputingNotice(): HTMLElement {
   return h(
     "p",
     { class: "quiet" },
@@ -148,7 +160,7 @@ function unknown(): HTMLElement {
   );
 }
 
-function table(differences: readonly Difference[]): HTMLElement {
+function renderChangeTable(differences: readonly SnapshotDifference[]): HTMLElement {
   const rows = differences
     .slice(0, ROWS_MAX)
     .map(({ key, before, after }) =>
@@ -167,13 +179,13 @@ function table(differences: readonly Difference[]): HTMLElement {
   return h("table", { class: "changed" }, ...rows);
 }
 
-function hostPicker(store: Store, id: string): HTMLElement {
+function hostPicker(store: ReportStore, id: string): HTMLElement {
   const select = h("select", { id, onchange: () => store.set({ host: select.value }) });
   let hosts: readonly string[] = [];
   store.onChange(({ recording, host }) => {
     if (hosts !== recording.hosts) {
       hosts = recording.hosts;
-      fill(select, ...hosts.map((each) => h("option", { value: each }, each)));
+      setChildren(select, ...hosts.map((each) => h("option", { value: each }, each)));
     }
     select.value = host;
   });

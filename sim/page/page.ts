@@ -1,17 +1,17 @@
 /** Entry point of the HTML report: decodes the embedded recording and assembles the panels. */
-import type { Embedded } from "../view/embedded.ts";
-import { createBlocks } from "./blocks.ts";
-import { createCause } from "./cause.ts";
-import { createDiagram } from "./diagram.ts";
+import type { ReportPayload } from "../view/embedded.ts";
+import { createBlocksPanel } from "./blocks.ts";
+import { createCausePanel } from "./cause.ts";
+import { createSequenceDiagram } from "./diagram.ts";
 import { h } from "../../adapters/page/browser/dom.ts";
-import { createHead, createMoment, createVerdict } from "./head.ts";
-import { createDisk, createState } from "./knowledge.ts";
-import { createRunner } from "./running.ts";
-import { createScript } from "./script-panel.ts";
-import { createStore, type Store, type Tab, TABS } from "./store.ts";
-import { createTimeline } from "./timeline.ts";
+import { createReportHeader, createEventPanel, createVerdictPanel } from "./head.ts";
+import { createDiskPanel, createStatePanel } from "./knowledge.ts";
+import { createEmbeddedSimulator } from "./running.ts";
+import { createScriptPanel } from "./script-panel.ts";
+import { createReportStore, type ReportStore, type ReportTab, REPORT_TABS } from "./store.ts";
+import { createTimelinePanel } from "./timeline.ts";
 
-const TITLES: Readonly<Record<Tab, string>> = {
+const TAB_TITLES: Readonly<Record<ReportTab, string>> = {
   cause: "Cause",
   state: "State",
   disk: "Disk",
@@ -20,18 +20,18 @@ const TITLES: Readonly<Record<Tab, string>> = {
 };
 
 /** Returns the decoded text of an element that contains base64-encoded gzip data. */
-async function unpacked(id: string): Promise<string> {
+async function readEmbeddedText(id: string): Promise<string> {
   const text = document.getElementById(id)?.textContent ?? "";
-  const packed = atob(text.trim());
-  const bytes = new Uint8Array(packed.length);
+  const compressed = atob(text.trim());
+  const bytes = new Uint8Array(compressed.length);
   // A plain loop is fastest, and the data can be several megabytes.
-  for (let at = 0; at < packed.length; at++) bytes[at] = packed.charCodeAt(at);
+  for (let at = 0; at < compressed.length; at++) bytes[at] = compressed.charCodeAt(at);
   const stream = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"));
   return await new Response(stream).text();
 }
 
-function createTabs(store: Store, panels: Readonly<Record<Tab, HTMLElement>>): HTMLElement {
-  const tabs = TABS.filter((tab) => tab !== "blocks" || store.get().recording.isOwn !== true);
+function createTabs(store: ReportStore, panels: Readonly<Record<ReportTab, HTMLElement>>): HTMLElement {
+  const tabs = REPORT_TABS.filter((tab) => tab !== "blocks" || store.get().recording.isOwn !== true);
   const buttons = tabs.map((tab) =>
     h(
       "button",
@@ -42,7 +42,7 @@ function createTabs(store: Store, panels: Readonly<Record<Tab, HTMLElement>>): H
         "aria-controls": `panel-${tab}`,
         onclick: () => store.set({ tab }),
       },
-      TITLES[tab],
+      TAB_TITLES[tab],
     ),
   );
   const bodies = tabs.map((tab) =>
@@ -58,7 +58,7 @@ function createTabs(store: Store, panels: Readonly<Record<Tab, HTMLElement>>): H
       class: "tabs",
       role: "tablist",
       "aria-label": "Views",
-      onkeydown: (event) => move(event as KeyboardEvent),
+      onkeydown: (event) => onArrowKey(event as KeyboardEvent),
     },
     ...buttons,
   );
@@ -71,7 +71,7 @@ function createTabs(store: Store, panels: Readonly<Record<Tab, HTMLElement>>): H
   });
   return h("section", { class: "card views" }, list, ...bodies);
 
-  function move({ key }: KeyboardEvent): void {
+  function onArrowKey({ key }: KeyboardEvent): void {
     const step = key === "ArrowRight" ? 1 : key === "ArrowLeft" ? -1 : 0;
     if (step === 0) return;
     const at = (tabs.indexOf(store.get().tab) + step + tabs.length) % tabs.length;
@@ -80,31 +80,31 @@ function createTabs(store: Store, panels: Readonly<Record<Tab, HTMLElement>>): H
   }
 }
 
-async function open(): Promise<void> {
-  const embedded = JSON.parse(await unpacked("recording")) as Embedded;
-  const runner = createRunner(await unpacked("simulator"));
-  const store = createStore(embedded);
+async function renderReport(): Promise<void> {
+  const embedded = JSON.parse(await readEmbeddedText("recording")) as ReportPayload;
+  const runner = createEmbeddedSimulator(await readEmbeddedText("simulator"));
+  const store = createReportStore(embedded);
   const panels = {
-    cause: createCause(store),
-    state: createState(store),
-    disk: createDisk(store),
-    blocks: createBlocks(store),
-    script: createScript(store, runner),
+    cause: createCausePanel(store),
+    state: createStatePanel(store),
+    disk: createDiskPanel(store),
+    blocks: createBlocksPanel(store),
+    script: createScriptPanel(store, runner),
   };
   document.body.replaceChildren(
-    createHead(store),
-    createVerdict(store),
-    createTimeline(store),
+    createReportHeader(store),
+    createVerdictPanel(store),
+    createTimelinePanel(store),
     h(
       "main",
       {},
-      createDiagram(store),
-      h("div", { class: "side" }, createMoment(store), createTabs(store, panels)),
+      createSequenceDiagram(store),
+      h("div", { class: "side" }, createEventPanel(store), createTabs(store, panels)),
     ),
   );
   document.body.dataset["ready"] = "yes";
 }
 
-open().catch((error: unknown) => {
+renderReport().catch((error: unknown) => {
   document.body.replaceChildren(h("p", {}, `This page cannot be shown: ${String(error)}`));
 });

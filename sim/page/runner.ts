@@ -5,30 +5,32 @@
 import { createCrypto } from "../digest/crypto.ts";
 import { parseScript } from "../script/parse.ts";
 import { castOf } from "../run/played.ts";
-import type { Asked, Heard } from "../view/embedded.ts";
+import type { BrowserRunRequest, BrowserRunMessage } from "../view/embedded.ts";
 import { recordRun } from "../view/record.ts";
 
-const PROGRESS_STEPS = 2_000;
+const PROGRESS_INTERVAL_STEPS = 2_000;
 const crypto = createCrypto();
 
-function run({ script, states }: Asked, say: (heard: Heard) => void): void {
+function run({ script, states }: BrowserRunRequest, onMessage: (message: BrowserRunMessage) => void): void {
   const parsed = parseScript(script);
-  if (!parsed.ok) return say({ kind: "refused", line: parsed.line, what: parsed.what });
+  if (!parsed.ok) return onMessage({ kind: "refused", line: parsed.line, what: parsed.what });
   try {
     const progress = (steps: number): void => {
-      if (steps % PROGRESS_STEPS === 0) say({ kind: "progress", steps });
+      if (steps % PROGRESS_INTERVAL_STEPS === 0) onMessage({ kind: "progress", steps });
     };
-    say({
+    onMessage({
       kind: "done",
       recording: recordRun(parsed.script, castOf({}), { crypto, states, progress }),
     });
   } catch (error) {
-    say({ kind: "failed", error: error instanceof Error ? error.message : String(error) });
+    onMessage({ kind: "failed", error: error instanceof Error ? error.message : String(error) });
   }
 }
 
 if (typeof document === "undefined") {
-  addEventListener("message", (event: MessageEvent<Asked>) => run(event.data, (heard) => postMessage(heard)));
+  addEventListener("message", (event: MessageEvent<BrowserRunRequest>) =>
+    run(event.data, (message) => postMessage(message)),
+  );
 } else {
   Object.assign(globalThis, { ciruelaRun: run });
 }

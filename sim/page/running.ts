@@ -1,38 +1,46 @@
 /** Starts the simulator that is embedded in the HTML report, and sends it scripts to run, one at a time. */
-import type { Asked, Heard } from "../view/embedded.ts";
+import type { BrowserRunRequest, BrowserRunMessage } from "../view/embedded.ts";
 
-export type Runner = { run(asked: Asked, say: (heard: Heard) => void): void };
-type Direct = (asked: Asked, say: (heard: Heard) => void) => void;
+export type EmbeddedSimulator = {
+  run(request: BrowserRunRequest, onMessage: (heard: BrowserRunMessage) => void): void;
+};
+type RunFunction = (request: BrowserRunRequest, onMessage: (heard: BrowserRunMessage) => void) => void;
 
 /** @param source the JavaScript source of the bundled simulator */
-export function createRunner(source: string): Runner {
+export function createEmbeddedSimulator(source: string): EmbeddedSimulator {
   const url = URL.createObjectURL(new Blob([source], { type: "text/javascript" }));
   let worker: Worker | null = null;
   let queue: Promise<void> = Promise.resolve();
 
-  function inWorker(asked: Asked, say: (heard: Heard) => void): Promise<void> {
+  function runInWorker(
+    request: BrowserRunRequest,
+    onMessage: (heard: BrowserRunMessage) => void,
+  ): Promise<void> {
     return new Promise((done, fail) => {
       const running = (worker ??= new Worker(url));
-      const ended = new AbortController();
-      const { signal } = ended;
+      const listeners = new AbortController();
+      const { signal } = listeners;
       running.addEventListener("error", (event) => fail(new Error(event.message)), { signal });
       running.addEventListener(
         "message",
-        ({ data }: MessageEvent<Heard>) => {
-          say(data);
+        ({ data }: MessageEvent<BrowserRunMessage>) => {
+          onMessage(data);
           if (data.kind === "progress") return;
-          ended.abort();
+          listeners.abort();
           done();
         },
         { signal },
       );
-      running.postMessage(asked, []);
+      running.postMessage(request, []);
     });
   }
 
-  async function inPage(asked: Asked, say: (heard: Heard) => void): Promise<void> {
-    const known = globalThis as { ciruelaRun?: Direct };
-    if (known.ciruelaRun === undefined) {
+  async function runOnMainThread(
+    request: BrowserRunRequest,
+    onMessage: (heard: BrowserRunMessage) => void,
+  ): Promise<void> {
+    const globals = globalThis as { ciruelaRun?: RunFunction };
+    if (globals.ciruelaRun === undefined) {
       await new Promise((done, fail) => {
         const script = document.createElement("script");
         script.addEventListener("load", done);
@@ -41,25 +49,28 @@ export function createRunner(source: string): Runner {
         document.head.append(script);
       });
     }
-    known.ciruelaRun?.(asked, say);
+    globals.ciruelaRun?.(request, onMessage);
   }
 
-  async function one(asked: Asked, say: (heard: Heard) => void): Promise<void> {
+  async function runWithFallback(
+    request: BrowserRunRequest,
+    onMessage: (heard: BrowserRunMessage) => void,
+  ): Promise<void> {
     try {
-      await inWorker(asked, say);
+      await runInWorker(request, onMessage);
     } catch {
       worker = null; // some browsers do not start workers for file: URLs
       try {
-        await inPage(asked, say);
+        await runOnMainThread(request, onMessage);
       } catch (error) {
-        say({ kind: "failed", error: error instanceof Error ? error.message : String(error) });
+        onMessage({ kind: "failed", error: error instanceof Error ? error.message : String(error) });
       }
     }
   }
 
   return {
-    run(asked, say) {
-      queue = queue.then(() => one(asked, say));
+    run(request, onMessage) {
+      queue = queue.then(() => runWithFallback(request, onMessage));
     },
   };
 }

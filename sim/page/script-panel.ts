@@ -2,14 +2,14 @@
  * The Script tab of the HTML report: an editor that reruns the script in the browser, and the digests that show whether
  * the browser and Node.js computed the same run.
  */
-import type { Heard } from "../view/embedded.ts";
-import { button } from "./timeline.ts";
-import { fill, h } from "../../adapters/page/browser/dom.ts";
-import type { Runner } from "./running.ts";
-import { isKnown, type Shown, type Store } from "./store.ts";
-import type { States } from "../view/record.ts";
+import type { BrowserRunMessage } from "../view/embedded.ts";
+import { createReportButton } from "./timeline.ts";
+import { setChildren, h } from "../../adapters/page/browser/dom.ts";
+import type { EmbeddedSimulator } from "./running.ts";
+import { hasRecordedState, type ReportState, type ReportStore } from "./store.ts";
+import type { HostSelection } from "../view/record.ts";
 
-export function createScript(store: Store, runner: Runner): HTMLElement {
+export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator): HTMLElement {
   const { embedded } = store.get();
   if (embedded.recording.script === "")
     return h(
@@ -20,8 +20,8 @@ export function createScript(store: Store, runner: Runner): HTMLElement {
   const text = h("textarea", { id: "script", spellcheck: "false", rows: 14, autocapitalize: "off" });
   text.value = embedded.recording.script;
   const status = h("p", { id: "status", role: "status" });
-  const go = button("Run in the browser", () => start(text.value, statesFor(store.get())));
-  const back = button("Restore the original script", () => {
+  const runButton = createReportButton("Run in the browser", () => start(text.value, statesFor(store.get())));
+  const restoreButton = createReportButton("Restore the original script", () => {
     text.value = embedded.recording.script;
     store.show(embedded.recording, false);
     verify();
@@ -36,12 +36,12 @@ export function createScript(store: Store, runner: Runner): HTMLElement {
       "Edit the script, then run it. This page contains the kernel and the simulator.",
     ),
     text,
-    h("div", { class: "tools" }, go, back),
+    h("div", { class: "tools" }, runButton, restoreButton),
     status,
     digests,
   );
   store.onChange(draw);
-  store.onChange(complete);
+  store.onChange(computeMissingState);
   verify();
   return element;
 
@@ -53,60 +53,61 @@ export function createScript(store: Store, runner: Runner): HTMLElement {
     if (embedded.recording.whole) start(embedded.recording.script, "all");
   }
 
-  function start(script: string, states: States): void {
+  function start(script: string, states: HostSelection): void {
     store.set({ running: { kind: "running", steps: 0 } });
-    runner.run({ script, states }, hear);
+    runner.run({ script, states }, onMessage);
   }
 
   /** Selects the hosts whose state to record. For a long run, that is only the selected host. */
-  function statesFor({ recording, host }: Shown): States {
+  function statesFor({ recording, host }: ReportState): HostSelection {
     return recording.whole ? "all" : [host];
   }
 
   /** Reruns the script if the visible tab needs the state of a host that has not been recorded yet. */
-  function complete(shown: Shown): void {
-    const { recording, tab, host, running } = shown;
-    if (running.kind !== "idle" || (tab !== "state" && tab !== "disk") || isKnown(recording, host)) return;
-    start(recording.script, statesFor(shown));
+  function computeMissingState(state: ReportState): void {
+    const { recording, tab, host, running } = state;
+    if (running.kind !== "idle" || (tab !== "state" && tab !== "disk") || hasRecordedState(recording, host))
+      return;
+    start(recording.script, statesFor(state));
   }
 
-  function hear(heard: Heard): void {
-    switch (heard.kind) {
+  function onMessage(message: BrowserRunMessage): void {
+    switch (message.kind) {
       case "progress": {
         const { running } = store.get();
-        if (running.kind === "running") store.set({ running: { ...running, steps: heard.steps } });
+        if (running.kind === "running") store.set({ running: { ...running, steps: message.steps } });
         return;
       }
       case "done":
-        return store.show(heard.recording, true);
+        return store.show(message.recording, true);
       case "refused":
         return store.set({
-          running: { kind: "trouble", what: `Line ${heard.line} of the script: ${heard.what}` },
+          running: { kind: "trouble", what: `Line ${message.line} of the script: ${message.what}` },
         });
       default:
-        return store.set({ running: { kind: "trouble", what: `The simulator failed: ${heard.error}` } });
+        return store.set({ running: { kind: "trouble", what: `The simulator failed: ${message.error}` } });
     }
   }
 
-  function draw(shown: Shown): void {
-    const { running, recording, ranHere } = shown;
-    go.disabled = running.kind === "running";
+  function draw(state: ReportState): void {
+    const { running, recording, ranHere } = state;
+    runButton.disabled = running.kind === "running";
     status.className = running.kind === "trouble" ? "trouble" : "quiet";
-    status.textContent = statusText(shown);
-    const first = recording.script === embedded.recording.script;
-    const here = ranHere ? recording.digest : "not run yet";
-    fill(
+    status.textContent = statusText(state);
+    const isOriginalScript = recording.script === embedded.recording.script;
+    const browserDigest = ranHere ? recording.digest : "not run yet";
+    setChildren(
       digests,
       h("dt", {}, "Digest in the browser"),
-      h("dd", { id: "digest-here" }, here),
+      h("dd", { id: "digest-here" }, browserDigest),
       h("dt", {}, "Digest on Node"),
-      h("dd", { id: "digest-node" }, first ? embedded.digest : "only for the original script"),
+      h("dd", { id: "digest-node" }, isOriginalScript ? embedded.digest : "only for the original script"),
       h("dt", {}, "Equal"),
-      h("dd", { id: "digest-equal" }, equalText(shown)),
+      h("dd", { id: "digest-equal" }, describeDigestMatch(state)),
     );
   }
 
-  function statusText({ running, ranHere }: Shown): string {
+  function statusText({ running, ranHere }: ReportState): string {
     switch (running.kind) {
       case "running":
         return `Running: ${running.steps} events`;
@@ -119,10 +120,14 @@ export function createScript(store: Store, runner: Runner): HTMLElement {
 }
 
 /** Describes whether the digest computed in the browser matches the one computed by Node.js. */
-function equalText({ recording, ranHere, embedded: { recording: first, digest, mutant } }: Shown): string {
+function describeDigestMatch({
+  recording,
+  ranHere,
+  embedded: { recording: original, digest, mutant },
+}: ReportState): string {
   if (!ranHere) return "not run yet";
-  if (recording.script === first.script)
+  if (recording.script === original.script)
     return recording.digest === digest ? "yes, identical" : "NO: the runs differ";
-  const planted = mutant === null ? "" : ` --mutant ${mutant.name}`;
-  return `the script was edited: compare with the digest of npm run sim -- run FILE${planted}`;
+  const mutantFlag = mutant === null ? "" : ` --mutant ${mutant.name}`;
+  return `the script was edited: compare with the digest of npm run sim -- run FILE${mutantFlag}`;
 }

@@ -6,15 +6,15 @@
  * phase, holds it there if the fault needs time, and injects the fault. Cells are spread evenly over seeds, so that a
  * search reaches all of them.
  */
-import { CELLS } from "../script/kinds.ts";
-import { drawKeep } from "./clean.ts";
-import { type Dice, yesNo } from "./dice.ts";
-import { drawChange, drawTerm } from "./life.ts";
+import { FAULT_PHASE_CELLS } from "../script/kinds.ts";
+import { randomKeepLine } from "./clean.ts";
+import { type GeneratorContext, yesNo } from "./dice.ts";
+import { randomReloadOption, randomKeyValidity } from "./life.ts";
 import { type Phase, PHASES } from "../script/phases.ts";
-import { FAILING_CODES, LIES } from "../script/script.ts";
+import { FAILING_CODES, BYZANTINE_BEHAVIOURS } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-type Target = {
+type FaultTarget = {
   readonly seed: number;
   readonly nth: number;
   /** Time at which the trigger is armed, in microseconds. */
@@ -27,43 +27,49 @@ type Target = {
  * Faults that other generators cover, because they arise by themselves, take minutes, occur at start-up or need cluster
  * keys.
  */
-const NOT_AIMED = ["off", "dup_old", "join", "rejoin", "clone", "machine", "secure", "deceive"];
-const OF_CLEANING = / (removing|collecting)$|^keep /;
-const AIMED = CELLS.filter((cell) => !NOT_AIMED.includes(kindOf(cell)) && !OF_CLEANING.test(cell));
-const AIMED_CLEANING = CELLS.filter((cell) => !NOT_AIMED.includes(kindOf(cell)) && OF_CLEANING.test(cell));
-export const AIMS_MAX = 4;
+const UNTARGETED_KINDS = ["off", "dup_old", "join", "rejoin", "clone", "machine", "secure", "deceive"];
+const AUTO_CLEAN_CELL = / (removing|collecting)$|^keep /;
+const TARGET_CELLS = FAULT_PHASE_CELLS.filter(
+  (cell) => !UNTARGETED_KINDS.includes(kindOf(cell)) && !AUTO_CLEAN_CELL.test(cell),
+);
+const AUTO_CLEAN_TARGET_CELLS = FAULT_PHASE_CELLS.filter(
+  (cell) => !UNTARGETED_KINDS.includes(kindOf(cell)) && AUTO_CLEAN_CELL.test(cell),
+);
+export const TARGETED_FAULTS_MAX = 4;
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed, even if only every nth seed is run. */
-const GOLDEN = 0x9e3779b1;
+const GOLDEN_RATIO = 0x9e3779b1;
 const WINDOW_MS = 1_500;
-const WINDOW = WINDOW_MS * MILLISECOND;
+const WINDOW_MICROS = WINDOW_MS * MILLISECOND;
 
 /**
  * Returns the cell (`kind phase`) of a seed's nth targeted fault. With auto-clean, it selects among the cells that
  * require auto-clean.
  */
-export function aimOf(seed: number, nth: number, cleaned = false): string {
-  const spread = Math.imul(seed * AIMS_MAX + nth, GOLDEN) >>> 0;
-  const cells = cleaned ? AIMED_CLEANING : AIMED;
+export function targetCellOf(seed: number, nth: number, hasAutoClean = false): string {
+  const spread = Math.imul(seed * TARGETED_FAULTS_MAX + nth, GOLDEN_RATIO) >>> 0;
+  const cells = hasAutoClean ? AUTO_CLEAN_TARGET_CELLS : TARGET_CELLS;
   return cells[Math.floor((spread * cells.length) / 2 ** 32)] ?? "loss idle";
 }
 
-export function addAim(dice: Dice, target: Target): void {
-  const { servers, victim, add } = dice;
-  const cell = aimOf(target.seed, target.nth, dice.hasAutoClean);
+export function addTargetedFault(generator: GeneratorContext, target: FaultTarget): void {
+  const { servers, victim, add } = generator;
+  const cell = targetCellOf(target.seed, target.nth, generator.hasAutoClean);
   const kind = kindOf(cell);
   const phase = PHASES.find((each) => cell.endsWith(` ${each}`)) ?? "idle";
-  const two = dice.pickMany(servers, 2);
-  const spoils = /^(disk_|rot$|edit$|remove$)/.test(kind);
-  const [host = "n1", other = "n1"] = spoils ? [victim, two.find((each) => each !== victim) ?? victim] : two;
-  const when = (ms: number, deed: string, call = ""): void =>
-    add(target.at, `when ${host} ${phase} ${call} +${ms}ms ${deed}`);
-  const aim: Aim = { ...dice, ...target, kind, phase, host, other, when };
-  (HITS[kind] ?? uploading)(aim);
-  bringAbout(aim);
+  const two = generator.pickMany(servers, 2);
+  const destroysData = /^(disk_|rot$|edit$|remove$)/.test(kind);
+  const [host = "n1", other = "n1"] = destroysData
+    ? [victim, two.find((each) => each !== victim) ?? victim]
+    : two;
+  const when = (ms: number, action: string, call = ""): void =>
+    add(target.at, `when ${host} ${phase} ${call} +${ms}ms ${action}`);
+  const context: TargetContext = { ...generator, ...target, kind, phase, host, other, when };
+  (INJECTORS[kind] ?? injectUpload)(context);
+  driveIntoPhase(context);
 }
 
-type Aim = Dice &
-  Target & {
+type TargetContext = GeneratorContext &
+  FaultTarget & {
     readonly kind: string;
     readonly phase: Phase;
     readonly host: string;
@@ -72,13 +78,13 @@ type Aim = Dice &
      * Adds an action that runs `ms` milliseconds after the server enters the phase, or after it makes `call` in that
      * phase.
      */
-    readonly when: (ms: number, deed: string, call?: string) => void;
+    readonly when: (ms: number, action: string, call?: string) => void;
   };
-type Hit = (aim: Aim) => void;
+type FaultInjector = (context: TargetContext) => void;
 
 /** Adds the actions that drive the server into the target phase, just after the trigger is armed. */
-function bringAbout(aim: Aim): void {
-  const { phase, host, other, at, add, chance } = aim;
+function driveIntoPhase(context: TargetContext): void {
+  const { phase, host, other, at, add, chance } = context;
   const soon = at + MILLISECOND;
   switch (phase) {
     case "idle":
@@ -88,27 +94,27 @@ function bringAbout(aim: Aim): void {
     case "down":
     case "recovering":
       add(soon, `crash ${host} disk=${chance(1, 2) ? "kept" : "weak"}`);
-      return add(soon + WINDOW, `start ${host}`);
+      return add(soon + WINDOW_MICROS, `start ${host}`);
     case "serving":
       // A new server must fetch every image from the peers that it knows, which makes the target serve blocks.
-      return add(soon, `join ${joinerOf(aim)} peers=${host}`);
+      return add(soon, `join ${newServerName(context)} peers=${host}`);
     case "connecting":
     case "reconciling":
       // Add latency, so that requests and handshakes last long enough to be hit.
       add(at, `link *>${host} delay=300ms..700ms`);
       add(at + 4 * SECOND, `link *>${host} delay=1ms..5ms`);
-      return add(soon, uploadOf(aim, 0, other));
+      return add(soon, uploadLine(context, 0, other));
     default:
-      return add(soon, uploadOf(aim, 0, chance(1, 2) ? host : other));
+      return add(soon, uploadLine(context, 0, chance(1, 2) ? host : other));
   }
 }
 
-function joinerOf({ servers, nth }: Aim): string {
+function newServerName({ servers, nth }: TargetContext): string {
   return `n${servers.length + 10 + nth}`;
 }
 
-function uploadOf(
-  { nth, path, append, below }: Aim,
+function uploadLine(
+  { nth, path, append, below }: TargetContext,
   more: number,
   to: string,
   at = append ? `${path}${nth}${more}` : path,
@@ -118,56 +124,56 @@ function uploadOf(
 }
 
 /** The injector for each kind of fault in `kinds.ts`. */
-const HITS: Readonly<Record<string, Hit>> = {
-  ...Object.fromEntries(FAILING_CODES.map((code) => [code, failing])),
-  loss: linked("loss=1/1", "loss=0/1"),
-  burst: linked("loss=1/1 burst=2s", "loss=0/1 burst=0s"),
-  retransmit: linked("loss=1/2", "loss=0/1", true),
-  dup: linked("dup=1/1", "dup=0/1"),
-  corrupt: linked("corrupt=1/1", "corrupt=0/1"),
-  flip: linked("flip=1/2", "flip=0/1", true),
-  mtu: linked("mtu=50", "mtu=65535"),
-  tail: linked("tail=1/2 long=1s", "tail=0/1", true),
-  cut(aim) {
-    stay(aim);
-    aim.when(0, `cut *>${aim.host}`);
-    aim.when(WINDOW_MS, `heal *>${aim.host}`);
+const INJECTORS: Readonly<Record<string, FaultInjector>> = {
+  ...Object.fromEntries(FAILING_CODES.map((code) => [code, injectDiskError])),
+  loss: linkFaultInjector("loss=1/1", "loss=0/1"),
+  burst: linkFaultInjector("loss=1/1 burst=2s", "loss=0/1 burst=0s"),
+  retransmit: linkFaultInjector("loss=1/2", "loss=0/1", true),
+  dup: linkFaultInjector("dup=1/1", "dup=0/1"),
+  corrupt: linkFaultInjector("corrupt=1/1", "corrupt=0/1"),
+  flip: linkFaultInjector("flip=1/2", "flip=0/1", true),
+  mtu: linkFaultInjector("mtu=50", "mtu=65535"),
+  tail: linkFaultInjector("tail=1/2 long=1s", "tail=0/1", true),
+  cut(context) {
+    holdInPhase(context);
+    context.when(0, `cut *>${context.host}`);
+    context.when(WINDOW_MS, `heal *>${context.host}`);
   },
-  held(aim) {
-    uploading(aim, 0);
-    aim.when(10 + aim.below(40), `cut *>${aim.host}`);
-    aim.when(WINDOW_MS, `heal *>${aim.host}`);
+  held(context) {
+    injectUpload(context, 0);
+    context.when(10 + context.below(40), `cut *>${context.host}`);
+    context.when(WINDOW_MS, `heal *>${context.host}`);
   },
   // Overflow the send queue of a new server, whose uplink a few gossip packets can fill. No other server depends on its
   // data.
-  queue(aim) {
-    stay(aim);
-    const slow = `n${aim.servers.length + 20 + aim.nth}`;
-    aim.add(aim.at, `join ${slow} peers=${aim.host}`);
-    aim.add(aim.at + MILLISECOND, `rate ${slow} up=15`);
+  queue(context) {
+    holdInPhase(context);
+    const slow = `n${context.servers.length + 20 + context.nth}`;
+    context.add(context.at, `join ${slow} peers=${context.host}`);
+    context.add(context.at + MILLISECOND, `rate ${slow} up=15`);
   },
-  reset: breaking("*"),
-  halve: breaking("*"),
-  stall: breaking("for=1s"),
-  split: splitting,
-  partial: splitting,
+  reset: connectionFaultInjector("*"),
+  halve: connectionFaultInjector("*"),
+  stall: connectionFaultInjector("for=1s"),
+  split: injectPartition,
+  partial: injectPartition,
   flap: ({ when, host, below }) => when(0, `flap ${host} * every=${100 + below(400)}ms for=${WINDOW_MS}ms`),
-  crash_weak: crashing,
-  crash_ordered: crashing,
-  crash_kept: crashing,
+  crash_weak: injectCrash,
+  crash_ordered: injectCrash,
+  crash_kept: injectCrash,
   mass_crash({ when, add, at, chance }) {
     when(0, `crash * disk=${chance(1, 2) ? "weak" : "ordered"}`);
-    add(at + 2 * WINDOW, "start *");
+    add(at + 2 * WINDOW_MICROS, "start *");
   },
-  disk_empty: replacing,
-  disk_old: replacing,
-  disk_copied: replacing,
+  disk_empty: injectDiskReplacement,
+  disk_old: injectDiskReplacement,
+  disk_copied: injectDiskReplacement,
   pause({ when, host, below }) {
     when(0, `pause ${host}`);
     when(below(8_000), `resume ${host}`);
   },
   restart: ({ when, host }) => when(0, `restart ${host}`),
-  clock: (aim) => aim.when(0, `clock ${aim.host} step=${stepOf(aim)}s`),
+  clock: (context) => context.when(0, `clock ${context.host} step=${randomClockStep(context)}s`),
   rate: ({ when, host, below }) =>
     when(0, `rate ${host} up=${500 + below(3_000)} down=${500 + below(3_000)}`),
   slow: ({ when, host, below }) => when(0, `slow ${host} factor=${2 + below(100)}`),
@@ -176,77 +182,80 @@ const HITS: Readonly<Record<string, Hit>> = {
   leave({ when, host, servers }) {
     if (servers.length > 2) when(0, `leave ${host}`);
   },
-  betray({ when, host, servers, pickMany: some, below }) {
-    if (servers.length > 2) when(0, `betray ${host} how=${some(LIES, 1 + below(3)).join()}`);
+  betray({ when, host, servers, pickMany, below }) {
+    if (servers.length > 2)
+      when(0, `betray ${host} how=${pickMany(BYZANTINE_BEHAVIOURS, 1 + below(3)).join()}`);
   },
   lose: ({ when, host, below, chance }) => when(below(20), `lose ${host} told=${yesNo(chance(3, 4))}`),
-  rot: spoiling,
-  edit: spoiling,
+  rot: injectCorruption,
+  edit: injectCorruption,
   remove: ({ when, host, path }) => when(0, `remove ${host} ${path}`),
-  reload(aim) {
-    const { when, host, append, levels } = aim;
-    when(0, `reload ${host} ${drawChange(aim)}`);
+  reload(context) {
+    const { when, host, append, levels } = context;
+    when(0, `reload ${host} ${randomReloadOption(context)}`);
     when(WINDOW_MS, `reload ${host} directory=yes append=${yesNo(append)} levels=${levels}`);
   },
-  keys: (aim) => aim.when(0, `keys ${aim.host} second=${drawTerm(aim)}`),
+  keys: (context) => context.when(0, `keys ${context.host} second=${randomKeyValidity(context)}`),
   space({ when, host, below }) {
     when(0, `space ${host} images free=${below(300)}`);
     when(WINDOW_MS, `space ${host} images free=50000`);
   },
   speak: ({ when, host, below }) => when(0, `speak ${host} from=${1 + below(2)}`),
-  put(aim) {
-    const path = `${aim.path}p${aim.nth}`;
-    aim.when(0, `put ${aim.host} images ${path}`);
-    aim.add(aim.at + 2 * WINDOW, uploadOf(aim, 1, aim.host, path));
+  put(context) {
+    const path = `${context.path}p${context.nth}`;
+    context.when(0, `put ${context.host} images ${path}`);
+    context.add(context.at + 2 * WINDOW_MICROS, uploadLine(context, 1, context.host, path));
   },
-  keep: (aim) => aim.when(0, drawKeep(aim, [aim.path], aim.host)),
+  keep: (context) => context.when(0, randomKeepLine(context, [context.path], context.host)),
 };
 
 /** Holds the server in the current phase by making its next disk call hang. */
-function stay({ phase, host, when }: Aim): void {
+function holdInPhase({ phase, host, when }: TargetContext): void {
   if (["down", "idle", "connecting", "reconciling"].includes(phase)) return;
   when(0, `hang ${host} * for=${WINDOW_MS}ms`);
 }
 
-function uploading(aim: Aim, ms = 1): void {
-  stay(aim);
-  aim.when(ms, uploadOf(aim, 1, aim.host));
+function injectUpload(context: TargetContext, ms = 1): void {
+  holdInPhase(context);
+  context.when(ms, uploadLine(context, 1, context.host));
 }
 
 /** Fails a disk call, either at the start of the phase or after a random number of calls. */
-function failing({ when, host, kind, below, chance }: Aim): void {
+function injectDiskError({ when, host, kind, below, chance }: TargetContext): void {
   when(0, `fail ${host} * ${kind} count=${1 + below(2)}`, chance(1, 2) ? "" : `call=*:${1 + below(60)}`);
 }
 
 /**
- * Returns an injector that temporarily applies a link fault to the server's incoming traffic. Set `isOfFrames` if the
+ * Returns an injector that temporarily applies a link fault to the server's incoming traffic. Set `needsConnection` if the
  * fault needs connection traffic.
  */
-function linked(on: string, off: string, isOfFrames = false): Hit {
-  return (aim) => {
-    (isOfFrames ? uploading : stay)(aim);
-    aim.when(0, `link *>${aim.host} ${on}`);
-    aim.when(WINDOW_MS, `link *>${aim.host} ${off}`);
+function linkFaultInjector(on: string, off: string, needsConnection = false): FaultInjector {
+  return (context) => {
+    (needsConnection ? injectUpload : holdInPhase)(context);
+    context.when(0, `link *>${context.host} ${on}`);
+    context.when(WINDOW_MS, `link *>${context.host} ${off}`);
   };
 }
 
-function breaking(rest: string): Hit {
-  return (aim) => {
-    uploading(aim, 0);
-    aim.when(5 + aim.below(60), `${aim.kind} ${aim.host} ${rest}`);
+function connectionFaultInjector(rest: string): FaultInjector {
+  return (context) => {
+    injectUpload(context, 0);
+    context.when(5 + context.below(60), `${context.kind} ${context.host} ${rest}`);
   };
 }
 
-function splitting(aim: Aim): void {
-  const { when, host, servers, kind, phase } = aim;
-  const far = (phase === "serving" ? [...servers, joinerOf(aim)] : servers).filter((each) => each !== host);
-  if (far.length === 0) return;
-  const to = kind === "split" ? far : far.slice(0, Math.max(1, far.length - 1));
+function injectPartition(context: TargetContext): void {
+  const { when, host, servers, kind, phase } = context;
+  const others = (phase === "serving" ? [...servers, newServerName(context)] : servers).filter(
+    (each) => each !== host,
+  );
+  if (others.length === 0) return;
+  const to = kind === "split" ? others : others.slice(0, Math.max(1, others.length - 1));
   when(0, `split ${host} ${to.join()}`);
   for (const each of to) when(WINDOW_MS, `heal ${host} ${each}`);
 }
 
-function crashing({ when, add, at, host, kind, phase, below, chance }: Aim): void {
+function injectCrash({ when, add, at, host, kind, phase, below, chance }: TargetContext): void {
   const crash = `crash ${host} disk=${kind.slice("crash_".length)}`;
   if ((phase === "committing" || phase === "removing") && chance(3, 4)) {
     // Crash just after one of the renames, or during the following sync, which takes up to 4 ms. A commit renames the
@@ -254,33 +263,33 @@ function crashing({ when, add, at, host, kind, phase, below, chance }: Aim): voi
     const call = `call=rename:${1 + below(phase === "committing" ? 3 : 2)}`;
     when(chance(1, 2) ? 0 : below(3), crash, call);
   } else when(below(3), crash);
-  add(at + 2 * WINDOW, `start ${host}`);
+  add(at + 2 * WINDOW_MICROS, `start ${host}`);
 }
 
-function replacing({ when, add, at, host, other, kind }: Aim): void {
+function injectDiskReplacement({ when, add, at, host, other, kind }: TargetContext): void {
   if (kind === "disk_old") add(at - SECOND, `save ${host}`);
   when(0, `crash ${host} disk=${kind === "disk_copied" ? other : kind.slice("disk_".length)}`);
-  add(at + 2 * WINDOW, `start ${host}`);
+  add(at + 2 * WINDOW_MICROS, `start ${host}`);
 }
 
-function spoiling({ when, host, kind, below, chance }: Aim): void {
+function injectCorruption({ when, host, kind, below, chance }: TargetContext): void {
   when(0, `${kind} ${host} ${chance(3, 4) ? "images" : "indexes"} nth=${below(40)}`);
 }
 
-const HOUR = 3_600;
-const YEAR = 8_766 * HOUR;
+const HOUR_SECONDS = 3_600;
+const YEAR_SECONDS = 8_766 * HOUR_SECONDS;
 
 /**
  * Returns a random clock step in seconds. It may be seconds, hours or years in either direction, and may go back before
  * 1970.
  */
-export function stepOf({ below, chance }: Dice): number {
-  const [least = 1, most = 2] = [
+export function randomClockStep({ below, chance }: GeneratorContext): number {
+  const [min = 1, max = 2] = [
     [1, 300],
-    [HOUR, 30 * HOUR],
-    [YEAR, 60 * YEAR],
+    [HOUR_SECONDS, 30 * HOUR_SECONDS],
+    [YEAR_SECONDS, 60 * YEAR_SECONDS],
   ][below(3)] as readonly number[];
-  const seconds = least + below(most - least);
+  const seconds = min + below(max - min);
   return chance(1, 2) ? seconds : -seconds;
 }
 

@@ -2,12 +2,12 @@
 import { chance, type Prng, shuffle } from "../../kernel/prng.ts";
 import { deedOf, type Line, type UploadVerb } from "../script/script.ts";
 
-const TRIED = 2; // One in this many eligible scenarios gets a canary rollout.
+const CANARY_ONE_IN = 2; // One in this many eligible scenarios gets a canary rollout.
 /**
  * Verbs that are compatible with a canary rollout, which needs every canary server to recover with its identity and
  * data.
  */
-const ALLOWED: readonly string[] = [
+const COMPATIBLE_VERBS: readonly string[] = [
   "upload",
   "link",
   "rate",
@@ -40,18 +40,19 @@ export function withCanary(
   lines: readonly Line[],
   servers: readonly string[],
 ): readonly Line[] {
-  const isPlain = lines.every(({ verb }) => {
-    const deed = deedOf(verb);
-    if (deed.kind === "crash")
-      return ["weak", "ordered", "kept"].includes(deed.disk) && deed.only === undefined;
-    if (deed.kind === "start") return deed.machine === null;
-    return ALLOWED.includes(deed.kind);
+  const isEligible = lines.every(({ verb }) => {
+    const action = deedOf(verb);
+    if (action.kind === "crash")
+      return ["weak", "ordered", "kept"].includes(action.disk) && action.only === undefined;
+    if (action.kind === "start") return action.machine === null;
+    return COMPATIBLE_VERBS.includes(action.kind);
   });
   const uploads = lines.filter(
-    ({ verb }) => verb.kind === "upload" && verb.mode === "replace" && isUsual(verb),
+    ({ verb }) => verb.kind === "upload" && verb.mode === "replace" && isOrdinaryUpload(verb),
   );
   const last = uploads.at(-1);
-  if (!isPlain || servers.length < 2 || last === undefined || !chance(stream, 1, TRIED)) return lines;
+  if (!isEligible || servers.length < 2 || last === undefined || !chance(stream, 1, CANARY_ONE_IN))
+    return lines;
   const order = shuffle(stream, servers);
   const first = order.slice(0, 1);
   const canary = servers.length > 3 && chance(stream, 1, 2) ? [first, order.slice(1, 3)] : [first];
@@ -64,6 +65,6 @@ export function withCanary(
   });
 }
 
-function isUsual({ key, skew, frozen, isEmpty, old }: UploadVerb): boolean {
+function isOrdinaryUpload({ key, skew, frozen, isEmpty, old }: UploadVerb): boolean {
   return key !== "stranger" && skew === 0 && !frozen && isEmpty === undefined && old === null;
 }

@@ -2,13 +2,13 @@
  * The context that all fault generators share: the scenario so far, and random helpers that draw from one stream.
  * Generators add faults as lines of script text.
  */
-import { below, chance, type Prng, sample, shuffle } from "../../kernel/prng.ts";
-import { Words } from "../script/parse-words.ts";
+import { randomBelow, chance, type Prng, sample, shuffle } from "../../kernel/prng.ts";
+import { WordCursor } from "../script/parse-words.ts";
 import { parseVerb, type UploadVerb, type Verb, VERBS } from "../script/script.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
 /** The scenario that is being generated. `draw` returns the random stream for a named decision. */
-export type Plan = {
+export type ScenarioContext = {
   readonly draw: (...identity: readonly string[]) => Prng;
   readonly servers: readonly string[];
   /**
@@ -33,25 +33,25 @@ export type Plan = {
   readonly randomDuration: (stream: Prng) => number;
 };
 
-export type Draws = {
+export type RandomHelpers = {
   readonly below: (bound: number) => number;
   readonly chance: (hits: number, outOf: number) => boolean;
   readonly pick: <const T>(items: readonly T[]) => T;
   readonly pickMany: <T>(items: readonly T[], count: number) => readonly T[];
   readonly shuffled: <T>(items: readonly T[]) => readonly T[];
-  /** Returns a random duration of `least` to `least + more` milliseconds (exclusive), expressed in microseconds. */
-  readonly ms: (least: number, more: number) => number;
+  /** Returns a random duration of `minMs` to `least + more` milliseconds (exclusive), expressed in microseconds. */
+  readonly ms: (minMs: number, spreadMs: number) => number;
 };
 
-export type Dice = Omit<Plan, "randomTime" | "randomDuration"> &
-  Draws & {
+export type GeneratorContext = Omit<ScenarioContext, "randomTime" | "randomDuration"> &
+  RandomHelpers & {
     /** These two functions return a random start time and a random duration for a fault, in microseconds. */
     readonly randomTime: () => number;
     readonly randomDuration: () => number;
   };
 
 /** The random helpers that a scenario template can use. */
-export type Draw = {
+export type TemplateRandom = {
   /** Returns the prefix `at TIME` of a script line, with a small random delay added to `ms`. */
   readonly at: (ms: number) => string;
   readonly below: (bound: number) => number;
@@ -59,48 +59,51 @@ export type Draw = {
 };
 
 /** An entry in a fault table. One in `oneIn` runs has the fault, with a random `host` and time `at`. */
-export type Fault<More = object> = {
+export type FaultGenerator<Extra = object> = {
   readonly oneIn: number;
-  readonly lines: (dice: Dice & More & { readonly host: string; readonly at: number }) => void;
+  readonly lines: (dice: GeneratorContext & Extra & { readonly host: string; readonly at: number }) => void;
 };
 
-export function fault<More>(each: number, lines: Fault<More>["lines"]): Fault<More> {
-  return { oneIn: each, lines };
+export function defineFault<Extra>(
+  oneIn: number,
+  lines: FaultGenerator<Extra>["lines"],
+): FaultGenerator<Extra> {
+  return { oneIn, lines };
 }
 
-export function diceOf(plan: Plan, ...identity: readonly string[]): Dice {
-  const stream = plan.draw(...identity);
+export function generatorFor(scenario: ScenarioContext, ...identity: readonly string[]): GeneratorContext {
+  const stream = scenario.draw(...identity);
   return {
-    ...plan,
-    ...drawsOf(stream),
-    randomTime: () => plan.randomTime(stream),
-    randomDuration: () => plan.randomDuration(stream),
+    ...scenario,
+    ...randomHelpersOf(stream),
+    randomTime: () => scenario.randomTime(stream),
+    randomDuration: () => scenario.randomDuration(stream),
   };
 }
 
-export function drawsOf(stream: Prng): Draws {
+export function randomHelpersOf(stream: Prng): RandomHelpers {
   return {
-    below: (bound) => below(stream, bound),
+    below: (bound) => randomBelow(stream, bound),
     chance: (hits, outOf) => chance(stream, hits, outOf),
-    pick: (items) => one(stream, items),
+    pick: (items) => pickOne(stream, items),
     pickMany: (items, count) => sample(stream, items, count),
     shuffled: (items) => shuffle(stream, items),
-    ms: (least, more) => (least + below(stream, more)) * MILLISECOND,
+    ms: (minMs, spreadMs) => (minMs + randomBelow(stream, spreadMs)) * MILLISECOND,
   };
 }
 
-export function one<T>(stream: Prng, items: readonly T[]): T {
-  return items[below(stream, items.length)] as T;
+export function pickOne<T>(stream: Prng, items: readonly T[]): T {
+  return items[randomBelow(stream, items.length)] as T;
 }
 
 /** Parses one verb. Throws on a syntax error, which indicates a bug in a generator. */
-export function verbOf(text: string): Verb {
-  const words = new Words(text);
+export function parseVerbText(text: string): Verb {
+  const words = new WordCursor(text);
   const verb = parseVerb(words, VERBS);
   words.end();
   return verb;
 }
 
-export function yesNo(is: boolean): string {
-  return is ? "yes" : "no";
+export function yesNo(value: boolean): string {
+  return value ? "yes" : "no";
 }

@@ -3,12 +3,12 @@
  * a fault, so all invariants must still hold.
  */
 import { FEATURES, type Features } from "../../kernel/features/feature.ts";
-import { below, chance, type Prng } from "../../kernel/prng.ts";
+import { randomBelow, chance, type Prng } from "../../kernel/prng.ts";
 import type { Verb } from "../script/script.ts";
 
-export const MIXED = 3; // One in this many runs has mixed protocol features.
+export const MIXED_FEATURES_ONE_IN = 3; // One in this many runs has mixed protocol features.
 
-export type MixOptions = {
+export type MixedFeatureOptions = {
   readonly draw: (...identity: readonly string[]) => Prng;
   readonly servers: readonly string[];
   readonly clients: readonly string[];
@@ -18,20 +18,27 @@ export type MixOptions = {
   readonly add: (at: number, verb: Verb) => void;
 };
 
-export function addMixed({ draw, servers, clients, isFaultFree: calm, randomTime: moment, add }: MixOptions): void {
+export function addMixedFeatures({
+  draw,
+  servers,
+  clients,
+  isFaultFree,
+  randomTime,
+  add,
+}: MixedFeatureOptions): void {
   for (const host of [...servers, ...clients]) {
-    const features = drawDisabled(draw("features", host));
+    const features = randomDisabledFeatures(draw("features", host));
     if (features.length > 0) add(0, { kind: "disable", host, features });
   }
   const stream = draw("features", "exchanged");
-  if (calm || !chance(stream, 1, 2)) return;
+  if (isFaultFree || !chance(stream, 1, 2)) return;
   // Restart one server with a different set of features while it has open connections.
-  const host = servers[below(stream, servers.length)] as string;
-  const at = moment(stream);
-  add(at, { kind: "disable", host, features: drawDisabled(stream) });
+  const host = servers[randomBelow(stream, servers.length)] as string;
+  const at = randomTime(stream);
+  add(at, { kind: "disable", host, features: randomDisabledFeatures(stream) });
   add(at, { kind: "restart", host });
 }
 
-function drawDisabled(stream: Prng): Features {
+function randomDisabledFeatures(stream: Prng): Features {
   return FEATURES.filter(() => chance(stream, 1, 2));
 }

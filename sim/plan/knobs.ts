@@ -8,15 +8,15 @@
  * (`peersMax`, `quietFanout`).
  */
 import { DEFAULT_LIMITS, type Limits } from "../../kernel/config.ts";
-import { below, chance, type Prng } from "../../kernel/prng.ts";
+import { randomBelow, chance, type Prng } from "../../kernel/prng.ts";
 
-export type Knobs = Readonly<Partial<Record<keyof Limits, number>>>;
+export type LimitOverrides = Readonly<Partial<Record<keyof Limits, number>>>;
 
 export const LIMIT_NAMES = Object.keys(DEFAULT_LIMITS) as readonly (keyof Limits)[];
 /** The largest time or size that a script may set as a limit. */
 export const LIMIT_MAX = 1e12;
 
-const VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
+const OVERRIDE_VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
   gossipIntervalMs: [500, 2_000],
   gossipFanout: [2, 8],
   quietAfterMs: [1_000, 60_000],
@@ -64,20 +64,21 @@ const VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
   spareEntriesMin: [1, 4],
 };
 
-const EACH = 5; // In a run with overrides, each limit is overridden with a probability of one in this many.
+const OVERRIDE_ONE_IN = 5; // In a run with overrides, each limit is overridden with a probability of one in this many.
 
-export function drawKnobs(stream: Prng): Knobs {
-  const drawn: Partial<Record<keyof Limits, number>> = {};
+export function randomLimitOverrides(stream: Prng): LimitOverrides {
+  const overrides: Partial<Record<keyof Limits, number>> = {};
   for (const name of LIMIT_NAMES) {
-    const values = VALUES[name] ?? [];
-    if (values.length > 0 && chance(stream, 1, EACH)) drawn[name] = values[below(stream, values.length)] ?? 0;
+    const values = OVERRIDE_VALUES[name] ?? [];
+    if (values.length > 0 && chance(stream, 1, OVERRIDE_ONE_IN))
+      overrides[name] = values[randomBelow(stream, values.length)] ?? 0;
   }
-  return drawn;
+  return overrides;
 }
 
 /** Formats overrides like `gossipFanout=2 blocksTogether=1`, in the order of `DEFAULT_LIMITS`. */
-export function printKnobs(knobs: Knobs): string {
-  return LIMIT_NAMES.flatMap((name) => (knobs[name] === undefined ? [] : [`${name}=${knobs[name]}`])).join(
-    " ",
-  );
+export function printLimitOverrides(overrides: LimitOverrides): string {
+  return LIMIT_NAMES.flatMap((name) =>
+    overrides[name] === undefined ? [] : [`${name}=${overrides[name]}`],
+  ).join(" ");
 }

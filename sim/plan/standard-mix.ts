@@ -4,17 +4,17 @@
  *
  * All times are scaled, so that outages cover the same fraction of the run as in a normal search.
  */
-import { planScript } from "./plan.ts";
+import { generateScript } from "./plan.ts";
 import type { Script } from "../script/script.ts";
 import { SECOND } from "../world/timeline.ts";
 
 /** Approximate duration of a generated scenario, in virtual microseconds. */
-const PLANNED = 25 * SECOND;
+const SCENARIO_MICROS = 25 * SECOND;
 
-/** Returns the benchmark script, stretched to `length` virtual seconds. A length of 25 leaves the script unchanged. */
-export function standardMix(seed: number, nodes: number, length: number): Script {
-  const script = planScript(seed, nodes);
-  const factor = (length * SECOND) / PLANNED;
+/** Returns the benchmark script, stretched to `seconds` virtual seconds. A length of 25 leaves the script unchanged. */
+export function benchmarkScript(seed: number, nodes: number, seconds: number): Script {
+  const script = generateScript(seed, nodes);
+  const factor = (seconds * SECOND) / SCENARIO_MICROS;
   return {
     ...script,
     lines: script.lines.map(({ at, ...line }) => ({ at: Math.round(at * factor), ...line })),

@@ -3,77 +3,77 @@
  * lossy network.
  */
 import { assert } from "../../kernel/assert.ts";
-import { below, chance, keyed } from "../../kernel/prng.ts";
+import { randomBelow, chance, keyedPrng } from "../../kernel/prng.ts";
 import { parseScript } from "../script/parse.ts";
 import type { Script } from "../script/script.ts";
-import type { Draw } from "./dice.ts";
-import { releaseStory } from "./releases.ts";
+import type { TemplateRandom } from "./dice.ts";
+import { canaryReleaseTemplate } from "./releases.ts";
 import * as singleFeature from "./stories/lives.ts";
-import { mingledStory } from "./stories/mingled.ts";
-import { pairsStory } from "./stories/pairs.ts";
-import { RARITIES } from "./stories/rarities.ts";
-import { worldStory } from "./stories/worlds.ts";
-import { updateStory } from "./updates.ts";
+import { featureMixTemplate } from "./stories/mingled.ts";
+import { faultPairsTemplate } from "./stories/pairs.ts";
+import { RARE_EVENT_TEMPLATES } from "./stories/rarities.ts";
+import { changedEnvironmentTemplate } from "./stories/worlds.ts";
+import { incrementalUpdatesTemplate } from "./updates.ts";
 
-type Story = (draw: Draw) => string;
+type ScenarioTemplate = (random: TemplateRandom) => string;
 
 /** The templates that are selected by weight, each with its relative share of the seeds. */
-const DRAWN_STORIES = {
-  pairs: [pairsStory, 12],
-  world: [worldStory, 7],
-  versions: [singleFeature.versionsStory, 2],
-  rules: [singleFeature.rulesStory, 2],
-  cleaning: [singleFeature.cleaningStory, 2],
-  lines: [singleFeature.brokenLinesStory, 2],
-  trouble: [singleFeature.troubleStory, 2],
-  reading: [singleFeature.readingStory, 2],
-  damage: [singleFeature.damageStory, 2],
-  missed: [singleFeature.missedStory, 1],
-  closed: [singleFeature.closedStory, 2],
-  client: [singleFeature.clientStory, 1],
-  room: [singleFeature.roomStory, 1],
-  last: [singleFeature.lastSignatureStory, 1],
-} as const satisfies Readonly<Record<string, readonly [Story, share: number]>>;
+const WEIGHTED_TEMPLATES = {
+  pairs: [faultPairsTemplate, 12],
+  world: [changedEnvironmentTemplate, 7],
+  versions: [singleFeature.retainedVersionsTemplate, 2],
+  rules: [singleFeature.ruleChangesTemplate, 2],
+  cleaning: [singleFeature.autoCleanTemplate, 2],
+  lines: [singleFeature.brokenConnectionsTemplate, 2],
+  trouble: [singleFeature.lastingProblemTemplate, 2],
+  reading: [singleFeature.readersTemplate, 2],
+  damage: [singleFeature.corruptionTemplate, 2],
+  missed: [singleFeature.catchUpTemplate, 1],
+  closed: [singleFeature.closedClusterTemplate, 2],
+  client: [singleFeature.waitingClientTemplate, 1],
+  room: [singleFeature.lowDiskSpaceTemplate, 1],
+  last: [singleFeature.finalSignatureTemplate, 1],
+} as const satisfies Readonly<Record<string, readonly [ScenarioTemplate, share: number]>>;
 
-const SHARES = Object.values(DRAWN_STORIES).flatMap(([story, share]) =>
-  Array.from({ length: share }, () => story),
+const TEMPLATES_BY_SHARE = Object.values(WEIGHTED_TEMPLATES).flatMap(([template, share]) =>
+  Array.from({ length: share }, () => template),
 );
 /** Templates that never get a lossy network, because their checkers account only for the template's own faults. */
-const UNDISTURBED = [singleFeature.brokenLinesStory, singleFeature.troubleStory];
+const LOSSLESS_TEMPLATES = [singleFeature.brokenConnectionsTemplate, singleFeature.lastingProblemTemplate];
 
 /** Seeds are assigned in rounds of twelve, and a seed's slot in its round decides how it is generated. */
-const TURNS = 12;
-const DRAWN_TURNS = [0, 2, 3, 6];
-const RARITY_TURN = 4;
-const OWN_TURNS: Readonly<Record<number, Story>> = {
-  8: releaseStory,
-  9: mingledStory,
-  10: mingledStory,
-  11: updateStory,
+const SLOTS_PER_ROUND = 12;
+const WEIGHTED_SLOTS = [0, 2, 3, 6];
+const RARE_EVENT_SLOT = 4;
+const DEDICATED_SLOTS: Readonly<Record<number, ScenarioTemplate>> = {
+  8: canaryReleaseTemplate,
+  9: featureMixTemplate,
+  10: featureMixTemplate,
+  11: incrementalUpdatesTemplate,
 };
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
-const GOLDEN = 0x9e3779b9;
+const GOLDEN_RATIO = 0x9e3779b9;
 
-function storyAt(round: number, turn: number): Story | undefined {
-  if (turn === RARITY_TURN) return RARITIES[round % RARITIES.length];
-  if (!DRAWN_TURNS.includes(turn)) return OWN_TURNS[turn];
-  const spread = Math.imul(round * DRAWN_TURNS.length + DRAWN_TURNS.indexOf(turn), GOLDEN) >>> 0;
-  return SHARES[Math.floor((spread * SHARES.length) / 2 ** 32)];
+function templateAt(round: number, slot: number): ScenarioTemplate | undefined {
+  if (slot === RARE_EVENT_SLOT) return RARE_EVENT_TEMPLATES[round % RARE_EVENT_TEMPLATES.length];
+  if (!WEIGHTED_SLOTS.includes(slot)) return DEDICATED_SLOTS[slot];
+  const spread = Math.imul(round * WEIGHTED_SLOTS.length + WEIGHTED_SLOTS.indexOf(slot), GOLDEN_RATIO) >>> 0;
+  return TEMPLATES_BY_SHARE[Math.floor((spread * TEMPLATES_BY_SHARE.length) / 2 ** 32)];
 }
 
 /** Returns the script from this seed's template, or null if the seed uses no template. */
-export function storyOf(seed: number): Script | null {
-  const story = storyAt(Math.floor(seed / TURNS), seed % TURNS);
-  if (story === undefined) return null;
-  const stream = keyed(seed, "story");
-  const isCalm = chance(stream, 1, 2) || UNDISTURBED.includes(story);
-  const text = story({
-    at: (ms) => `at ${ms + below(stream, 50)}ms`,
-    below: (bound) => below(stream, bound),
-    pick: (...words) => words[below(stream, words.length)] ?? "",
+export function templateScriptOf(seed: number): Script | null {
+  const template = templateAt(Math.floor(seed / SLOTS_PER_ROUND), seed % SLOTS_PER_ROUND);
+  if (template === undefined) return null;
+  const stream = keyedPrng(seed, "story");
+  const isLossless = chance(stream, 1, 2) || LOSSLESS_TEMPLATES.includes(template);
+  const text = template({
+    at: (ms) => `at ${ms + randomBelow(stream, 50)}ms`,
+    below: (bound) => randomBelow(stream, bound),
+    pick: (...words) => words[randomBelow(stream, words.length)] ?? "",
   });
   const parsed = parseScript(
-    `seed ${seed}\n${text}${isCalm ? "" : "\nat 1s link *>* loss=3/100 dup=5/100 late=500ms"}`,
+    `seed ${seed}\n${text}${isLossless ? "" : "\nat 1s link *>* loss=3/100 dup=5/100 late=500ms"}`,
   );
   assert(parsed.ok, "a template produces a valid script");
   return { ...parsed.script, lines: parsed.script.lines.toSorted((a, b) => a.at - b.at) };

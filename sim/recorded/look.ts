@@ -4,44 +4,44 @@
  */
 import type { Address, MonoMs } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
-import type { Failure } from "../run/run.ts";
-import { createTeller, printStory } from "../view/story.ts";
-import { printMoment } from "../digest/trace.ts";
-import { blockNamesOf } from "../view/block-names.ts";
-import { createRecorder, recordingOf, type Watched } from "../view/record.ts";
-import type { Recording } from "../view/recording.ts";
-import { type Parts, type Replayed, replay, type Step } from "./replay.ts";
+import type { RunFailure } from "../run/run.ts";
+import { createCausalTracer, formatCausalTrace } from "../view/story.ts";
+import { formatTraceStep } from "../digest/trace.ts";
+import { createBlockIdentifier } from "../view/block-names.ts";
+import { createRunRecorder, buildRunRecording, type RecordedHosts } from "../view/record.ts";
+import type { RunRecording } from "../view/recording.ts";
+import { type RecordingChunks, type ReplayResult, replay, type ReplayedStep } from "./replay.ts";
 
-export type Looked = {
-  readonly replayed: Replayed;
+export type RecordingAnalysis = {
+  readonly replayed: ReplayResult;
   /** The causal trace of the failure, one sentence per line. It is empty if the replay did not fail. */
   readonly causalTrace: readonly string[];
   /** Describes the first step whose effects differ from the recording, or is null if there is none. */
   readonly firstDivergence: string | null;
-  readonly recording: Recording | null;
+  readonly recording: RunRecording | null;
 };
 
-type Host = ReturnType<Watched["hosts"]>[number];
+type Host = ReturnType<RecordedHosts["hosts"]>[number];
 
-const TOLD_MAX = 2_000; // number of final events included in the causal trace
-const SHOWN_MAX = 4_000;
+const TRACE_EVENTS_MAX = 2_000; // number of final events included in the causal trace
+const REPORT_EVENTS_MAX = 4_000;
 const NO_DISK: Host["disk"] = { callCount: () => 0, roots: () => [], listDurability: () => [] };
 
-const OWN = "own:0"; // a placeholder, because a server does not know its own address
+const OWN_ADDRESS = "own:0"; // a placeholder, because a server does not know its own address
 
-/** @param shown  true to collect the data for an HTML report as well */
-export function look(parts: Parts, shown: boolean): Looked {
+/** @param wantsReport  true to collect the data for an HTML report as well */
+export function analyseRecording(parts: RecordingChunks, wantsReport: boolean): RecordingAnalysis {
   const replayed = replay(parts);
   const { steps, first, failed } = replayed;
-  const from = steps - (shown ? SHOWN_MAX : TOLD_MAX);
+  const from = steps - (wantsReport ? REPORT_EVENTS_MAX : TRACE_EVENTS_MAX);
   const begin = first?.mono ?? (0 as MonoMs);
   const [differs] = replayed.divergentSteps;
-  const teller = createTeller();
-  const recorder = createRecorder(blockNamesOf({ lines: [] }), {
-    states: shown ? "all" : [],
+  const tracer = createCausalTracer();
+  const recorder = createRunRecorder(createBlockIdentifier({ lines: [] }), {
+    states: wantsReport ? "all" : [],
   });
   const hosts = new Map<string, Host>();
-  let different: string | null = null;
+  let firstDivergence: string | null = null;
   let name = "server";
   let time = 0;
   let current: NodeState | null = null;
@@ -51,60 +51,64 @@ export function look(parts: Parts, shown: boolean): Looked {
    * Returns the host name for an address, and registers the host on first use. All ports of an IP address count as one
    * host.
    */
-  function meet(address: string, nameOf: () => string, inspect: () => object | null = () => null): string {
+  function registerHost(
+    address: string,
+    nameOf: () => string,
+    inspect: () => object | null = () => null,
+  ): string {
     const ip = ipOf(address);
     const known = hosts.get(ip);
     if (known !== undefined) return known.name;
     const host = nameOf();
-    const station = { address: `${ip}:0` as Address };
-    hosts.set(ip, { name: host, station, state: () => "running", inspect, disk: NO_DISK });
+    const endpoint = { address: `${ip}:0` as Address };
+    hosts.set(ip, { name: host, station: endpoint, state: () => "running", inspect, disk: NO_DISK });
     return host;
   }
 
-  function senderOf({ event, node }: Step): string | null {
+  function senderOf({ event, node }: ReplayedStep): string | null {
     const links = node.connections.conns;
     const from =
       event.kind === "datagram" ? event.from : event.kind === "frame" ? links.get(event.conn)?.address : null;
-    return from === null || from === undefined ? null : meet(from, () => nameAt(node, from));
+    return from === null || from === undefined ? null : registerHost(from, () => nameAt(node, from));
   }
 
   replay(parts, (step) => {
     const { number, now, event, effects, node } = step;
     current = node;
     if (hosts.size === 0)
-      name = meet(
-        OWN,
+      name = registerHost(
+        OWN_ADDRESS,
         () => node.config.hostname || name,
         () => current,
       );
     const sender = senderOf(step);
     time = (now.mono - begin) * 1_000;
     const moment = { step: number, time, host: name, event, effects, cause: 0, id: number };
-    if (number === differs) different = printMoment(moment);
+    if (number === differs) firstDivergence = formatTraceStep(moment);
     if (number <= from) return;
     // The peer's own events are not recorded, so create a synthetic event as the cause of its message.
     const cause = sender === null ? 0 : number - 0.5;
     if (sender !== null)
-      teller.reader.moment?.({ ...moment, host: sender, event: { kind: "wake" }, effects: [], id: cause }, 0);
-    teller.reader.moment?.({ ...moment, cause }, 0);
-    if (!shown) return;
+      tracer.reader.moment?.({ ...moment, host: sender, event: { kind: "wake" }, effects: [], id: cause }, 0);
+    tracer.reader.moment?.({ ...moment, cause }, 0);
+    if (!wantsReport) return;
     recorder.meet(name);
     recorder.meet(sender);
     recorder.moment(moment);
   });
 
-  const failure: Failure | null =
+  const failure: RunFailure | null =
     failed === null
       ? null
       : { code: "machine_failed", detail: `${name}: ${failed.error}`, host: name, step: failed.step, time };
   const { ended } = replayed;
-  const calm = `${ended === null ? "the server did not crash" : `the server crashed with: ${ended.error}`}, and the current code does not fail`;
+  const noFailureText = `${ended === null ? "the server did not crash" : `the server crashed with: ${ended.error}`}, and the current code does not fail`;
   const run = { script: "", digest: "", steps, time, failure };
   return {
     replayed,
-    firstDivergence: different,
-    causalTrace: failure === null ? [] : printStory(teller.explain(failure), failure),
-    recording: shown ? recordingOf(run, teller, recorder, calm) : null,
+    firstDivergence,
+    causalTrace: failure === null ? [] : formatCausalTrace(tracer.explain(failure), failure),
+    recording: wantsReport ? buildRunRecording(run, tracer, recorder, noFailureText) : null,
   };
 }
 

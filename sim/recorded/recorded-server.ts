@@ -8,23 +8,28 @@
 import type { Machine } from "../../adapters/port.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import type { NodeState } from "../../kernel/node.ts";
-import { contentsOf, createItemWriter } from "../../kernel/recording.ts";
+import { payloadBuffersOf, createItemWriter } from "../../kernel/recording.ts";
 import { Violation } from "../oracle/violation.ts";
-import { type Known, stateDigest } from "../digest/state-digest.ts";
+import { type InspectableState, stateDigest } from "../digest/state-digest.ts";
 import { replay } from "./replay.ts";
 
-const STEPS = 100;
+const RECORDED_STEPS = 100;
 const BYTES_MAX = 2 ** 30;
 const PART_BYTES = 32 * 1024;
-const ENDED = { error: "the recording ends here…", at: "" };
+const END_MARKER = { error: "the recording ends here…", at: "" };
 
-export type Recorded = {
+export type RecordableMachine = {
   readonly machine: Machine;
   /** Starts recording the next steps. Returns false if a recording is already in progress. */
   readonly record: () => boolean;
 };
 
-export function recorded(name: string, machine: Machine, state: NodeState, bags: Known["bags"]): Recorded {
+export function makeRecordable(
+  name: string,
+  machine: Machine,
+  state: NodeState,
+  unorderedFields: InspectableState["bags"],
+): RecordableMachine {
   const indexes = new Set<PackedIndex>();
   const writer = createItemWriter((index) => void indexes.add(index));
   const parts: Uint8Array[] = [];
@@ -35,7 +40,7 @@ export function recorded(name: string, machine: Machine, state: NodeState, bags:
    * step.
    */
   function close(): readonly Uint8Array[] {
-    writer.ended(ENDED);
+    writer.ended(END_MARKER);
     const items = [...parts.splice(0), writer.take()];
     for (const index of indexes) writer.index(index);
     indexes.clear();
@@ -43,22 +48,22 @@ export function recorded(name: string, machine: Machine, state: NodeState, bags:
   }
 
   function compare(): void {
-    let known = "";
-    const { divergentSteps: different, failed, ended, steps } = replay(
+    let replayedDigest = "";
+    const { divergentSteps, failed, ended, steps } = replay(
       () => close(),
       ({ number, node }) => {
-        if (number === STEPS) known = knownBy(node, bags);
+        if (number === RECORDED_STEPS) replayedDigest = comparableStateDigest(node, unorderedFields);
       },
     );
-    const [first] = different;
+    const [first] = divergentSteps;
     const why =
       failed !== null
         ? `step ${failed.step} fails: ${failed.error}`
         : first !== undefined
           ? `step ${first} produces different effects`
-          : steps !== STEPS || ended?.error !== ENDED.error
-            ? `it has ${steps} of ${STEPS} steps`
-            : known !== knownBy(state, bags)
+          : steps !== RECORDED_STEPS || ended?.error !== END_MARKER.error
+            ? `it has ${steps} of ${RECORDED_STEPS} steps`
+            : replayedDigest !== comparableStateDigest(state, unorderedFields)
               ? "the server's final state differs"
               : null;
     if (why !== null) throw new Violation("recording_differs", `the recording of ${name}: ${why}`);
@@ -67,15 +72,15 @@ export function recorded(name: string, machine: Machine, state: NodeState, bags:
   return {
     record() {
       if (stepsLeft > 0) return false;
-      stepsLeft = STEPS + 1;
+      stepsLeft = RECORDED_STEPS + 1;
       return true;
     },
     machine: {
       step(event, now) {
         if (stepsLeft === 0) return machine.step(event, now);
-        if (stepsLeft > STEPS) {
+        if (stepsLeft > RECORDED_STEPS) {
           writer.snapshot(state, now, BYTES_MAX);
-          stepsLeft = STEPS;
+          stepsLeft = RECORDED_STEPS;
         }
         writer.event(event, now, BYTES_MAX);
         const effects = machine.step(event, now);
@@ -94,21 +99,21 @@ export function recorded(name: string, machine: Machine, state: NodeState, bags:
  * Returns a digest of the server's state. It ignores public keys and file contents, which a recording replaces with
  * pseudonyms and zeros.
  */
-export function knownBy(state: NodeState, bags: Known["bags"]): string {
+export function comparableStateDigest(state: NodeState, unorderedFields: InspectableState["bags"]): string {
   const { recent } = state.downloads;
   const downloads = { ...state.downloads, recent: [...recent.keys()], pushedIndexes: null };
   const conns = [...state.connections.conns].map(
     ([id, conn]) => [id, { ...conn, proof: conn.proof?.by ?? null }] as const,
   );
-  const links = { ...state.connections, conns: new Map(conns) };
-  const trust = { ...state.auth, keys: null };
-  const known = { ...state, auth: trust, admission: null, downloads, connections: links };
-  const before = [...contentsOf(state)].flatMap((each) =>
+  const connections = { ...state.connections, conns: new Map(conns) };
+  const auth = { ...state.auth, keys: null };
+  const comparable = { ...state, auth, admission: null, downloads, connections };
+  const before = [...payloadBuffersOf(state)].flatMap((each) =>
     each instanceof Uint8Array ? [[each, each.slice()] as const] : [],
   );
   for (const [content] of before) content.fill(0);
   try {
-    return String(stateDigest({ inspect: () => known, bags }));
+    return String(stateDigest({ inspect: () => comparable, bags: unorderedFields }));
   } finally {
     for (const [content, bytes] of before) content.set(bytes);
   }

@@ -9,13 +9,18 @@ import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { Now } from "../../kernel/ids.ts";
 import { createNode, type NodeState, step } from "../../kernel/node.ts";
-import { type Ended, nothingBefore, readItems, sumOfEffects } from "../../kernel/recording.ts";
-import { OPEN } from "../../kernel/security.ts";
+import {
+  type RecordedCrash,
+  createRecordingReadState,
+  readItems,
+  hashEffects,
+} from "../../kernel/recording.ts";
+import { OPEN_SECURITY } from "../../kernel/security.ts";
 
 /** Returns the chunks of a recording in order. Each call starts again from the beginning. */
-export type Parts = () => Iterable<Uint8Array>;
+export type RecordingChunks = () => Iterable<Uint8Array>;
 
-export type Step = {
+export type ReplayedStep = {
   /** Step number, starting at 1. */
   readonly number: number;
   readonly now: Now;
@@ -25,12 +30,12 @@ export type Step = {
   readonly node: NodeState;
 };
 
-export type Replayed = {
+export type ReplayResult = {
   readonly steps: number;
   readonly first: Now | null;
   readonly last: Now | null;
   /** The error with which the recorded server exited, if any. */
-  readonly ended: Ended | null;
+  readonly ended: RecordedCrash | null;
   /** True if the recorded server crashed in the middle of its last step. */
   readonly endedInStep: boolean;
   /** The error that the current kernel throws, and the step at which it does so. */
@@ -39,27 +44,31 @@ export type Replayed = {
   readonly divergentSteps: readonly number[];
 };
 
-const DIFFERENT_MAX = 1_000;
+const DIVERGENCES_MAX = 1_000;
 
-export function replay(parts: Parts, look: (step: Step) => void = () => {}): Replayed {
-  const before = nothingBefore();
-  const different: number[] = [];
+export function replay(
+  parts: RecordingChunks,
+  onStep: (step: ReplayedStep) => void = () => {},
+): ReplayResult {
+  const before = createRecordingReadState();
+  const divergentSteps: number[] = [];
   let node: NodeState | null = null;
   let steps = 0;
   let first: Now | null = null;
   let last: Now | null = null;
-  let ended: Ended | null = null;
-  let failed: Replayed["failed"] = null;
-  let wentOn = false;
+  let ended: RecordedCrash | null = null;
+  let failed: ReplayResult["failed"] = null;
+  let continuedAfterFailure = false;
   let effects: readonly Effect[] | null = null;
   for (const part of parts()) {
     for (const item of readItems(part, before)) {
       if (item.kind === "ended") ended = { error: item.error, at: item.at };
-      else if (failed !== null) wentOn = true;
+      else if (failed !== null) continuedAfterFailure = true;
       if (failed !== null) continue;
-      if (item.kind === "snapshot") node = upToDate(item.node, item.now);
+      if (item.kind === "snapshot") node = upgradeSnapshot(item.node, item.now);
       if (item.kind === "outcome" && effects !== null) {
-        if (sumOfEffects(effects) !== item.sum && different.length < DIFFERENT_MAX) different.push(steps);
+        if (hashEffects(effects) !== item.sum && divergentSteps.length < DIVERGENCES_MAX)
+          divergentSteps.push(steps);
         effects = null;
       }
       if (item.kind !== "event" || node === null) continue;
@@ -72,47 +81,47 @@ export function replay(parts: Parts, look: (step: Step) => void = () => {}): Rep
       } catch (error) {
         failed = { error: error instanceof Error ? error.message : String(error), step: steps };
       }
-      look({ number: steps, now, event, effects: effects ?? [], node });
+      onStep({ number: steps, now, event, effects: effects ?? [], node });
     }
   }
-  const endedInStep = ended !== null && (effects !== null || (failed !== null && !wentOn));
-  return { steps, first, last, ended, endedInStep, failed, divergentSteps: different };
+  const endedInStep = ended !== null && (effects !== null || (failed !== null && !continuedAfterFailure));
+  return { steps, first, last, ended, endedInStep, failed, divergentSteps };
 }
 
 /** Upgrades a snapshot from an earlier release by giving missing fields their initial values. */
-function upToDate(recorded: NodeState, now: Now): NodeState {
-  const node = withParts(recorded);
+function upgradeSnapshot(recorded: NodeState, now: Now): NodeState {
+  const node = relocateLegacyFields(recorded);
   const config = {
     ...node.config,
-    security: node.config.security ?? OPEN,
+    security: node.config.security ?? OPEN_SECURITY,
     settings: { ...DEFAULT_SETTINGS, ...node.config.settings },
     limits: { ...DEFAULT_LIMITS, ...node.config.limits },
   };
   const fresh = createNode(config, "", now);
   const view = { ...fresh.gossip.view, ...node.gossip.view };
-  const known = { ...node, config, gossip: { ...node.gossip, view } };
-  return completed(fresh, known) as NodeState;
+  const restored = { ...node, config, gossip: { ...node.gossip, view } };
+  return withDefaults(fresh, restored) as NodeState;
 }
 
 /** Moves fields that earlier releases stored at the top level of the state into the modules that now own them. */
-function withParts(node: NodeState & Partial<Life & Pick<TrustState, "keys">>): NodeState {
+function relocateLegacyFields(node: NodeState & Partial<RuntimeState & Pick<TrustState, "keys">>): NodeState {
   const { prng, operations, keys, ...parts } = node;
   if (prng === undefined || operations === undefined || keys === undefined) return node;
   return { ...parts, runtime: { ...parts.runtime, prng, operations }, auth: { ...parts.auth, keys } };
 }
-type Life = NodeState["runtime"];
+type RuntimeState = NodeState["runtime"];
 type TrustState = NodeState["auth"];
 
 /** Fills in the fields that only `fresh` has, at the top level and one level down. */
-function completed(fresh: object, known: object): object {
-  const out: Record<string, unknown> = { ...fresh, ...known };
+function withDefaults(fresh: object, restored: object): object {
+  const out: Record<string, unknown> = { ...fresh, ...restored };
   for (const [name, part] of Object.entries(fresh) as [string, unknown][]) {
     const own = out[name];
-    if (isPlain(part) && isPlain(own)) out[name] = { ...part, ...own };
+    if (isPlainObject(part) && isPlainObject(own)) out[name] = { ...part, ...own };
   }
   return out;
 }
 
-function isPlain(value: unknown): value is object {
+function isPlainObject(value: unknown): value is object {
   return typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype;
 }

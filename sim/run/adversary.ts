@@ -9,91 +9,102 @@
  *   silent       accepts connections but sends nothing
  *   equivocate   keeps sending stale gossip to half of its peers, and sends listings in reverse order
  */
-import { below, type Prng } from "../../kernel/prng.ts";
+import { randomBelow, type Prng } from "../../kernel/prng.ts";
 import type { Address, ConnId } from "../../kernel/ids.ts";
-import { memberOf, readFrame } from "../oracle/frames.ts";
-import type { Host, Tamper } from "../world/host-types.ts";
-import type { Lie } from "../script/script.ts";
+import { cborFieldOf, readFrame } from "../oracle/frames.ts";
+import type { Host, TrafficInterceptor } from "../world/host-types.ts";
+import type { ByzantineBehaviour } from "../script/script.ts";
 import { SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
 
-const SLOWNESS = 9 * SECOND;
+const SLOW_DELAY_MICROS = 9 * SECOND;
 /** Offset of the machine ID in a packet, after the CBOR map header, the key `machine_id` and the byte string header. */
-const MACHINE_AT = 13;
-const MACHINE_BYTES = 16;
-const KEPT_MAX = 50; // number of captured messages to store for replay
+const MACHINE_ID_OFFSET = 13;
+const MACHINE_ID_BYTES = 16;
+const CAPTURED_MAX = 50; // number of captured messages to store for replay
 const DATAGRAMS_MAX = 1_000; // per second
 
-export function betray(host: Host, how: readonly Lie[], { draws, links, network, timeline }: World): void {
+export function makeByzantine(
+  host: Host,
+  behaviours: readonly ByzantineBehaviour[],
+  { draws, links, network, timeline }: World,
+): void {
   const packets: Uint8Array[] = [];
   const frames: Uint8Array[] = [];
-  const toldOnce: Uint8Array[] = [];
+  const earlyPackets: Uint8Array[] = [];
   const conns = new Set<ConnId>();
   const draw = (about: string) => draws.next("lie", host.name, about);
 
-  function damaged(bytes: Uint8Array, about: string): Uint8Array {
+  function flipBit(bytes: Uint8Array, about: string): Uint8Array {
     const copy = bytes.slice();
     const stream = draw(about);
     const half = copy.length >> 1;
-    const at = half + below(stream, Math.max(1, copy.length - half));
-    copy[at] = (copy[at] ?? 0) ^ (1 << below(stream, 8));
+    const at = half + randomBelow(stream, Math.max(1, copy.length - half));
+    copy[at] = (copy[at] ?? 0) ^ (1 << randomBelow(stream, 8));
     return copy;
   }
 
   /** Corrupts a response that contains blocks or an index. Other frames are returned unchanged. */
-  function lieFor(bytes: Uint8Array): Uint8Array {
-    if (!how.includes("blocks") && !how.includes("index")) return bytes;
+  function corruptResponse(bytes: Uint8Array): Uint8Array {
+    if (!behaviours.includes("blocks") && !behaviours.includes("index")) return bytes;
     const frame = readFrame(bytes);
-    const data = frame?.kind === "response" ? memberOf(frame.body, "data") : null;
+    const data = frame?.kind === "response" ? cborFieldOf(frame.body, "data") : null;
     if (frame === null || !(data instanceof Uint8Array)) return bytes;
     const isBlock = frame.type.startsWith("GetBlock");
-    if (!how.includes(isBlock ? "blocks" : "index")) return bytes;
-    if (isBlock) return withData(bytes, data, damaged(data, "block"));
-    if (memberOf(frame.body, "difference") === true)
-      return withData(bytes, data, falseDifference(data, draw("index")));
+    if (!behaviours.includes(isBlock ? "blocks" : "index")) return bytes;
+    if (isBlock) return withData(bytes, data, flipBit(data, "block"));
+    if (cborFieldOf(frame.body, "difference") === true)
+      return withData(bytes, data, corruptDelta(data, draw("index")));
     const isLast = data.byteOffset + data.length === bytes.byteOffset + bytes.length;
-    return withData(bytes, data, isLast ? hostileIndex(data, draw("index")) : climbing(data));
+    return withData(bytes, data, isLast ? corruptIndex(data, draw("index")) : withPathTraversal(data));
   }
 
-  let counted = 0;
+  let currentSecond = 0;
   let sent = 0;
-  const tamper: Tamper = {
+  const tamper: TrafficInterceptor = {
     datagramIn(bytes) {
-      const hasPacket = bytes.length > MACHINE_AT + MACHINE_BYTES; // an encrypted datagram may contain only a number
-      if (hasPacket && how.includes("gossip") && packets.length < KEPT_MAX) packets.push(bytes.slice());
+      const hasPacket = bytes.length > MACHINE_ID_OFFSET + MACHINE_ID_BYTES; // an encrypted datagram may contain only a number
+      if (hasPacket && behaviours.includes("gossip") && packets.length < CAPTURED_MAX)
+        packets.push(bytes.slice());
     },
     frameIn(conn, bytes) {
       conns.add(conn);
-      if (how.includes("replay") && frames.length < KEPT_MAX) frames.push(bytes.slice());
+      if (behaviours.includes("replay") && frames.length < CAPTURED_MAX) frames.push(bytes.slice());
     },
     datagramOut(bytes, to, sealed) {
-      if (how.includes("silent") || isOverdone()) return;
-      if (how.includes("equivocate") && toldOnce.length < KEPT_MAX) toldOnce.push(bytes.slice());
-      const told = toldOnce[below(draw("told"), Math.max(1, toldOnce.length))];
-      if (told !== undefined && isToldTheOld(to)) return network.send(host.station, to, told, sealed);
+      if (behaviours.includes("silent") || isOverRateLimit()) return;
+      if (behaviours.includes("equivocate") && earlyPackets.length < CAPTURED_MAX)
+        earlyPackets.push(bytes.slice());
+      const stalePacket = earlyPackets[randomBelow(draw("told"), Math.max(1, earlyPackets.length))];
+      if (stalePacket !== undefined && receivesStaleGossip(to))
+        return network.send(host.station, to, stalePacket, sealed);
       const stream = draw("datagram");
-      const old = packets[below(stream, Math.max(1, packets.length))];
-      if (old !== undefined && below(stream, 2) === 0) {
-        const lie = below(stream, 3);
+      const old = packets[randomBelow(stream, Math.max(1, packets.length))];
+      if (old !== undefined && randomBelow(stream, 2) === 0) {
+        const variant = randomBelow(stream, 3);
         network.send(
           host.station,
           to,
-          lie === 0 ? old : lie === 1 ? damaged(old, "packet") : opened(said(old, bytes)),
+          variant === 0
+            ? old
+            : variant === 1
+              ? flipBit(old, "packet")
+              : withIndefiniteKey(withOwnMachineId(old, bytes)),
           sealed,
         );
       }
       network.send(host.station, to, bytes, sealed);
     },
     frameOut(honest, conn, sent) {
-      if (how.includes("silent")) return;
-      const bytes = lieFor(how.includes("equivocate") ? backwards(honest) : honest);
-      const { incarnation: lives } = host.station;
+      if (behaviours.includes("silent")) return;
+      const bytes = corruptResponse(behaviours.includes("equivocate") ? reverseListing(honest) : honest);
+      const { incarnation } = host.station;
       const send = (): void => {
-        if (host.station.incarnation === lives) links.send(host.station, conn, bytes, sent);
+        if (host.station.incarnation === incarnation) links.send(host.station, conn, bytes, sent);
       };
-      if (how.includes("slow")) timeline.after(SLOWNESS, send);
+      if (behaviours.includes("slow")) timeline.after(SLOW_DELAY_MICROS, send);
       else send();
-      const old = frames[below(draw("frame"), Math.max(1, frames.length))];
+      const old = frames[randomBelow(draw("frame"), Math.max(1, frames.length))];
       if (old !== undefined && conns.has(conn)) links.send(host.station, conn, old);
     },
   };
@@ -103,24 +114,24 @@ export function betray(host: Host, how: readonly Lie[], { draws, links, network,
    * Rate-limits outgoing datagrams. Each replayed packet causes a response that triggers more replays, so the traffic
    * would grow without limit.
    */
-  function isOverdone(): boolean {
+  function isOverRateLimit(): boolean {
     const second = Math.floor(timeline.now() / SECOND);
-    if (second !== counted) sent = 0;
-    counted = second;
+    if (second !== currentSecond) sent = 0;
+    currentSecond = second;
     sent += 1;
     return sent > DATAGRAMS_MAX;
   }
 }
 
 /** Reverses the entries of a listing response. Honest servers send them sorted by name. */
-function backwards(frame: Uint8Array): Uint8Array {
+function reverseListing(frame: Uint8Array): Uint8Array {
   const isListing = readFrame(frame)?.type === "GetBaseDir" && frame[1] === RESPONSE;
-  const dirs = frame.findIndex((_, at) => DIRS.every((byte, place) => frame[at + place] === byte));
-  const count = (frame[dirs + DIRS.length] ?? 0) - MAP;
-  if (!isListing || dirs < 0 || count < 2 || count > SHORT_MAX) return frame;
+  const dirs = frame.findIndex((_, at) => DIRS_KEY.every((byte, offset) => frame[at + offset] === byte));
+  const count = (frame[dirs + DIRS_KEY.length] ?? 0) - CBOR_MAP;
+  if (!isListing || dirs < 0 || count < 2 || count > CBOR_INLINE_MAX) return frame;
   const copy = frame.slice();
   let at = frame.length;
-  for (let from = dirs + DIRS.length + 1; from < frame.length; ) {
+  for (let from = dirs + DIRS_KEY.length + 1; from < frame.length; ) {
     const end = endOfItem(frame, endOfItem(frame, from));
     at -= end - from;
     copy.set(frame.subarray(from, end), at);
@@ -130,15 +141,15 @@ function backwards(frame: Uint8Array): Uint8Array {
 }
 
 const RESPONSE = 2;
-const DIRS = [0x64, 0x64, 0x69, 0x72, 0x73]; // the CBOR text string "dirs"
-const MAP = 0xa0;
-const SHORT_MAX = 23; // largest value that fits in the first byte of a CBOR item
+const DIRS_KEY = [0x64, 0x64, 0x69, 0x72, 0x73]; // the CBOR text string "dirs"
+const CBOR_MAP = 0xa0;
+const CBOR_INLINE_MAX = 23; // largest value that fits in the first byte of a CBOR item
 
 /** Returns the offset just past the definite-length CBOR item at `at`. */
 function endOfItem(bytes: Uint8Array, at: number): number {
   const head = bytes[at] ?? 0;
   const [major, info] = [head >> 5, head & 31];
-  const width = info <= SHORT_MAX ? 0 : 2 ** (info - SHORT_MAX - 1);
+  const width = info <= CBOR_INLINE_MAX ? 0 : 2 ** (info - CBOR_INLINE_MAX - 1);
   let value = width === 0 ? info : 0;
   for (const byte of bytes.subarray(at + 1, at + 1 + width)) value = value * 256 + byte;
   let end = at + 1 + width;
@@ -184,15 +195,15 @@ function lengthAt(frame: Uint8Array, at: number, bytes: number): number {
 }
 
 /** Returns a copy of another server's packet that carries this server's machine ID. */
-function said(another: Uint8Array, own: Uint8Array): Uint8Array {
+function withOwnMachineId(another: Uint8Array, own: Uint8Array): Uint8Array {
   const copy = another.slice();
-  copy.set(own.subarray(MACHINE_AT, MACHINE_AT + MACHINE_BYTES), MACHINE_AT);
+  copy.set(own.subarray(MACHINE_ID_OFFSET, MACHINE_ID_OFFSET + MACHINE_ID_BYTES), MACHINE_ID_OFFSET);
   return copy;
 }
 
 /** Re-encodes the packet's `machine_id` key as an indefinite-length CBOR string. */
-function opened(packet: Uint8Array): Uint8Array {
-  const end = MACHINE_AT - 1; // end offset of the `machine_id` key
+function withIndefiniteKey(packet: Uint8Array): Uint8Array {
+  const end = MACHINE_ID_OFFSET - 1; // end offset of the `machine_id` key
   const copy = new Uint8Array(packet.length + 2);
   copy.set(packet.subarray(0, 1));
   copy[1] = 0x7f;
@@ -203,7 +214,7 @@ function opened(packet: Uint8Array): Uint8Array {
 }
 
 /** Selects the half of all addresses that receive stale gossip. */
-function isToldTheOld(to: Address): boolean {
+function receivesStaleGossip(to: Address): boolean {
   return /[13579]:/.test(to);
 }
 
@@ -211,22 +222,22 @@ function isToldTheOld(to: Address): boolean {
  * Corrupts an index delta without changing its length: it goes out of bounds, repeats the older index, or has one
  * flipped bit.
  */
-function falseDifference(honest: Uint8Array, stream: Prng): Uint8Array {
+function corruptDelta(honest: Uint8Array, stream: Prng): Uint8Array {
   const copy = honest.slice();
-  const how = below(stream, 3);
-  if (how === 0) return copy.fill(0xff, 4, 8);
-  if (how === 1) return copy.map((_, at) => (at % 8 === 4 ? 0x80 : 0));
-  const at = below(stream, copy.length);
+  const variant = randomBelow(stream, 3);
+  if (variant === 0) return copy.fill(0xff, 4, 8);
+  if (variant === 1) return copy.map((_, at) => (at % 8 === 4 ? 0x80 : 0));
+  const at = randomBelow(stream, copy.length);
   return copy.fill((copy[at] ?? 0) ^ 1, at, at + 1);
 }
 
-function hostileIndex(text: Uint8Array, stream: Prng): Uint8Array {
+function corruptIndex(text: Uint8Array, stream: Prng): Uint8Array {
   const lines = text.lastIndexOf(0x0a, text.length - 2);
-  switch (below(stream, 4)) {
+  switch (randomBelow(stream, 4)) {
     case 0:
-      return climbing(text);
+      return withPathTraversal(text);
     case 1:
-      return text.subarray(0, below(stream, text.length));
+      return text.subarray(0, randomBelow(stream, text.length));
     case 2:
       return new Uint8Array(0);
     default: {
@@ -243,7 +254,7 @@ function hostileIndex(text: Uint8Array, stream: Prng): Uint8Array {
  * Overwrites the start of a path in the index with `/../`. The length stays the same, so only the hash reveals the
  * change.
  */
-function climbing(text: Uint8Array): Uint8Array {
+function withPathTraversal(text: Uint8Array): Uint8Array {
   const copy = text.slice();
   const at = copy.findIndex((byte, start) => byte === 0x0a && copy[start + 1] === 0x2f);
   if (at >= 0 && at + 6 < copy.length) copy.set([0x2f, 0x2e, 0x2e, 0x2f], at + 1);

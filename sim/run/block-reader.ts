@@ -6,34 +6,34 @@ import type { Machine } from "../../adapters/port.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { MonoMs, Now } from "../../kernel/ids.ts";
-import { below, chance, keyed } from "../../kernel/prng.ts";
-import { openedBy, type ReaderState, step, wakeAt } from "../../kernel/client/reader.ts";
-import type { Told } from "./participants.ts";
+import { randomBelow, chance, keyedPrng } from "../../kernel/prng.ts";
+import { openedIndexOf, type ReaderState, step, wakeAt } from "../../kernel/client/reader.ts";
+import type { ReaderNotification } from "./participants.ts";
 
-const PAUSE_MS = 300; // maximum pause between two reads
-const RUN = 6; // maximum number of consecutive blocks per read
+const PAUSE_MAX_MS = 300; // maximum pause between two reads
+const RANGE_BLOCKS_MAX = 6; // maximum number of consecutive blocks per read
 
-/** @param lastsMs  how long the client keeps reading after it has opened the version */
-export function blockReader(
+/** @param durationMs  how long the client keeps reading after it has opened the version */
+export function createRandomBlockReader(
   state: ReaderState,
   seed: string,
-  lastsMs: number,
-  tell: (told: Told) => void,
+  durationMs: number,
+  notify: (notification: ReaderNotification) => void,
 ): Machine {
-  const draw = keyed(seed, "program");
+  const prng = keyedPrng(seed, "program");
   let readAt = Infinity;
   let endsAt = Infinity;
 
-  function fed(event: Event, now: Now): readonly Effect[] {
+  function stepReader(event: Event, now: Now): readonly Effect[] {
     const effects = step(state, event, now);
     for (const effect of effects) {
       if (effect.kind === "ready") {
-        const opened = openedBy(state);
-        if (opened !== null) tell({ kind: "opened", opened });
+        const opened = openedIndexOf(state);
+        if (opened !== null) notify({ kind: "opened", opened });
         readAt = now.mono;
-        endsAt = now.mono + lastsMs;
+        endsAt = now.mono + durationMs;
       } else if (effect.kind === "block") {
-        tell({ kind: "given", block: effect.block, given: effect.given });
+        notify({ kind: "given", block: effect.block, given: effect.given });
       }
     }
     return effects;
@@ -41,22 +41,22 @@ export function blockReader(
 
   /** Requests a random range of consecutive blocks. One request in three is marked as read-ahead. */
   function read(now: Now): readonly Effect[] {
-    const count = openedBy(state)?.index.blockCount ?? 0;
-    readAt = now.mono + 1 + below(draw, PAUSE_MS);
+    const count = openedIndexOf(state)?.index.blockCount ?? 0;
+    readAt = now.mono + 1 + randomBelow(prng, PAUSE_MAX_MS);
     if (count === 0) return [];
-    const first = below(draw, count);
-    const blocks = Math.min(count - first, 1 + below(draw, RUN));
-    for (let block = first; block < first + blocks; block++) tell({ kind: "wanted", block });
-    return fed({ kind: "want_blocks", first, count: blocks, isAhead: chance(draw, 1, 3) }, now);
+    const first = randomBelow(prng, count);
+    const blocks = Math.min(count - first, 1 + randomBelow(prng, RANGE_BLOCKS_MAX));
+    for (let block = first; block < first + blocks; block++) notify({ kind: "wanted", block });
+    return stepReader({ kind: "want_blocks", first, count: blocks, isAhead: chance(prng, 1, 3) }, now);
   }
 
   return {
     step(event, now) {
-      const effects = fed(event, now);
+      const effects = stepReader(event, now);
       if (now.mono >= endsAt) {
         endsAt = Infinity;
         readAt = Infinity;
-        return [...effects, ...fed({ kind: "stop" }, now)];
+        return [...effects, ...stepReader({ kind: "stop" }, now)];
       }
       return now.mono < readAt ? effects : [...effects, ...read(now)];
     },

@@ -11,37 +11,37 @@ import {
   type KeyRing,
   type Limits,
 } from "../../kernel/config.ts";
-import { WAY_BACK_MS } from "../../kernel/catalog/version.ts";
+import { ROLLBACK_OFFSET_MS } from "../../kernel/catalog/version.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
-import { printOffer } from "../../kernel/features/offer.ts";
+import { formatFeaturesHeader } from "../../kernel/features/offer.ts";
 import type { ImageId, MachineId, Now, VPath } from "../../kernel/ids.ts";
 import * as node from "../../kernel/node.ts";
-import type { Report } from "../../kernel/report.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
 import type { FileName } from "../../kernel/storage/call.ts";
-import { programOf } from "../../kernel/storage/program.ts";
+import { routineFor } from "../../kernel/storage/program.ts";
 import { createHttpHandler } from "./http-handler.ts";
-import { asOldPage, asOldServer, lacksPage } from "./old-server.ts";
-import { pageOf } from "./server-pages.ts";
+import { asLegacyStatusPage, asLegacyDiskRequest, lacksEndpoint } from "./old-server.ts";
+import { renderEndpoint } from "./server-pages.ts";
 import { utf8Encode } from "../../kernel/text.ts";
 import * as uploader from "../../kernel/client/uploader.ts";
 import type { Process, Start } from "../world/host-types.ts";
-import { keepLists } from "../script/keep-lists.ts";
-import type { Observation } from "../oracle/oracle.ts";
+import { keepListEvents } from "../script/keep-lists.ts";
+import type { UploadObservation } from "../oracle/oracle.ts";
 import { readerProcess } from "./reader.ts";
-import { recorded } from "../recorded/recorded-server.ts";
-import { UNORDERED } from "../../kernel/node/known.ts";
+import { makeRecordable } from "../recorded/recorded-server.ts";
+import { UNORDERED_FIELDS } from "../../kernel/node/known.ts";
 import type { Crypto } from "../digest/crypto.ts";
-import type { Part } from "../disk/part.ts";
-import type { Cast, ClientSpec, Lookup, NodeSpec, Seen } from "./participants.ts";
+import type { PartialUpload } from "../disk/part.ts";
+import type { ProtocolUnderTest, ClientSpec, RunLookup, NodeSpec, MachineOutput } from "./participants.ts";
 import { MILLISECOND } from "../world/timeline.ts";
-import { OPEN } from "../../kernel/security.ts";
+import { OPEN_SECURITY } from "../../kernel/security.ts";
 
 /** The kernel with its default limits, as the protocol under test (the "cast"). */
-export const kernelCast: Cast = castWith({});
+export const kernelCast: ProtocolUnderTest = kernelProtocolWith({});
 
 /** Returns the kernel protocol with server limits that override those in the script. */
-export function castWith(limits: Partial<Limits>): Cast {
+export function kernelProtocolWith(limits: Partial<Limits>): ProtocolUnderTest {
   return {
     speaks: true,
     node: (spec, start) => nodeProcess(spec, start, { ...DEFAULT_LIMITS, ...spec.limits, ...limits }),
@@ -59,12 +59,12 @@ export function castWith(limits: Partial<Limits>): Cast {
   };
 }
 
-const TEAM = "team"; // name of the key group that directories list in `upload-keys`
+const KEY_GROUP = "team"; // name of the key group that directories list in `upload-keys`
 /** The threshold for treating a stage as large, lowered so that simulated images can exceed it. */
 const LARGE_BYTES = 40_000;
-const SHELF = "source.digests" as FileName;
-const LOOK_MS = 2_000; // the same as in `ciruela upload`
-const COLLECT_MS = 20_000; // short enough for the indexes of removed images to be collected within a run
+const SCAN_CACHE_FILE = "source.digests" as FileName;
+const VERSION_QUERY_MS = 2_000; // the same as in `ciruela upload`
+const INDEX_GC_MS = 20_000; // short enough for the indexes of removed images to be collected within a run
 
 function configOf(spec: NodeSpec, limits: Limits): Config {
   return {
@@ -75,23 +75,23 @@ function configOf(spec: NodeSpec, limits: Limits): Config {
     acceptUnlisted: false,
     features: spec.features,
     settings: spec.settings ?? DEFAULT_SETTINGS,
-    security: spec.security ?? OPEN,
+    security: spec.security ?? OPEN_SECURITY,
     limits:
       spec.clean === null
         ? limits
-        : { ...limits, indexCollectMs: Math.min(COLLECT_MS, limits.indexCollectMs) },
+        : { ...limits, indexCollectMs: Math.min(INDEX_GC_MS, limits.indexCollectMs) },
   };
 }
 
 function directoriesOf(spec: NodeSpec): readonly DirectoryConfig[] {
-  const beside = spec.beside ?? [];
-  return [...beside, ...(spec.isServing ? spec.directories : [])].map(({ key, root }, at) =>
+  const otherDirectories = spec.beside ?? [];
+  return [...otherDirectories, ...(spec.isServing ? spec.directories : [])].map(({ key, root }, at) =>
     directoryConfig({
       key,
       root,
       appendOnly: spec.append,
       numLevels: spec.levels,
-      uploadKeys: at < beside.length ? [] : [TEAM],
+      uploadKeys: at < otherDirectories.length ? [] : [KEY_GROUP],
       autoClean: spec.clean !== null,
       keepListFile: spec.clean?.list === true ? "keep.txt" : null,
       keepMin: spec.clean?.min ?? 2,
@@ -106,13 +106,13 @@ function directoriesOf(spec: NodeSpec): readonly DirectoryConfig[] {
  * key.
  */
 function keysOf({ keys }: NodeSpec): KeyRing {
-  const lasting = keys.filter(({ until }) => until === null);
-  const team = lasting.filter(({ key }) => key === "second").map(({ publicKey }) => publicKey);
+  const permanent = keys.filter(({ until }) => until === null);
+  const team = permanent.filter(({ key }) => key === "second").map(({ publicKey }) => publicKey);
   return {
-    master: lasting.filter(({ key }) => key !== "second").map(({ publicKey }) => publicKey),
-    named: new Map(team.length === 0 ? [] : [[TEAM, team]]),
+    master: permanent.filter(({ key }) => key !== "second").map(({ publicKey }) => publicKey),
+    named: new Map(team.length === 0 ? [] : [[KEY_GROUP, team]]),
     ending: keys.flatMap(({ key, publicKey, until, uploads }) =>
-      until === null ? [] : [{ key: publicKey, until, uploads, name: key === "second" ? TEAM : null }],
+      until === null ? [] : [{ key: publicKey, until, uploads, name: key === "second" ? KEY_GROUP : null }],
     ),
   };
 }
@@ -120,47 +120,50 @@ function keysOf({ keys }: NodeSpec): KeyRing {
 function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Process {
   const state = node.createNode(configOf(spec, limits), seed, now);
   const context = { db: spec.db, largeBytes: LARGE_BYTES };
-  const plain = {
+  const unrecorded = {
     step: (event: Event, at: Now) => node.step(state, event, at),
     wakeAt: () => node.wakeAt(state),
   };
-  const { machine, record } = recorded(spec.name, plain, state, UNORDERED);
+  const { machine, record } = makeRecordable(spec.name, unrecorded, state, UNORDERED_FIELDS);
   const servePage: NonNullable<Process["page"]> = (path, proof) => {
-    const shown = proof === undefined ? path : node.pageFor(state, proof, path);
-    const page = shown === null || lacksPage(spec, path) ? null : pageOf(state, shown);
+    const allowedPath = proof === undefined ? path : node.authorisePageRequest(state, proof, path);
+    const page =
+      allowedPath === null || lacksEndpoint(spec, path) ? null : renderEndpoint(state, allowedPath);
     if (page === null) return null;
-    return utf8Encode(JSON.stringify(spec.isOld === true && path === "/status/" ? asOldPage(page) : page));
+    return utf8Encode(
+      JSON.stringify(spec.isOld === true && path === "/status/" ? asLegacyStatusPage(page) : page),
+    );
   };
   return {
     machine,
     record,
     inspect: () => state,
-    programOf: (request) => programOf(spec.isOld === true ? asOldServer(request) : request, context),
+    programOf: (request) => routineFor(spec.isOld === true ? asLegacyDiskRequest(request) : request, context),
     events: [
       { kind: "keys_changed", keys: keysOf(spec) },
       ...(spec.space.length === 0 ? [] : [{ kind: "space" as const, places: spec.space }]),
-      ...keepLists(spec),
+      ...keepListEvents(spec),
       { kind: "peers_resolved", peers: spec.peers },
     ],
     page: servePage,
     http: createHttpHandler(state, spec.isOld === true, servePage),
-    security: spec.security ?? OPEN,
-    isReconciling: () => [...state.antiEntropy.inFlight.values()].some(({ undecided: open }) => open === null),
+    security: spec.security ?? OPEN_SECURITY,
+    isReconciling: () => [...state.antiEntropy.inFlight.values()].some(({ undecided }) => undecided === null),
     listens: "when_ready",
-    offer: printOffer(spec.features),
-    bags: UNORDERED,
+    offer: formatFeaturesHeader(spec.features),
+    bags: UNORDERED_FIELDS,
   };
 }
 
-const NOWHERE = "/nowhere/first" as VPath;
+const DUMMY_PATH = "/nowhere/first" as VPath;
 
 /**
  * Prepends a dummy upload as its own batch. Servers that accept only one path per connection reject the real upload
  * unless batching works.
  */
-function withFirstTurn(config: uploader.UploaderConfig): uploader.UploaderConfig {
+function withDummyFirstBatch(config: uploader.UploaderConfig): uploader.UploaderConfig {
   const first = config.uploads.map(
-    ({ source }) => ({ source, path: NOWHERE, mode: "replace", oldImage: null }) as const,
+    ({ source }) => ({ source, path: DUMMY_PATH, mode: "replace", oldImage: null }) as const,
   );
   return { ...config, uploads: [...first, ...config.uploads], turnUploads: 1 };
 }
@@ -187,24 +190,28 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
             }),
         trusted: { keys: [crypto.publicKeyOf(spec.secret)] },
         ...(spec.known === null ? {} : { known: spec.known as ImageId }),
-        ...(spec.takesBack === undefined ? {} : { signedAt: spec.takesBack + WAY_BACK_MS }),
+        ...(spec.takesBack === undefined ? {} : { signedAt: spec.takesBack + ROLLBACK_OFFSET_MS }),
         ...(spec.part === null ? {} : { prepared: preparedOf(spec.part, crypto) }),
       },
     ],
     clusters: [{ name: "cluster", entryPoints: to }],
     confirm: spec.upload.confirm ?? null,
-    lookMs: spec.upload.looks === true ? LOOK_MS : 0,
+    lookMs: spec.upload.looks === true ? VERSION_QUERY_MS : 0,
   };
-  const state = uploader.createUploader(spec.isSecond === true ? withFirstTurn(config) : config, seed, now);
+  const state = uploader.createUploader(
+    spec.isSecond === true ? withDummyFirstBatch(config) : config,
+    seed,
+    now,
+  );
   const isOk = (): boolean =>
     spec.isSecond === true
       ? !state.failed && state.transfers.at(-1)?.finished?.ok === true
-      : uploader.succeeded(state);
+      : uploader.didUploadsSucceed(state);
   const clock = (at: Now): Now => (spec.upload.frozen ? { mono: at.mono, wall: now.wall } : at);
   let image = spec.known as ImageId | null;
   /** Adds trace events for the signed version and the exit status, because no effect carries that information. */
-  const withMark = (effect: Effect): readonly Effect[] => {
-    if (effect.kind === "report" && "path" in effect.report && effect.report.path === NOWHERE) return [];
+  const withTraceEvents = (effect: Effect): readonly Effect[] => {
+    if (effect.kind === "report" && "path" in effect.report && effect.report.path === DUMMY_PATH) return [];
     if (effect.kind === "report" && effect.report.type === "scanned") image = effect.report.image;
     if (effect.kind === "stopped")
       return [{ kind: "trace", mark: "upload_ended", fields: { ok: isOk() } }, effect];
@@ -213,46 +220,53 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
   };
   return {
     machine: {
-      step: (event, at) => uploader.step(state, event, clock(at)).flatMap(withMark),
+      step: (event, at) => uploader.step(state, event, clock(at)).flatMap(withTraceEvents),
       wakeAt: () => uploader.wakeAt(state),
     },
     inspect: () => state,
     programOf(request) {
-      const isKept = request.kind === "walk" && spec.upload.caches === true;
-      return programOf(isKept ? { ...request, shelf: { folder: spec.db, file: SHELF } } : request, {
-        db: spec.db,
-      });
+      const usesScanCache = request.kind === "walk" && spec.upload.caches === true;
+      return routineFor(
+        usesScanCache ? { ...request, shelf: { folder: spec.db, file: SCAN_CACHE_FILE } } : request,
+        {
+          db: spec.db,
+        },
+      );
     },
     events: [],
     listens: "at_once",
-    offer: printOffer(config.features),
+    offer: formatFeaturesHeader(config.features),
     user: [crypto.publicKeyOf(spec.secret)],
     sign: (payload) => [crypto.sign(spec.secret, payload)],
   };
 }
 
 /** Computes the block hashes of a partial upload, which a real client would already have. */
-function preparedOf({ tree, blocks, runs }: Part, crypto: Crypto): uploader.Prepared {
+function preparedOf({ tree, blocks, runs: ranges }: PartialUpload, crypto: Crypto): uploader.PreparedTree {
   for (const [at, bytes] of blocks.entries())
     tree.hashes.set(crypto.digestBytes(tree.hashName, bytes), at * 32);
-  return { tree, runs };
+  return { tree, runs: ranges };
 }
 
-function observe(host: NodeSpec | ClientSpec, seen: Seen, lookup: Lookup): readonly Observation[] {
+function observe(
+  host: NodeSpec | ClientSpec,
+  seen: MachineOutput,
+  lookup: RunLookup,
+): readonly UploadObservation[] {
   if (seen.kind === "report") return "upload" in host ? observeReport(host, seen.report, lookup) : [];
   const { mark, fields } = seen;
   if ("upload" in host) {
     if (mark !== "signing") return [];
     const [timestamp, image] = [Number(fields["timestamp"]), String(fields["image"])];
-    const { before = null, retreat = 0 } = host.canary ?? {};
+    const { before = null, retreat: rollback = 0 } = host.canary ?? {};
     return [
       { kind: "signed", upload: host.id, timestamp, image },
       ...(before === null
         ? []
-        : [{ kind: "signed" as const, upload: retreat, timestamp: timestamp + 1, image: before }]),
+        : [{ kind: "signed" as const, upload: rollback, timestamp: timestamp + 1, image: before }]),
     ];
   }
-  const kind = MEANING.get(mark);
+  const kind = OBSERVATION_BY_TRACE_EVENT.get(mark);
   if (kind === undefined) return [];
   const [path, image] = [String(fields["path"]), String(fields["image"])];
   const ids = lookup.uploadsOf(path, image, Number(fields["timestamp"]));
@@ -266,13 +280,17 @@ function observe(host: NodeSpec | ClientSpec, seen: Seen, lookup: Lookup): reado
  * signature and a durable upload record, even if a power cut preceded the response to the client. A finished download
  * counts as confirmed, because the server announces it to its peers.
  */
-const MEANING: ReadonlyMap<string, "accepted" | "acknowledged"> = new Map([
+const OBSERVATION_BY_TRACE_EVENT: ReadonlyMap<string, "accepted" | "acknowledged"> = new Map([
   ["upload_accepted", "accepted"],
   ["download_started", "accepted"],
   ["download_done", "acknowledged"],
 ]);
 
-function observeReport(client: ClientSpec, report: Report, lookup: Lookup): readonly Observation[] {
+function observeReport(
+  client: ClientSpec,
+  report: UploaderReport,
+  lookup: RunLookup,
+): readonly UploadObservation[] {
   if (report.type !== "received") return [];
   const host = lookup.hostOfMachine(report.machine);
   return host === null ? [] : [{ kind: "acknowledged", upload: client.id, host, hearsay: true }];

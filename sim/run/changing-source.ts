@@ -8,9 +8,9 @@
 import type { Effect } from "../../kernel/effect.ts";
 import type { IndexBody } from "../../kernel/index/builder.ts";
 import { entryOf, hashesOf } from "../../kernel/index/view.ts";
-import type { FsValue, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FsValue, StorageRoutine } from "../../kernel/storage/call.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
-import { driven } from "../../kernel/storage/run.ts";
+import { flattenRoutine } from "../../kernel/storage/run.ts";
 import { SCANS_MAX } from "../../kernel/storage/source-scan.ts";
 import { toHex } from "../../kernel/text.ts";
 import type { Crypto } from "../digest/crypto.ts";
@@ -35,29 +35,29 @@ export type ChangingSource = {
 const SCAN_REQUESTS: readonly DiskRequest["kind"][] = ["walk", "digest_files", "verify_source"];
 
 /** Puts the source directory into its initial state, and returns a wrapper for the client's processes. */
-export function startChanging(source: ChangingSource): (process: Process, crypto: Crypto) => Process {
+export function startSwitchingSource(source: ChangingSource): (process: Process, crypto: Crypto) => Process {
   const { client, final, other, switches, every, change } = source;
-  let left = switches;
+  let switchesLeft = switches;
   let calls = 0;
-  const current = (): Content => (left % 2 === 0 ? final : other);
+  const current = (): Content => (switchesLeft % 2 === 0 ? final : other);
   if (current() !== final) change(final, other);
 
   function switchUntil(remaining: number): void {
     const before = current();
-    left = remaining;
+    switchesLeft = remaining;
     if (current() !== before) change(before, current());
   }
 
-  function* withSwitches(program: StorageProgram<DiskResult>): StorageProgram<DiskResult> {
-    const steps = driven(program);
+  function* withSwitches(routine: StorageRoutine<DiskResult>): StorageRoutine<DiskResult> {
+    const steps = flattenRoutine(routine);
     let next = steps.next();
     while (next.done !== true) {
-      if (left > 0 && ++calls % every === 0) switchUntil(left - 1);
+      if (switchesLeft > 0 && ++calls % every === 0) switchUntil(switchesLeft - 1);
       let value: FsValue;
       try {
         value = yield next.value;
-      } catch (failure) {
-        next = steps.throw(failure);
+      } catch (error) {
+        next = steps.throw(error);
         continue;
       }
       next = steps.next(value);
@@ -69,11 +69,11 @@ export function startChanging(source: ChangingSource): (process: Process, crypto
    * Each switch invalidates at most one scan, so `source_changed` is justified only after `SCANS_MAX` switches. An
    * earlier one is a `source_blamed` violation.
    */
-  const isExcused = (effect: Effect): boolean =>
+  const isJustifiedError = (effect: Effect): boolean =>
     effect.kind === "report" &&
     effect.report.type === "error" &&
     effect.report.code === "source_changed" &&
-    switches - left >= SCANS_MAX;
+    switches - switchesLeft >= SCANS_MAX;
 
   return (process, crypto) => ({
     ...process,
@@ -84,7 +84,7 @@ export function startChanging(source: ChangingSource): (process: Process, crypto
     machine: {
       ...process.machine,
       step(event, now) {
-        const effects = process.machine.step(event, now).filter((effect) => !isExcused(effect));
+        const effects = process.machine.step(event, now).filter((effect) => !isJustifiedError(effect));
         const [tree] = effects.flatMap((effect) =>
           effect.kind === "disk" && effect.request.kind === "seal_index" ? [effect.request.tree] : [],
         );

@@ -3,13 +3,13 @@
  * rollback must not fail merely because one server missed the version that it replaces.
  */
 import type { TraceFields } from "../../kernel/log-events.ts";
-import { isLess, type Signed } from "../oracle/ledger.ts";
+import { isOlderVersion, type LedgerVersion } from "../oracle/ledger.ts";
 import { Violation } from "../oracle/oracle.ts";
 import { deedOf, type Script } from "../script/script.ts";
 import type { Host } from "../world/host-types.ts";
 import { SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
-import { imageAt } from "./histories.ts";
+import { committedImageAt } from "./histories.ts";
 import type { ClientSpec, NodeSpec } from "./participants.ts";
 
 /** The parts of the cluster state that these checks need. */
@@ -23,46 +23,51 @@ type Cluster = {
   readonly refused: ReadonlyMap<string, string>;
   readonly givenUp: Set<string>;
   readonly disturbedAt: ReadonlyMap<string, number>;
-  readonly signedBy: (client: string) => Signed | null;
+  readonly signedBy: (client: string) => LedgerVersion | null;
 };
 
 /**
  * A client waits 3 s for other servers to report, and then 2 s for a survey that explains why they are missing the
  * image.
  */
-const ENDS_WITHIN = 6 * SECOND;
+const EXIT_LIMIT_MICROS = 6 * SECOND;
 
 /**
  * Handles a server's trace event. If it supersedes a connected client's version, checks later that the client has
  * exited.
  */
-export function gaveWay(cluster: Cluster, server: Host, mark: string, fields: TraceFields): void {
+export function checkSupersededClientsExit(
+  cluster: Cluster,
+  server: Host,
+  mark: string,
+  fields: TraceFields,
+): void {
   const { clients, world, hostile, script, disturbedAt } = cluster;
-  const placeOf = (image: unknown): string => `${server.name} ${String(fields["path"])} ${String(image)}`;
-  if (mark === "download_started") cluster.givenUp.delete(placeOf(fields["image"]));
+  const downloadKey = (image: unknown): string => `${server.name} ${String(fields["path"])} ${String(image)}`;
+  if (mark === "download_started") cluster.givenUp.delete(downloadKey(fields["image"]));
   if (!["download_done", "download_superseded", "download_aborted"].includes(mark)) return;
   if (mark === "download_aborted" && fields["reason"] !== "canary_failed")
-    return void cluster.givenUp.add(placeOf(fields["image"]));
+    return void cluster.givenUp.add(downloadKey(fields["image"]));
   if (hostile.size > 0) return;
   const since = world.timeline.now();
   for (const spec of clients.values()) {
     const client = world.host(spec.name);
-    if (client === undefined || !hasGivenWay(cluster, spec, mark, fields)) continue;
+    if (client === undefined || !isSuperseded(cluster, spec, mark, fields)) continue;
     // The server has already reported the abort, so the client is waiting for other servers.
-    if (cluster.givenUp.has(placeOf(cluster.signedBy(spec.name)?.image))) continue;
+    if (cluster.givenUp.has(downloadKey(cluster.signedBy(spec.name)?.image))) continue;
     const process = client.machine();
-    const isWell = (): boolean =>
+    const isStillConnected = (): boolean =>
       client.state() === "running" &&
       client.machine() === process &&
       server.state() === "running" &&
       !cluster.damaged.has(spec.name) &&
       world.links.areConnected(client.station, server.station);
-    const isQuiet = ({ name }: Host): boolean => (disturbedAt.get(name) ?? -1) < since;
-    if (!isWell()) continue;
+    const isUndisturbed = ({ name }: Host): boolean => (disturbedAt.get(name) ?? -1) < since;
+    if (!isStillConnected()) continue;
     // Allow for the data that is already queued on the server's uplink.
     const queue = Math.max(0, Math.ceil(server.station.up.freeAt) - since);
-    world.timeline.after(ENDS_WITHIN + longestDelay(script) + queue, () => {
-      if (!isWell() || !isQuiet(client) || !isQuiet(server)) return;
+    world.timeline.after(EXIT_LIMIT_MICROS + longestDelay(script) + queue, () => {
+      if (!isStillConnected() || !isUndisturbed(client) || !isUndisturbed(server)) return;
       throw new Violation(
         "end_untold",
         `#${spec.id} was superseded on ${server.name}, but its client is still waiting`,
@@ -74,26 +79,26 @@ export function gaveWay(cluster: Cluster, server: Host, mark: string, fields: Tr
 /**
  * Checks that a client whose rollback failed had tried every reachable server that holds the version to be replaced.
  */
-export function gaveUp(cluster: Cluster, { name, upload, known, oldImage }: ClientSpec): void {
+export function checkFailedRollback(cluster: Cluster, { name, upload, known, oldImage }: ClientSpec): void {
   const { clients, disturbedAt, hostile, nodes, refused, signedBy, world } = cluster;
   const client = world.host(name);
-  const answers = [...refused].filter(([asked]) => asked.startsWith(`${name} `));
+  const rejections = [...refused].filter(([key]) => key.startsWith(`${name} `));
   const own = signedBy(name)?.timestamp ?? 0;
   const isLast = [...clients.values()].every(
     (each) => each.upload.path !== upload.path || (signedBy(each.name)?.timestamp ?? 0) <= own,
   );
   if (known === null || oldImage === null || client === undefined || disturbedAt.has(name)) return;
-  if (!isLast || hostile.size > 0 || answers.length === 0) return;
-  if (answers.some(([, reason]) => reason !== "replace_doesnt_match_index")) return;
+  if (!isLast || hostile.size > 0 || rejections.length === 0) return;
+  if (rejections.some(([, reason]) => reason !== "replace_doesnt_match_index")) return;
   const [missed] = [...nodes.keys()]
     .flatMap((each) => world.host(each) ?? [])
     .filter(
-      ({ name: server, station }) =>
-        station.state === "up" &&
-        imageAt(cluster, server, upload.path) === oldImage &&
-        !refused.has(`${name} ${station.address}`) &&
-        world.network.reaches(client.station, station, "large") &&
-        world.network.reaches(station, client.station, "large"),
+      ({ name: server, station: endpoint }) =>
+        endpoint.state === "up" &&
+        committedImageAt(cluster, server, upload.path) === oldImage &&
+        !refused.has(`${name} ${endpoint.address}`) &&
+        world.network.reaches(client.station, endpoint, "large") &&
+        world.network.reaches(endpoint, client.station, "large"),
     );
   if (missed !== undefined)
     throw new Violation(
@@ -102,7 +107,7 @@ export function gaveUp(cluster: Cluster, { name, upload, known, oldImage }: Clie
     );
 }
 
-function hasGivenWay(
+function isSuperseded(
   { clients, signedBy }: Cluster,
   { name, upload }: ClientSpec,
   mark: string,
@@ -111,20 +116,20 @@ function hasGivenWay(
   const own = signedBy(name);
   if (own === null || upload.path !== path) return false;
   // If the image has several signatures, the trace event does not identify the one that lost.
-  const isAlone = [...clients.values()].every(
+  const isOnlyUploader = [...clients.values()].every(
     (each) => each.name === name || each.upload.path !== path || signedBy(each.name)?.image !== image,
   );
-  if (mark !== "download_done") return own.image === image && isAlone;
+  if (mark !== "download_done") return own.image === image && isOnlyUploader;
   // Another image does not end an append, because each server keeps the image that it received first.
   if (upload.mode === "append") return false;
-  return own.image !== image && isLess(own, { image: String(image), timestamp: Number(timestamp) });
+  return own.image !== image && isOlderVersion(own, { image: String(image), timestamp: Number(timestamp) });
 }
 
 /** Returns the longest round-trip delay that the script configures. */
 function longestDelay({ lines }: Script): number {
   return lines.reduce((longest, { verb }) => {
-    const deed = deedOf(verb);
-    if (deed.kind !== "link") return longest;
-    return Math.max(longest, 2 * ((deed.delay?.max ?? 0) + (deed.long ?? 0)));
+    const action = deedOf(verb);
+    if (action.kind !== "link") return longest;
+    return Math.max(longest, 2 * ((action.delay?.max ?? 0) + (action.long ?? 0)));
   }, 0);
 }

@@ -2,61 +2,61 @@
  * Builds the cluster of one run: creates the simulated world, and connects its events to the oracle and the other
  * checkers.
  */
-import { OPEN } from "../../kernel/security.ts";
+import { OPEN_SECURITY } from "../../kernel/security.ts";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { Features } from "../../kernel/features/feature.ts";
 import type { NodeState } from "../../kernel/node.ts";
 import type { PeerList } from "../../kernel/peer-list.ts";
-import { keyed, next } from "../../kernel/prng.ts";
+import { keyedPrng, nextUint32 } from "../../kernel/prng.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
-import { DB } from "../network/addresses.ts";
+import { DB_ROOT } from "../network/addresses.ts";
 import { createCrypto } from "../digest/crypto.ts";
 import type { DiskImage } from "../disk/disk.ts";
 import type { Host } from "../world/host-types.ts";
-import type { Leads, SecureVerb, SigningKey } from "../script/life.ts";
-import { createOracle, type Oracle, type Site } from "../oracle/oracle.ts";
-import { FUTURE_MS } from "../oracle/convergence.ts";
-import type { Signed } from "../oracle/ledger.ts";
-import { createSecrecy, type Said } from "../oracle/secrecy.ts";
-import { isUnharmed } from "./unharmed.ts";
-import { historyBegins, historyEnds, isHeldAt } from "./histories.ts";
-import { gaveUp, gaveWay } from "./client-ends.ts";
-import { createOwnJudge, type OwnJudge } from "./own-promises.ts";
-import { createReaders, type Readers } from "./readers.ts";
+import type { NameResolution, SecureVerb, SigningKey } from "../script/life.ts";
+import { createOracle, type Oracle, type CheckedServer } from "../oracle/oracle.ts";
+import { FUTURE_SIGNATURE_MAX_MS } from "../oracle/convergence.ts";
+import type { LedgerVersion } from "../oracle/ledger.ts";
+import { createClusterAuthChecker, type EventAndEffects } from "../oracle/secrecy.ts";
+import { hasOnlyClientFaults } from "./unharmed.ts";
+import { checkHistoryAfterRecovery, recordHistoryAtExit, hasHeldDownload } from "./histories.ts";
+import { checkFailedRollback, checkSupersededClientsExit } from "./client-ends.ts";
+import { createCustomInvariantChecker, type CustomInvariantChecker } from "./own-promises.ts";
+import { createReadingClients, type ReadingClients } from "./readers.ts";
 import type { RunOptions } from "./run-options.ts";
 import { deedOf, type Script } from "../script/script.ts";
-import { securedAtFirst } from "./secured.ts";
-import type { Cast, ClientSpec, KeyRule, NodeSpec } from "./participants.ts";
-import { createDeliveries, type Deliveries } from "../measure/traffic.ts";
-import { watchStandstill } from "./standstill.ts";
-import { createTally, type Tally } from "./tally.ts";
+import { initialSecureActions } from "./secured.ts";
+import type { ProtocolUnderTest, ClientSpec, SigningKeyRule, NodeSpec } from "./participants.ts";
+import { createDeliveryTracker, type DeliveryTracker } from "../measure/traffic.ts";
+import { createStallChecker } from "./standstill.ts";
+import { createFaultCoverage, type FaultCoverage } from "./tally.ts";
 import { SECOND } from "../world/timeline.ts";
-import { createTriggers, type Triggers } from "./triggers.ts";
-import { createWatch, type Watch } from "../watch/watch.ts";
+import { createTriggers, type PhaseTriggers } from "./triggers.ts";
+import { createWhiteBoxCheckers, type WhiteBoxCheckers } from "../watch/watch.ts";
 import { createWorld, type World } from "../world/world.ts";
-import type { Fault } from "./failing-calls.ts";
-import { createWitness } from "./witness.ts";
+import type { InjectedDiskError } from "./failing-calls.ts";
+import { createLogObserver } from "./witness.ts";
 
 /** The host names in a peer file, and the addresses that they resolve to. */
-export type PeerNames = { readonly list: PeerList; readonly resolutions: Map<string, Leads> };
+export type PeerNames = { readonly list: PeerList; readonly resolutions: Map<string, NameResolution> };
 
-export type Cluster = {
+export type SimulatedCluster = {
   readonly script: Script;
   readonly world: World;
   readonly oracle: Oracle;
   /** The invariant checker of a custom protocol, or null when Ciruela is under test. */
-  readonly customChecker: OwnJudge | null;
-  readonly whiteBox: Watch;
-  readonly coverage: Tally;
-  readonly deliveries: Deliveries;
+  readonly customChecker: CustomInvariantChecker | null;
+  readonly whiteBox: WhiteBoxCheckers;
+  readonly coverage: FaultCoverage;
+  readonly deliveries: DeliveryTracker;
   /** Actions that are waiting for a server to enter a protocol phase. */
-  readonly triggers: Triggers;
+  readonly triggers: PhaseTriggers;
   readonly nodes: Map<string, NodeSpec>;
   readonly clients: Map<string, ClientSpec>;
-  readonly readers: Readers;
-  readonly checkedServers: Map<string, Site>;
-  readonly faults: Map<string, Fault[]>;
+  readonly readers: ReadingClients;
+  readonly checkedServers: Map<string, CheckedServer>;
+  readonly faults: Map<string, InjectedDiskError[]>;
   /** Disk snapshots taken by the `save` verb, by server. */
   readonly diskSnapshots: Map<string, DiskImage>;
   /** Servers that have left the cluster, and servers that are Byzantine. */
@@ -88,10 +88,10 @@ export type Cluster = {
   /** The security modes and cluster keys that the script has set, oldest first. */
   readonly securityChanges: SecureVerb[];
   /** Changes to signing keys that apply to all servers. The value is null for a removed key. */
-  readonly commonKeys: Map<SigningKey, KeyRule | null>;
+  readonly commonKeys: Map<SigningKey, SigningKeyRule | null>;
   readonly publicKeyOf: (key: SigningKey) => PublicKey;
   /** Returns the version that a client has signed, or null if it has not signed yet. */
-  readonly signedBy: (client: string) => Signed | null;
+  readonly signedBy: (client: string) => LedgerVersion | null;
   /** Time of the last wall clock step, by server. */
   readonly clockSteppedAt: Map<string, number>;
   /** Time of the last fault, by server or client name. */
@@ -111,31 +111,39 @@ export type Cluster = {
 };
 
 /** Disk requests that write downloaded data, and so count as progress. */
-const ARRIVING: readonly DiskRequest["kind"][] = ["store_index", "write_block", "write_blocks"];
-const SUPERVISOR = 2 * SECOND; // delay before the supervisor restarts a server that has exited
+const DOWNLOAD_WRITE_REQUESTS: readonly DiskRequest["kind"][] = [
+  "store_index",
+  "write_block",
+  "write_blocks",
+];
+const RESTART_DELAY_MICROS = 2 * SECOND; // delay before the supervisor restarts a server that has exited
 
-export function createCluster(script: Script, cast: Cast, options: RunOptions): Cluster {
+export function createCluster(
+  script: Script,
+  protocol: ProtocolUnderTest,
+  options: RunOptions,
+): SimulatedCluster {
   const crypto = options.crypto ?? createCrypto();
   const hostile = new Set<string>();
-  const damaged = new Set<string>();
-  const misheard = new Set<string>();
-  const deserted = new Set<string>();
+  const corruptedClients = new Set<string>();
+  const spuriouslyRejected = new Set<string>();
+  const abandonedClients = new Set<string>();
   const refused = new Map<string, string>();
   const peerFiles = new Map<string, NodeSpec["peers"]>();
   const oracle = createOracle({
-    db: DB,
-    runsKernel: cast.speaks,
+    db: DB_ROOT,
+    runsKernel: protocol.speaks,
     digest: (bytes) => crypto.digest(bytes),
     shared: (bytes) => crypto.shared(bytes),
     time: () => world.timeline.now(),
     isHostile: (host) => hostile.has(host),
     hasLegacyPeer(host) {
       const now = nodes.get(host)?.peers ?? [];
-      const isOld = ({ name }: { readonly name: string }): boolean => nodes.get(name)?.isOld === true;
-      const isAlways = [now, peerFiles.get(host) ?? now].every((peers) => peers.some(isOld));
+      const isLegacy = ({ name }: { readonly name: string }): boolean => nodes.get(name)?.isOld === true;
+      const isAlways = [now, peerFiles.get(host) ?? now].every((peers) => peers.some(isLegacy));
       return isAlways && !script.lines.some(({ verb }) => deedOf(verb).kind === "peers");
     },
-    isFaultFree: isUnharmed(script),
+    isFaultFree: hasOnlyClientFaults(script),
     ratesOf: (host) => nodes.get(host)?.settings,
     versionsOf: (host) => nodes.get(host)?.settings?.everywhere.keepVersions ?? 0,
     limits: { ...DEFAULT_LIMITS, ...script.cluster.limits },
@@ -145,34 +153,35 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
     },
   });
   const publicKeys = new Map<SigningKey, PublicKey>();
-  const secrecy = createSecrecy({
+  const clusterAuth = createClusterAuthChecker({
     isAt(host, address) {
-      const there = world.network.endpointAt(address)?.name ?? "";
-      return nodes.get(there)?.machine === nodes.get(host)?.machine;
+      const hostAtAddress = world.network.endpointAt(address)?.name ?? "";
+      return nodes.get(hostAtAddress)?.machine === nodes.get(host)?.machine;
     },
     isHostile: (host) => hostile.has(host),
   });
   const nodes = new Map<string, NodeSpec>();
-  const counts = createTally((host) => nodes.has(host));
-  const readers = createReaders();
-  const tally: Tally = {
-    ...counts,
+  const baseCoverage = createFaultCoverage((host) => nodes.has(host));
+  const readers = createReadingClients();
+  const coverage: FaultCoverage = {
+    ...baseCoverage,
     hit(kind, host) {
-      counts.hit(kind, host);
+      baseCoverage.hit(kind, host);
       readers.disturbed(kind, host);
       if (host !== null) disturbedAt.set(host.name, world.timeline.now());
-      if (host !== null && clients.has(host.name)) witness.disturbed(host.name);
+      if (host !== null && clients.has(host.name)) logObserver.disturbed(host.name);
     },
   };
   const clients = new Map<string, ClientSpec>();
-  const sites = new Map<string, Site>();
+  const checkedServers = new Map<string, CheckedServer>();
   const left = new Set<string>();
-  const steps = new Map<string, number>();
-  const robbed = new Set<string>();
-  const deliveries = createDeliveries();
-  const witness = createWitness(cast, nodes);
+  const clockSteppedAt = new Map<string, number>();
+  const withDeletedImages = new Set<string>();
+  const deliveries = createDeliveryTracker();
+  const logObserver = createLogObserver(protocol, nodes);
   const disturbedAt = new Map<string, number>();
-  const own = cast.own === undefined ? null : createOwnJudge(cast.own, () => world, nodes);
+  const customChecker =
+    protocol.own === undefined ? null : createCustomInvariantChecker(protocol.own, () => world, nodes);
 
   const world = createWorld({
     seed: String(script.seed),
@@ -183,29 +192,30 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
     ...(script.cluster.turn === undefined ? {} : { turn: script.cluster.turn }),
     observer: {
       performed(host, call, request, op) {
-        tally.performed(host.name, call, request, op);
+        coverage.performed(host.name, call, request, op);
         triggers.performed(host.name, call.call, request);
-        const site = sites.get(host.name);
-        if (site !== undefined) oracle.performed(site, call, request);
-        if (call.call === "write" && ARRIVING.includes(request)) standstill.recordProgress(host.name);
+        const checkedServer = checkedServers.get(host.name);
+        if (checkedServer !== undefined) oracle.performed(checkedServer, call, request);
+        if (call.call === "write" && DOWNLOAD_WRITE_REQUESTS.includes(request))
+          stallChecker.recordProgress(host.name);
       },
       started(host) {
-        standstill.started(host.name);
-        watch.started(host);
-        secrecy.started(host.name, nodes.get(host.name)?.security ?? OPEN, world.timeline.now());
-        robbed.delete(host.name); // recovery detects the deleted images
-        oracle.started(host.name, world.timeline.now(), sites.get(host.name));
+        stallChecker.started(host.name);
+        whiteBox.started(host);
+        clusterAuth.started(host.name, nodes.get(host.name)?.security ?? OPEN_SECURITY, world.timeline.now());
+        withDeletedImages.delete(host.name); // recovery detects the deleted images
+        oracle.started(host.name, world.timeline.now(), checkedServers.get(host.name));
       },
-      stepped(host, told, wanted) {
-        const { event, effects } = inPlain(host, { event: told, effects: wanted });
-        oracle.stepped(host.name, sites.get(host.name), event, effects);
-        watch.stepped(host, event, effects);
-        if (nodes.has(host.name)) own?.stepped();
+      stepped(host, rawEvent, rawEffects) {
+        const { event, effects } = unwrapEncrypted(host, { event: rawEvent, effects: rawEffects });
+        oracle.stepped(host.name, checkedServers.get(host.name), event, effects);
+        whiteBox.stepped(host, event, effects);
+        if (nodes.has(host.name)) customChecker?.stepped();
         if (event.kind !== "datagram" || effects.length > 0) readers.stepped(cluster, host, event);
       },
       ending(host) {
-        if (cast.speaks) historyEnds(cluster, host);
-        watch.ending(host);
+        if (protocol.speaks) recordHistoryAtExit(cluster, host);
+        whiteBox.ending(host);
       },
       settled(host, mode) {
         const spec = nodes.get(host.name);
@@ -218,114 +228,122 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
         host.feed({ kind: "security_changed", security });
       },
       crashed(host) {
-        const site = sites.get(host.name);
-        if (site !== undefined) oracle.crashed(site);
+        const checkedServer = checkedServers.get(host.name);
+        if (checkedServer !== undefined) oracle.crashed(checkedServer);
       },
       replaced(host, disk) {
-        const [before, from] = [sites.get(host.name), sites.get(disk)];
+        const [before, from] = [checkedServers.get(host.name), checkedServers.get(disk)];
         if (before === undefined) return;
         // The cloned disk may hold versions that the other server accepted under an earlier configuration.
-        const site = from?.isChanged === true ? { ...before, isChanged: true } : before;
-        sites.set(host.name, site);
-        oracle.replaced(site, from === undefined ? null : disk);
+        const checkedServer = from?.isChanged === true ? { ...before, isChanged: true } : before;
+        checkedServers.set(host.name, checkedServer);
+        oracle.replaced(checkedServer, from === undefined ? null : disk);
       },
       traced(host, mark, fields) {
-        tally.onTraceEvent(host.name, mark, String(fields["path"] ?? ""));
-        if (mark === "looks_again") cluster.unreadableSince = Math.min(cluster.unreadableSince, world.timeline.now());
+        coverage.onTraceEvent(host.name, mark, String(fields["path"] ?? ""));
+        if (mark === "looks_again")
+          cluster.unreadableSince = Math.min(cluster.unreadableSince, world.timeline.now());
         triggers.changed(host.name);
-        if (cast.speaks) gaveWay(cluster, host, mark, fields);
-        if (cast.speaks && mark === "recovered") historyBegins(cluster, host);
-        const site = sites.get(host.name);
-        const moment = { time: world.timeline.now(), latest: host.clock.now().wall + FUTURE_MS };
-        if (site !== undefined) oracle.said(site, mark, fields, moment);
+        if (protocol.speaks) checkSupersededClientsExit(cluster, host, mark, fields);
+        if (protocol.speaks && mark === "recovered") checkHistoryAfterRecovery(cluster, host);
+        const checkedServer = checkedServers.get(host.name);
+        const eventTime = {
+          time: world.timeline.now(),
+          latest: host.clock.now().wall + FUTURE_SIGNATURE_MAX_MS,
+        };
+        if (checkedServer !== undefined) oracle.said(checkedServer, mark, fields, eventTime);
         if (mark === "download_superseded" || mark === "download_aborted")
-          for (const [client, { image }] of witness.signed)
-            if (image === fields["image"]) deserted.add(client);
+          for (const [client, { image }] of logObserver.signed)
+            if (image === fields["image"]) abandonedClients.add(client);
         const client = mark === "upload_ended" ? clients.get(host.name) : undefined;
         if (client !== undefined) oracle.ended(client.id, fields["ok"] === true);
-        if (client !== undefined && fields["ok"] !== true) gaveUp(cluster, client);
-        standstill.said(host, mark, fields);
-        witness.logged(cluster, host, { kind: "mark", mark, fields });
+        if (client !== undefined && fields["ok"] !== true) checkFailedRollback(cluster, client);
+        stallChecker.said(host, mark, fields);
+        logObserver.logged(cluster, host, { kind: "mark", mark, fields });
         options.marked?.(host.name, mark, fields);
       },
-      repeated: () => tally.countRareEvent("news_in_several_packets"),
+      repeated: () => coverage.countRareEvent("news_in_several_packets"),
       changed: (host) => triggers.changed(host.name),
       reported(host, report) {
-        witness.reported(cluster, host, report);
+        logObserver.reported(cluster, host, report);
         const client = clients.get(host.name);
-        if (client !== undefined) watch.reported(client, report);
+        if (client !== undefined) whiteBox.reported(client, report);
       },
       stopped(host) {
         if (!nodes.has(host.name)) return readers.stopped(cluster, host);
-        world.timeline.after(SUPERVISOR, () => {
+        world.timeline.after(RESTART_DELAY_MICROS, () => {
           if (!left.has(host.name)) host.start();
         });
       },
     },
   });
-  tally.measure(() => world.network.counts.delivered);
+  coverage.measure(() => world.network.counts.delivered);
   const triggers = createTriggers(world.timeline, (name) => {
     const host = world.host(name);
     if (host === undefined) return new Set();
-    const phases = tally.phasesAt(host);
+    const phases = coverage.phasesAt(host);
     const more = [
       ...(host.isHooking() ? ["hooking" as const] : []),
-      ...(cast.speaks && isHeldAt(host) ? ["held" as const] : []),
+      ...(protocol.speaks && hasHeldDownload(host) ? ["held" as const] : []),
     ];
     return more.length === 0 ? phases : new Set([...phases, ...more]);
   });
-  world.network.onFault((mishap) => {
-    const { kind, from, to } = mishap;
-    readers.onNetworkFault(mishap);
+  world.network.onFault((fault) => {
+    const { kind, from, to } = fault;
+    readers.onNetworkFault(fault);
     if (kind === "flip") {
-      witness.recordCorruptMessage();
+      logObserver.recordCorruptMessage();
       oracle.allowCorruptMessages();
-      for (const { name } of [from, to]) if (clients.has(name)) damaged.add(name);
+      for (const { name } of [from, to]) if (clients.has(name)) corruptedClients.add(name);
     }
-    if (kind !== "silent") counts.hit(kind, world.host(to.name) ?? null);
-    else if (from.state === "paused" || from.stalledUntil > world.timeline.now()) tally.countRareEvent("slow_reader_closed");
-    options.mishap?.(mishap, world.timeline.cause());
+    if (kind !== "silent") baseCoverage.hit(kind, world.host(to.name) ?? null);
+    else if (from.state === "paused" || from.stalledUntil > world.timeline.now())
+      coverage.countRareEvent("slow_reader_closed");
+    options.mishap?.(fault, world.timeline.cause());
   });
 
   world.network.onChange(() => readers.changed(cluster));
 
   /** Unwraps encrypted datagrams, so that the checkers see plaintext. */
-  function inPlain(host: Host, said: Said): Said {
-    if (cluster.securityChanges.length === 0 || !nodes.has(host.name)) return said;
+  function unwrapEncrypted(host: Host, step: EventAndEffects): EventAndEffects {
+    if (cluster.securityChanges.length === 0 || !nodes.has(host.name)) return step;
     const state = host.inspect() as NodeState | null;
-    if (!cast.speaks || state === null) return said;
+    if (!protocol.speaks || state === null) return step;
     const count = Object.values(state.auth.refused).reduce((sum, each) => sum + each, 0);
     const refusals = { count, isRunning: state.runtime.phase === "running" };
-    return secrecy.stepped(host.name, said, refusals);
+    return clusterAuth.stepped(host.name, step, refusals);
   }
 
-  const signedBy = (client: string): Signed | null => witness.signed.get(client) ?? null;
-  const watch = createWatch({ script, world, oracle, nodes, checkedServers: sites, clients, hostile, signedBy }, cast.speaks);
-  const cluster: Cluster = {
+  const signedBy = (client: string): LedgerVersion | null => logObserver.signed.get(client) ?? null;
+  const whiteBox = createWhiteBoxCheckers(
+    { script, world, oracle, nodes, checkedServers, clients, hostile, signedBy },
+    protocol.speaks,
+  );
+  const cluster: SimulatedCluster = {
     script,
     world,
     oracle,
-    whiteBox: watch,
-    customChecker: own,
-    coverage: tally,
+    whiteBox,
+    customChecker,
+    coverage,
     triggers,
     nodes,
     clients,
     readers,
-    checkedServers: sites,
+    checkedServers,
     deliveries,
     faults: new Map(),
     diskSnapshots: new Map(),
     left,
-    clockSteppedAt: steps,
+    clockSteppedAt,
     disturbedAt,
     hostile,
-    damaged,
-    spuriouslyRejected: misheard,
-    abandonedClients: deserted,
+    damaged: corruptedClients,
+    spuriouslyRejected,
+    abandonedClients,
     refused,
     givenUp: new Set(),
-    withDeletedImages: robbed,
+    withDeletedImages,
     peerFiles,
     peerNames: new Map(),
     disabled: new Map(
@@ -333,7 +351,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
         at === 0 && verb.kind === "disable" ? [[verb.host, verb.features] as const] : [],
       ),
     ),
-    securityChanges: securedAtFirst(script),
+    securityChanges: initialSecureActions(script),
     commonKeys: new Map(),
     publicKeyOf(key) {
       const known = publicKeys.get(key) ?? crypto.publicKeyOf(secretOf(script, key));
@@ -348,13 +366,18 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
     unreadableSince: Infinity,
     bytes: 0,
   };
-  const standstill = watchStandstill(cluster);
+  const stallChecker = createStallChecker(cluster);
   return cluster;
 }
 
 /** Returns the servers that must converge: the core servers that have not left and are not Byzantine. */
-export function coreSites({ checkedServers: sites, left, hostile, script }: Cluster): readonly Site[] {
-  return [...sites.values()].filter(
+export function coreServers({
+  checkedServers,
+  left,
+  hostile,
+  script,
+}: SimulatedCluster): readonly CheckedServer[] {
+  return [...checkedServers.values()].filter(
     ({ host }) => !left.has(host) && !hostile.has(host) && isCore(script, host),
   );
 }
@@ -368,6 +391,6 @@ export function isCore({ cluster: { core } }: Script, name: string): boolean {
 }
 
 export function secretOf(script: Script, name: string): Uint8Array {
-  const stream = keyed(String(script.seed), "secret", name);
-  return Uint8Array.from({ length: 32 }, () => next(stream) & 0xff);
+  const stream = keyedPrng(String(script.seed), "secret", name);
+  return Uint8Array.from({ length: 32 }, () => nextUint32(stream) & 0xff);
 }

@@ -3,10 +3,10 @@ import type { FsCall, FsCode } from "../../kernel/storage/call.ts";
 import type { Host } from "../world/host-types.ts";
 import { FAILING_CALLS } from "../script/script.ts";
 import type { Oracle } from "../oracle/oracle.ts";
-import type { Sight, Tally } from "./tally.ts";
+import type { RareEvent, FaultCoverage } from "./tally.ts";
 
 /** An injected disk error. The next `left` matching calls fail with `code`. */
-export type Fault = {
+export type InjectedDiskError = {
   readonly call: FsCall["call"] | "*";
   readonly code: FsCode;
   readonly count: number;
@@ -15,12 +15,12 @@ export type Fault = {
 
 /** The parts of the cluster state that error injection needs. */
 type Cluster = {
-  readonly faults: ReadonlyMap<string, readonly Fault[]>;
-  readonly coverage: Tally;
+  readonly faults: ReadonlyMap<string, readonly InjectedDiskError[]>;
+  readonly coverage: FaultCoverage;
   readonly oracle: Pick<Oracle, "disturbed">;
 };
 
-export function watchFaults(cluster: Cluster, host: Host): void {
+export function installDiskErrorHook(cluster: Cluster, host: Host): void {
   host.disk.setFaultHook((call) => {
     const faults = cluster.faults.get(host.name);
     if (faults === undefined) return null;
@@ -32,13 +32,13 @@ export function watchFaults(cluster: Cluster, host: Host): void {
     fault.left -= 1;
     cluster.coverage.hit(fault.code, host);
     cluster.oracle.disturbed(host.name);
-    const sight = sightOf(call, fault.code);
-    if (sight !== null) cluster.coverage.countRareEvent(sight);
+    const rareEvent = rareEventOf(call, fault.code);
+    if (rareEvent !== null) cluster.coverage.countRareEvent(rareEvent);
     return fault.code;
   });
 }
 
-function sightOf(call: FsCall, code: FsCode): Sight | null {
+function rareEventOf(call: FsCall, code: FsCode): RareEvent | null {
   if (code === "io" && (call.call === "sync" || call.call === "sync_file_system")) return "sync_failed";
   if (call.call !== "rename") return null;
   if (code === "no_space") return "no_space_at_rename";

@@ -1,49 +1,53 @@
 /** Executes the actions of a script, most of which inject a fault into the cluster. */
 import { unreachable } from "../../kernel/assert.ts";
 import { featuresWithout } from "../../kernel/features/feature.ts";
-import { below, keyed } from "../../kernel/prng.ts";
-import { putLitter } from "../disk/foreign.ts";
+import { randomBelow, keyedPrng } from "../../kernel/prng.ts";
+import { createStrayFile } from "../disk/foreign.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
-import { DB, IMAGES, KEY } from "../network/addresses.ts";
-import { betray } from "./adversary.ts";
+import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../network/addresses.ts";
+import { makeByzantine } from "./adversary.ts";
 import { addNode, machineOf, peerFileOf } from "./servers.ts";
-import type { Cluster } from "./cluster.ts";
-import { isHeldAt } from "./histories.ts";
+import type { SimulatedCluster } from "./cluster.ts";
+import { hasHeldDownload } from "./histories.ts";
 import { setKeepList, setPeers } from "./server-files.ts";
-import { secure } from "./security.ts";
+import { changeSecurity } from "./security.ts";
 import { startUpload } from "./uploading.ts";
 import type { Host } from "../world/host-types.ts";
-import type { Rule, Ways } from "../network/network.ts";
+import type { LinkRule, HostPairs } from "../network/network.ts";
 import type { DiskImage } from "../disk/disk.ts";
-import { isLifeVerb, type Place } from "../script/life.ts";
-import { changeKeys, operate } from "./operator.ts";
-import type { Deed, LinkFields, Verb, WhenVerb } from "../script/script.ts";
-import type { Cast } from "./participants.ts";
+import { isOperatorVerb, type DiskLocation } from "../script/life.ts";
+import { changeKeys, performOperatorAction } from "./operator.ts";
+import type { ScriptAction, LinkFields, Verb, WhenVerb } from "../script/script.ts";
+import type { ProtocolUnderTest } from "./participants.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-const HOUR = 3_600 * SECOND;
-const YEAR = 8_766 * HOUR;
+const HOUR_MICROS = 3_600 * SECOND;
+const YEAR_MICROS = 8_766 * HOUR_MICROS;
 
 /** Executes one action. Returns false if it had no effect, for example because its target does not exist. */
-export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVerb>): boolean {
-  const { world, nodes, coverage: tally } = cluster;
+export function performAction(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  verb: Exclude<Verb, WhenVerb>,
+): boolean {
+  const { world, nodes, coverage } = cluster;
   const { network, links } = world;
   switch (verb.kind) {
     case "run":
       return true;
     case "upload":
-      startUpload(cluster, cast, verb);
+      startUpload(cluster, protocol, verb);
       return true;
     case "read":
-      return cluster.readers.start(cluster, cast, verb);
+      return cluster.readers.start(cluster, protocol, verb);
     case "link":
       network.addRule(verb.from, verb.to, ruleOf(verb));
       return true;
     case "cut":
     case "heal": {
       const { from, to, oneWay, only } = verb;
-      return network[verb.kind](oneWay ? [[from, to]] : bothWays(from, to), only) > 0;
+      return network[verb.kind](oneWay ? [[from, to]] : bothDirections(from, to), only) > 0;
     }
     case "reset":
     case "halve": {
@@ -51,7 +55,7 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
       const at = [verb.from, verb.to]
         .map((name) => world.host(name))
         .find((host) => host?.state() !== "down");
-      if (ended > 0) tally.hit(verb.kind, at ?? null);
+      if (ended > 0) coverage.hit(verb.kind, at ?? null);
       return ended > 0;
     }
     case "flap":
@@ -59,7 +63,7 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
     case "split":
       return split(cluster, verb);
     case "join":
-      return join(cluster, cast, verb);
+      return join(cluster, protocol, verb);
     case "config":
       return nodes.has(verb.host); // the configuration was applied when the server was created
     case "disable":
@@ -74,21 +78,22 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
     default:
       break;
   }
-  if ((verb.kind === "crash" || verb.kind === "start") && verb.host === "*") return toAll(cluster, verb);
+  if ((verb.kind === "crash" || verb.kind === "start") && verb.host === "*")
+    return applyToAllServers(cluster, verb);
   if (verb.kind === "keep" && verb.host === "*")
-    return [...nodes.keys()].map((name) => keep(cluster, { ...verb, host: name })).includes(true);
-  if (verb.kind === "keys" && verb.host === "*") return changeKeys(cluster, cast, verb);
-  if (verb.kind === "secure" && verb.host === "*") return secure(cluster, verb);
+    return [...nodes.keys()].map((name) => changeKeepList(cluster, { ...verb, host: name })).includes(true);
+  if (verb.kind === "keys" && verb.host === "*") return changeKeys(cluster, protocol, verb);
+  if (verb.kind === "secure" && verb.host === "*") return changeSecurity(cluster, verb);
   const host = world.host(verb.host);
   // The script line that created the host was removed, for example by the shrinker.
   if (host === undefined) return false;
-  if (isLifeVerb(verb)) return operate(cluster, cast, host, verb);
-  const hit = (): void => tally.hit(verb.kind, host);
+  if (isOperatorVerb(verb)) return performOperatorAction(cluster, protocol, host, verb);
+  const recordHit = (): void => coverage.hit(verb.kind, host);
   switch (verb.kind) {
     case "rate":
       host.station.up.bitsPerSecond = verb.up === 0 ? Infinity : verb.up * 1_000;
       host.station.down.bitsPerSecond = verb.down === 0 ? Infinity : verb.down * 1_000;
-      hit();
+      recordHit();
       return true;
     case "crash":
       return crash(cluster, host, verb.disk, verb.only);
@@ -98,19 +103,19 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
     case "start":
       // Only servers can be started. A client that has exited stays down.
       if (!nodes.has(verb.host) || cluster.left.has(verb.host) || host.state() !== "down") return false;
-      if (verb.machine !== null) rename(cluster, host, verb.machine);
+      if (verb.machine !== null) changeMachineId(cluster, host, verb.machine);
       host.start();
       return true;
     case "leave":
-      return leave(cluster, host);
+      return leaveCluster(cluster, host);
     case "peers":
-      hit();
+      recordHit();
       return setPeers(cluster, verb.host, peerFileOf(verb.host, verb.peers));
     case "keep":
-      return keep(cluster, verb);
+      return changeKeepList(cluster, verb);
     case "pause": {
       if (host.state() !== "running") return false;
-      hit();
+      recordHit();
       host.pause();
       return true;
     }
@@ -121,88 +126,91 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
     }
     case "restart":
       if (host.state() !== "running" || !nodes.has(host.name)) return false;
-      hit();
+      recordHit();
       host.feed({ kind: "stop" });
       return true;
     case "stall":
       if (host.state() === "down") return false;
-      hit();
+      recordHit();
       host.station.stalledUntil = world.timeline.now() + verb.lasting;
       return true;
     case "clock":
-      hit();
-      if (Math.abs(verb.step) >= YEAR) tally.countRareEvent("clock_stepped_years");
-      else if (Math.abs(verb.step) >= HOUR) tally.countRareEvent("clock_stepped_hours");
+      recordHit();
+      if (Math.abs(verb.step) >= YEAR_MICROS) coverage.countRareEvent("clock_stepped_years");
+      else if (Math.abs(verb.step) >= HOUR_MICROS) coverage.countRareEvent("clock_stepped_hours");
       cluster.clockSteppedAt.set(host.name, world.timeline.now());
       cluster.oracle.clockSet(host.name, Math.round(verb.step / MILLISECOND), world.timeline.now());
       host.clock.stepWall(Math.round(verb.step / MILLISECOND));
       host.clock.setDrift(verb.drift);
       return true;
     case "slow":
-      hit();
+      recordHit();
       host.setSlowness(verb.factor);
       return true;
     case "hang":
       host.hang(verb.call, verb.lasting, () => {
-        hit();
+        recordHit();
         cluster.hangsUntil = Math.max(cluster.hangsUntil, world.timeline.now() + verb.lasting);
       });
       return true;
     case "freeze": {
       const until = world.timeline.now() + verb.lasting;
       host.freeze(until, () => {
-        hit();
+        recordHit();
         cluster.hangsUntil = Math.max(cluster.hangsUntil, until);
       });
       return true;
     }
     case "lose":
-      hit();
+      recordHit();
       cluster.oracle.disturbed(host.name);
       host.disk.loseWrites(verb.isTold);
       return true;
     case "rot":
     case "edit":
-      return damage(cluster, host, verb);
+      return corruptFile(cluster, host, verb);
     case "litter":
-      return litter(host, verb.nth);
+      return addStrayFile(host, verb.nth);
     case "remove":
-      return remove(cluster, host, verb.path);
+      return deleteImage(cluster, host, verb.path);
     case "betray":
-      hit();
+      recordHit();
       cluster.hostile.add(host.name);
       cluster.oracle.allowCorruptMessages();
-      betray(host, verb.how, world);
+      makeByzantine(host, verb.how, world);
       return true;
     default:
       return unreachable(verb);
   }
 }
 
-function keep(cluster: Cluster, verb: Extract<Deed, { kind: "keep" }>): boolean {
+function changeKeepList(cluster: SimulatedCluster, verb: Extract<ScriptAction, { kind: "keep" }>): boolean {
   const { host } = verb;
   if (!setKeepList(cluster, host, verb)) return false;
   cluster.coverage.hit("keep", cluster.world.host(host) ?? null);
   return true;
 }
 
-function toAll(cluster: Cluster, verb: Extract<Deed, { kind: "crash" | "start" }>): boolean {
-  let met = false;
+function applyToAllServers(
+  cluster: SimulatedCluster,
+  verb: Extract<ScriptAction, { kind: "crash" | "start" }>,
+): boolean {
+  let hadEffect = false;
   for (const host of cluster.nodes.keys()) {
     const known = cluster.world.host(host);
     if (verb.kind === "crash" && known !== undefined && known.state() !== "down") {
       cluster.coverage.hit("mass_crash", known);
-      met = crash(cluster, known, verb.disk) || met;
+      hadEffect = crash(cluster, known, verb.disk) || hadEffect;
     } else if (verb.kind === "start" && known?.state() === "down" && !cluster.left.has(host)) {
       known.start();
-      met = true;
+      hadEffect = true;
     }
   }
-  return met;
+  return hadEffect;
 }
 
 /** Gives a server a new machine ID, and leaves its disk unchanged. */
-function rename(cluster: Cluster, host: Host, machine: string): void {
+function changeMachineId(cluster: SimulatedCluster, host: Host, machine: string): void {
   const spec = cluster.nodes.get(host.name);
   if (spec === undefined) return;
   cluster.coverage.hit("machine", host);
@@ -212,8 +220,8 @@ function rename(cluster: Cluster, host: Host, machine: string): void {
 
 /** Disables protocol features on a host. A running process keeps its features until it restarts. */
 function disable(
-  { disabled, nodes }: Cluster,
-  { host, features }: Extract<Deed, { kind: "disable" }>,
+  { disabled, nodes }: SimulatedCluster,
+  { host, features }: Extract<ScriptAction, { kind: "disable" }>,
 ): boolean {
   disabled.set(host, features);
   const spec = nodes.get(host);
@@ -222,43 +230,50 @@ function disable(
 }
 
 /** Alternately cuts and heals a link, until the action's duration or the fault phase ends. */
-function flap(cluster: Cluster, verb: Extract<Deed, { kind: "flap" }>): boolean {
-  const { world, coverage: tally } = cluster;
+function flap(cluster: SimulatedCluster, verb: Extract<ScriptAction, { kind: "flap" }>): boolean {
+  const { world, coverage } = cluster;
   const { network, timeline } = world;
   const { from, to, every } = verb;
   const ends = timeline.now() + verb.lasting;
-  const turn = (isCut: boolean): void => {
+  const toggle = (isCut: boolean): void => {
     if (cluster.healed) return;
     const over = timeline.now() >= ends;
-    network[isCut || over ? "heal" : "cut"](bothWays(from, to));
-    if (!isCut && !over) tally.hit("flap", world.host(from === "*" ? to : from) ?? null);
-    if (!over) timeline.after(every, () => turn(!isCut));
+    network[isCut || over ? "heal" : "cut"](bothDirections(from, to));
+    if (!isCut && !over) coverage.hit("flap", world.host(from === "*" ? to : from) ?? null);
+    if (!over) timeline.after(every, () => toggle(!isCut));
   };
-  turn(false);
+  toggle(false);
   return true;
 }
 
-function bothWays(a: string, b: string): Ways {
+function bothDirections(a: string, b: string): HostPairs {
   return [
     [a, b],
     [b, a],
   ];
 }
 
-function split({ world, coverage: tally, nodes }: Cluster, { from, to }: Extract<Deed, { kind: "split" }>): boolean {
+function split(
+  { world, coverage, nodes }: SimulatedCluster,
+  { from, to }: Extract<ScriptAction, { kind: "split" }>,
+): boolean {
   const { network } = world;
-  const done = network.cut(from.flatMap((a) => to.flatMap((b) => bothWays(a, b)))) > 0;
+  const done = network.cut(from.flatMap((a) => to.flatMap((b) => bothDirections(a, b)))) > 0;
   const named = new Set([...from, ...to]);
   const whole = [...nodes.keys()].every((name) => named.has(name));
-  for (const name of done ? from : []) tally.hit(whole ? "split" : "partial", world.host(name) ?? null);
+  for (const name of done ? from : []) coverage.hit(whole ? "split" : "partial", world.host(name) ?? null);
   return done;
 }
 
-function join(cluster: Cluster, cast: Cast, verb: Extract<Deed, { kind: "join" }>): boolean {
+function join(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  verb: Extract<ScriptAction, { kind: "join" }>,
+): boolean {
   const { world, left, nodes } = cluster;
   const known = world.host(verb.host);
   if (known === undefined) {
-    const host = addNode(cluster, cast, verb.host, verb.peers, verb.machine);
+    const host = addNode(cluster, protocol, verb.host, verb.peers, verb.machine);
     cluster.coverage.hit(verb.machine === null ? "join" : "clone", host);
     host.start();
     return true;
@@ -274,13 +289,13 @@ function join(cluster: Cluster, cast: Cast, verb: Extract<Deed, { kind: "join" }
 }
 
 /** Stops a server and removes it from every peer file. */
-export function leave(cluster: Cluster, host: Host): boolean {
-  const { nodes, checkedServers: sites, oracle, left } = cluster;
-  const site = sites.get(host.name);
-  if (site === undefined || left.has(host.name)) return false;
+export function leaveCluster(cluster: SimulatedCluster, host: Host): boolean {
+  const { nodes, checkedServers, oracle, left } = cluster;
+  const server = checkedServers.get(host.name);
+  if (server === undefined || left.has(host.name)) return false;
   cluster.coverage.hit("leave", host);
   left.add(host.name);
-  oracle.forget(site);
+  oracle.forget(server);
   host.crash("kept");
   for (const { name, peers } of nodes.values()) {
     if (peers.some((peer) => peer.name === host.name)) {
@@ -294,29 +309,32 @@ export function leave(cluster: Cluster, host: Host): boolean {
   return true;
 }
 
-function crash(cluster: Cluster, host: Host, how: string, only?: Place): boolean {
-  const { world, diskSnapshots: saved, nodes, coverage: tally } = cluster;
+function crash(cluster: SimulatedCluster, host: Host, how: string, only?: DiskLocation): boolean {
+  const { world, diskSnapshots, nodes, coverage } = cluster;
   if (how === "weak" || how === "ordered" || how === "kept") {
     if (host.state() === "down") return false;
-    tally.hit(`crash_${how}`, host);
+    coverage.hit(`crash_${how}`, host);
     host.crash(how);
     return true;
   }
   if (!nodes.has(host.name)) return false;
   const other = world.host(how);
-  const whole = how === "empty" ? null : how === "old" ? saved.get(host.name) : other?.disk.snapshot();
+  const whole =
+    how === "empty" ? null : how === "old" ? diskSnapshots.get(host.name) : other?.disk.snapshot();
   if (whole === undefined) return false;
   const disk =
-    only === undefined ? whole : withOne(host.disk.snapshot(), only === "images" ? IMAGES : DB, whole);
-  tally.hit(how === "empty" || how === "old" ? `disk_${how}` : "disk_copied", host);
+    only === undefined
+      ? whole
+      : withRootReplaced(host.disk.snapshot(), only === "images" ? IMAGES_ROOT : DB_ROOT, whole);
+  coverage.hit(how === "empty" || how === "old" ? `disk_${how}` : "disk_copied", host);
   host.crash({ disk, name: how });
   cluster.hasDataLoss = true;
   return true;
 }
 
 /** Returns a copy of a disk image in which only one root is replaced. */
-function withOne(here: DiskImage, root: RootName, from: DiskImage | null): DiskImage {
-  const disk = new Map(here);
+function withRootReplaced(current: DiskImage, root: RootName, from: DiskImage | null): DiskImage {
+  const disk = new Map(current);
   const other = from?.get(root);
   if (other === undefined) disk.delete(root);
   else disk.set(root, other);
@@ -327,19 +345,23 @@ function withOne(here: DiskImage, root: RootName, from: DiskImage | null): DiskI
  * Corrupts or edits a file. It does nothing during a commit, because no server could detect damage between verifying a
  * stage and switching to it.
  */
-function damage(cluster: Cluster, host: Host, verb: Extract<Deed, { kind: "rot" | "edit" }>): boolean {
-  const site = cluster.checkedServers.get(host.name);
-  if (site === undefined || host.requests().has("commit")) return false;
-  if (verb.kind === "rot" && verb.place === "images" && isHeldAt(host)) return false;
-  const root = verb.place === "images" ? IMAGES : DB;
-  const stream = keyed(String(cluster.script.seed), verb.kind, host.name, String(verb.nth));
+function corruptFile(
+  cluster: SimulatedCluster,
+  host: Host,
+  verb: Extract<ScriptAction, { kind: "rot" | "edit" }>,
+): boolean {
+  const server = cluster.checkedServers.get(host.name);
+  if (server === undefined || host.requests().has("commit")) return false;
+  if (verb.kind === "rot" && verb.place === "images" && hasHeldDownload(host)) return false;
+  const root = verb.place === "images" ? IMAGES_ROOT : DB_ROOT;
+  const stream = keyedPrng(String(cluster.script.seed), verb.kind, host.name, String(verb.nth));
   const only = verb.place === "images" ? "" : "indexes/";
-  const path = host.disk.damage(root, verb.nth, (bound) => below(stream, bound), verb.kind, only);
+  const path = host.disk.damage(root, verb.nth, (limit) => randomBelow(stream, limit), verb.kind, only);
   if (path === null) return false;
   cluster.coverage.hit(verb.kind, host);
   cluster.hasDataLoss = true;
-  if (verb.place === "images") cluster.oracle.damaged(site, path);
-  else cluster.oracle.indexDamaged(site);
+  if (verb.place === "images") cluster.oracle.damaged(server, path);
+  else cluster.oracle.indexDamaged(server);
   return true;
 }
 
@@ -347,21 +369,21 @@ function damage(cluster: Cluster, host: Host, verb: Extract<Deed, { kind: "rot" 
  * Adds a stray file to a replaced tree. It does nothing while the tree is being reused, because a file added just
  * before a rename would enter the new version.
  */
-function litter(host: Host, nth: number): boolean {
+function addStrayFile(host: Host, nth: number): boolean {
   const requests = host.requests();
   if (requests.has("prepare_stage") || requests.has("commit") || requests.has("keep_version")) return false;
-  return putLitter(host.disk, IMAGES, DB, nth);
+  return createStrayFile(host.disk, IMAGES_ROOT, DB_ROOT, nth);
 }
 
-function remove(cluster: Cluster, host: Host, path: string): boolean {
-  const site = cluster.checkedServers.get(host.name);
-  const inside = byteStringOfText(path.slice(KEY.length + 2));
-  if (site === undefined || host.requests().has("commit") || !host.disk.deleteTree(IMAGES, inside))
+function deleteImage(cluster: SimulatedCluster, host: Host, path: string): boolean {
+  const server = cluster.checkedServers.get(host.name);
+  const inside = byteStringOfText(path.slice(SITE_KEY.length + 2));
+  if (server === undefined || host.requests().has("commit") || !host.disk.deleteTree(IMAGES_ROOT, inside))
     return false;
   cluster.coverage.hit("remove", host);
   cluster.withDeletedImages.add(host.name);
   cluster.hasDataLoss = true;
-  cluster.oracle.forget(site, path);
+  cluster.oracle.forget(server, path);
   return true;
 }
 
@@ -376,7 +398,7 @@ function ruleOf({
   tail,
   long,
   delay,
-}: LinkFields): Partial<Rule> {
+}: LinkFields): Partial<LinkRule> {
   return {
     ...(loss === undefined ? {} : { loss }),
     ...(burst === undefined ? {} : { burst }),

@@ -6,22 +6,24 @@
  * disk reject the name instead.
  */
 import type { Features } from "../../kernel/features/feature.ts";
-import { NEWEST } from "../../kernel/page.ts";
+import { NEWEST_ROUTE } from "../../kernel/page.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { Json } from "../../kernel/status.ts";
 
-const MEMBERS = ["machine_id", "hostname", "version", "process", "threads", "metrics"];
+const LEGACY_STATUS_FIELDS = ["machine_id", "hostname", "version", "process", "threads", "metrics"];
 
-export function asOldPage(page: Json): Json {
-  return Object.fromEntries(Object.entries(page as object).filter(([name]) => MEMBERS.includes(name)));
+export function asLegacyStatusPage(page: Json): Json {
+  return Object.fromEntries(
+    Object.entries(page as object).filter(([name]) => LEGACY_STATUS_FIELDS.includes(name)),
+  );
 }
 
 /** Returns true if the endpoint is unavailable. A server without `short-listings` has no single-path query. */
-export function lacksPage({ features }: { readonly features: Features }, path: string): boolean {
-  return path.startsWith(`${NEWEST}?`) && !features.includes("short-listings");
+export function lacksEndpoint({ features }: { readonly features: Features }, path: string): boolean {
+  return path.startsWith(`${NEWEST_ROUTE}?`) && !features.includes("short-listings");
 }
 
 /** Makes the disk reject non-UTF-8 names when it creates a stage, which stands in for the crash of 0.6.12. */
-export function asOldServer(request: DiskRequest): DiskRequest {
+export function asLegacyDiskRequest(request: DiskRequest): DiskRequest {
   return request.kind === "prepare_stage" ? { ...request, textOnly: true } : request;
 }

@@ -6,34 +6,39 @@ import { unreachable } from "../../kernel/assert.ts";
 import type { ServerSettings } from "../../kernel/config.ts";
 import type { Event } from "../../kernel/event.ts";
 import { WALL_ZERO_MS } from "../world/clock.ts";
-import type { Cluster } from "./cluster.ts";
-import { IMAGES, KEY } from "../network/addresses.ts";
-import { setSite, withRule } from "./server-files.ts";
+import type { SimulatedCluster } from "./cluster.ts";
+import { IMAGES_ROOT, SITE_KEY } from "../network/addresses.ts";
+import { updateCheckedServer, withKeyRule } from "./server-files.ts";
 import { settingsOf } from "./servers.ts";
-import { watchFaults } from "./failing-calls.ts";
+import { installDiskErrorHook } from "./failing-calls.ts";
 import type { Host } from "../world/host-types.ts";
-import { otherNameOf } from "../disk/calls.ts";
-import { putForeign } from "../disk/foreign.ts";
+import { movedRootName } from "../disk/calls.ts";
+import { createForeignDirectory } from "../disk/foreign.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
-import { keepLists } from "../script/keep-lists.ts";
-import type { LifeVerb } from "../script/life.ts";
-import { lookAt } from "./look.ts";
-import { deceive } from "./outsider.ts";
-import { setLeads } from "./peer-names.ts";
-import { secure } from "./security.ts";
+import { keepListEvents } from "../script/keep-lists.ts";
+import type { OperatorVerb } from "../script/life.ts";
+import { checkStatusPages } from "./look.ts";
+import { startReplayAttack } from "./outsider.ts";
+import { setNameResolution } from "./peer-names.ts";
+import { changeSecurity } from "./security.ts";
 import { mountVolume, unmountVolumes } from "./volumes.ts";
-import type { Cast, KeyRule, NodeSpec } from "./participants.ts";
+import type { ProtocolUnderTest, SigningKeyRule, NodeSpec } from "./participants.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 100 * 1024 * MIB;
-const LOOK = 5 * SECOND; // interval between free space reports to a server
+const SPACE_POLL_MICROS = 5 * SECOND; // interval between free space reports to a server
 
 /** Executes one operator action on a server. Returns false if it had no effect. */
-export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb): boolean {
+export function performOperatorAction(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  host: Host,
+  verb: OperatorVerb,
+): boolean {
   const spec = cluster.nodes.get(host.name);
-  if (spec === undefined || cast.told === undefined) return false;
+  if (spec === undefined || protocol.told === undefined) return false;
   switch (verb.kind) {
     case "reload": {
       const { directory, append, levels, clean, hooks, versions, readers, isBroken = false } = verb;
@@ -41,14 +46,14 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
       host.feed({ kind: "files_kept", files: "configuration", why });
       if (isBroken) return true;
       const rules = clean === null ? spec.clean : clean === "no" ? null : clean;
-      const commands = hooks === undefined ? {} : commandsOf(cluster, spec, hooks);
-      if (commands === null) return false;
-      const settings = commands.settings ?? spec.settings;
-      return change(cluster, cast, host, {
+      const hookSettings = hooks === undefined ? {} : hookSettingsOf(cluster, spec, hooks);
+      if (hookSettings === null) return false;
+      const settings = hookSettings.settings ?? spec.settings;
+      return applyConfig(cluster, protocol, host, {
         ...spec,
-        ...commands,
-        ...(settings === undefined ? {} : { settings: changed(settings, versions, readers) }),
-        directories: verb.isMoved === true ? spec.directories.map(moved) : spec.directories,
+        ...hookSettings,
+        ...(settings === undefined ? {} : { settings: withSettings(settings, versions, readers) }),
+        directories: verb.isMoved === true ? spec.directories.map(withMovedRoot) : spec.directories,
         isServing: directory ?? spec.isServing,
         append: append ?? spec.append,
         levels: levels ?? spec.levels,
@@ -57,14 +62,14 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
       });
     }
     case "keys": {
-      const keys = withRule(spec.keys, verb.key, ruleOf(cluster, verb));
-      return change(cluster, cast, host, { ...spec, keys });
+      const keys = withKeyRule(spec.keys, verb.key, ruleOf(cluster, verb));
+      return applyConfig(cluster, protocol, host, { ...spec, keys });
     }
     case "put":
-      return put(cluster, host, verb.path);
+      return putForeignDirectory(cluster, host, verb.path);
     case "space": {
       cluster.coverage.hit("space", host);
-      const root = verb.place === "images" ? (spec.directories[0]?.root ?? IMAGES) : null;
+      const root = verb.place === "images" ? (spec.directories[0]?.root ?? IMAGES_ROOT) : null;
       // A new identity tells the server that a different file system, with the same contents, is mounted there.
       const identity = `with ${verb.free} MiB`;
       const space = { root, totalBytes: DISK_BYTES, freeBytes: verb.free * MIB, identity };
@@ -72,7 +77,7 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
         ...spec,
         space: [...spec.space.filter((each) => each.root !== root), space],
       });
-      tellSpace(cluster, host);
+      reportFreeSpace(cluster, host);
       return true;
     }
     case "mount":
@@ -80,19 +85,20 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
     case "unmount":
       return unmountVolumes(cluster, host);
     case "look":
-      return lookAt(cluster, host);
+      return checkStatusPages(cluster, host);
     case "names":
-      return setLeads(cluster, host, verb.name, verb.leads);
+      return setNameResolution(cluster, host, verb.name, verb.leads);
     case "record":
       return host.record();
     case "secure":
-      return secure(cluster, verb);
+      return changeSecurity(cluster, verb);
     case "deceive":
       cluster.coverage.hit("deceive", host);
-      deceive(cluster.world, host, verb.lasting, () => cluster.healed);
+      startReplayAttack(cluster.world, host, verb.lasting, () => cluster.healed);
       return true;
     case "speak":
-      host.station.sourceAddress = verb.address === 0 ? host.station.address : otherAddress(host, verb.address);
+      host.station.sourceAddress =
+        verb.address === 0 ? host.station.address : otherAddress(host, verb.address);
       // The server also receives at its new source address.
       cluster.world.network.addAddress(host.station, host.station.sourceAddress);
       cluster.coverage.hit("speak", host);
@@ -106,28 +112,28 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
  * Applies the `versions` and `readers` options. Simulated directories have no `download-keys`, so enforcing them locks
  * out all users.
  */
-function changed(settings: ServerSettings, versions?: number, hasReaders?: boolean): ServerSettings {
+function withSettings(settings: ServerSettings, versions?: number, hasReaders?: boolean): ServerSettings {
   const { everywhere, enforceDownloadKeys: before } = settings;
-  const enforceDownloadKeys = hasReaders === undefined ? before : hasReaders ? [] : [KEY];
+  const enforceDownloadKeys = hasReaders === undefined ? before : hasReaders ? [] : [SITE_KEY];
   const keepVersions = versions ?? everywhere.keepVersions;
   return { ...settings, enforceDownloadKeys, everywhere: { ...everywhere, keepVersions } };
 }
 
-function moved({ key, root }: NodeSpec["directories"][number]): NodeSpec["directories"][number] {
-  return { key, root: otherNameOf(root) };
+function withMovedRoot({ key, root }: NodeSpec["directories"][number]): NodeSpec["directories"][number] {
+  return { key, root: movedRootName(root) };
 }
 
 /**
  * Returns the settings that enable or disable hooks on a server, or null if the cluster has no hooks or the server
  * emulates 0.6.12.
  */
-function commandsOf(
-  { script }: Cluster,
-  { name, isOld }: NodeSpec,
-  hasThem: boolean,
+function hookSettingsOf(
+  { script }: SimulatedCluster,
+  { name, isOld: isLegacy }: NodeSpec,
+  hasHooks: boolean,
 ): Pick<NodeSpec, "hooks" | "settings"> | null {
-  if (script.cluster.hooks === undefined || isOld === true) return null;
-  const hooks = hasThem ? script.cluster.hooks : null;
+  if (script.cluster.hooks === undefined || isLegacy === true) return null;
+  const hooks = hasHooks ? script.cluster.hooks : null;
   return { hooks, settings: settingsOf(script.cluster, name, hooks) };
 }
 
@@ -137,14 +143,20 @@ function otherAddress({ station: { address } }: Host, nth: number): Address {
 }
 
 /** Changes a signing key on all servers, including those that join later. */
-export function changeKeys(cluster: Cluster, cast: Cast, verb: Extract<LifeVerb, { kind: "keys" }>): boolean {
+export function changeKeys(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  verb: Extract<OperatorVerb, { kind: "keys" }>,
+): boolean {
   cluster.commonKeys.set(verb.key, ruleOf(cluster, verb));
   const hosts = [...cluster.nodes.keys()].flatMap((name) => cluster.world.host(name) ?? []);
-  return hosts.map((host) => operate(cluster, cast, host, { ...verb, host: host.name })).includes(true);
+  return hosts
+    .map((host) => performOperatorAction(cluster, protocol, host, { ...verb, host: host.name }))
+    .includes(true);
 }
 
 /** Restores a server's free disk space when the faults end. */
-export function freeSpace(cluster: Cluster, host: Host): void {
+export function restoreFreeSpace(cluster: SimulatedCluster, host: Host): void {
   const spec = cluster.nodes.get(host.name);
   if (spec === undefined || spec.space.length === 0) return;
   const space = spec.space.map((each) => ({ ...each, freeBytes: each.totalBytes }));
@@ -156,32 +168,37 @@ export function freeSpace(cluster: Cluster, host: Host): void {
  * Reports free space periodically for the whole run, as the daemon does, because a download that waits for space needs
  * a later measurement.
  */
-function tellSpace(cluster: Cluster, host: Host): void {
-  const places = cluster.nodes.get(host.name)?.space ?? [];
-  if (places.length === 0) return;
+function reportFreeSpace(cluster: SimulatedCluster, host: Host): void {
+  const volumes = cluster.nodes.get(host.name)?.space ?? [];
+  if (volumes.length === 0) return;
   if (!cluster.healed) cluster.oracle.disturbed(host.name); // low disk space is a valid reason to reject an upload
   const frozen = host.isFrozen() ? ({ isFrozen: true } as const) : {};
-  host.feed({ kind: "space", places: places.map((place) => ({ ...place, ...frozen })) });
-  cluster.world.timeline.after(LOOK, () => tellSpace(cluster, host));
+  host.feed({ kind: "space", places: volumes.map((volume) => ({ ...volume, ...frozen })) });
+  cluster.world.timeline.after(SPACE_POLL_MICROS, () => reportFreeSpace(cluster, host));
 }
 
 /** Applies a new configuration to a server: a running process is notified, and later processes start with it. */
-function change(cluster: Cluster, cast: Cast, host: Host, spec: NodeSpec): boolean {
+function applyConfig(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  host: Host,
+  spec: NodeSpec,
+): boolean {
   const before = cluster.nodes.get(host.name);
   cluster.coverage.hit(before?.keys === spec.keys ? "reload" : "keys", host);
   cluster.nodes.set(host.name, spec);
-  setSite(cluster, spec);
-  const site = cluster.checkedServers.get(host.name);
-  if (site !== undefined && before?.hooks !== spec.hooks) cluster.oracle.hooks.recordReconfigured(site);
-  const events: readonly Event[] = [...(cast.told?.(spec) ?? []), ...keepLists(spec)];
+  updateCheckedServer(cluster, spec);
+  const server = cluster.checkedServers.get(host.name);
+  if (server !== undefined && before?.hooks !== spec.hooks) cluster.oracle.hooks.recordReconfigured(server);
+  const events: readonly Event[] = [...(protocol.told?.(spec) ?? []), ...keepListEvents(spec)];
   for (const event of events) host.feed(event);
   return true;
 }
 
 function ruleOf(
-  { world, publicKeyOf }: Cluster,
-  { key, term }: Extract<LifeVerb, { kind: "keys" }>,
-): KeyRule | null {
+  { world, publicKeyOf }: SimulatedCluster,
+  { key, term }: Extract<OperatorVerb, { kind: "keys" }>,
+): SigningKeyRule | null {
   if (term === "no") return null;
   const rule = { key, publicKey: publicKeyOf(key), until: null, uploads: true };
   if (term === "yes") return rule;
@@ -190,15 +207,19 @@ function ruleOf(
 }
 
 /** Creates a foreign directory at an image path, unless the path is occupied or a commit is running. */
-function put(cluster: Cluster, host: Host, path: string): boolean {
-  const site = cluster.checkedServers.get(host.name);
-  const inside = byteStringOfText(path.slice(KEY.length + 2));
-  if (site === undefined || host.requests().has("commit") || host.disk.subtree(IMAGES, inside) !== null)
+function putForeignDirectory(cluster: SimulatedCluster, host: Host, path: string): boolean {
+  const server = cluster.checkedServers.get(host.name);
+  const inside = byteStringOfText(path.slice(SITE_KEY.length + 2));
+  if (
+    server === undefined ||
+    host.requests().has("commit") ||
+    host.disk.subtree(IMAGES_ROOT, inside) !== null
+  )
     return false;
   host.disk.setFaultHook(null);
-  putForeign(host.disk, IMAGES, inside, host.name, path);
-  watchFaults(cluster, host);
+  createForeignDirectory(host.disk, IMAGES_ROOT, inside, host.name, path);
+  installDiskErrorHook(cluster, host);
   cluster.coverage.hit("put", host);
-  cluster.oracle.recordForeignDirectory(site, path);
+  cluster.oracle.recordForeignDirectory(server, path);
   return true;
 }

@@ -2,51 +2,56 @@
  * Validates the storage routines of a custom protocol. An invalid file-system call is reported as an API error, and
  * never reaches the simulated disk.
  */
-import { type FsCall, FsFailure, type StorageProgram } from "../../kernel/storage/call.ts";
+import { type FsCall, FsFailure, type StorageRoutine } from "../../kernel/storage/call.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
-import { driven } from "../../kernel/storage/run.ts";
-import type { ProgramOf } from "../disk/storage-threads.ts";
-import { called, placed, refuse, shown } from "./own-promises.ts";
+import { flattenRoutine } from "../../kernel/storage/run.ts";
+import type { RoutineFactory } from "../disk/storage-threads.ts";
+import { callUserCode, withErrorLocation, throwApiError, describeUserValue } from "./own-promises.ts";
 
-const MEMBERS: readonly (readonly [what: string, names: RegExp, is: (value: unknown) => boolean])[] = [
+const ARGUMENT_RULES: readonly (readonly [what: string, names: RegExp, is: (value: unknown) => boolean])[] = [
   ["a Uint8Array", /^bytes$/, (value) => value instanceof Uint8Array],
   ["a string", /^(root|name|from|to|target)$/, (value) => typeof value === "string"],
   ["a handle, such as the result of `yield* calls.root(spec.db)`", /^(handle|dir|\w+Dir)$/, Number.isInteger],
   ["a whole number", /^(offset|length|size)$/, (value) => Number.isInteger(value) && Number(value) >= 0],
 ];
 
-export function* checkedProgram(programOf: ProgramOf, request: DiskRequest): StorageProgram<DiskResult> {
-  const name = `\`programOf\` of ${shown(request.kind)}`;
-  const given = called(name, () => programOf(request));
+export function* validatedRoutine(
+  programOf: RoutineFactory,
+  request: DiskRequest,
+): StorageRoutine<DiskResult> {
+  const name = `\`programOf\` of ${describeUserValue(request.kind)}`;
+  const given = callUserCode(name, () => programOf(request));
   if (Object.prototype.toString.call(given) !== "[object Generator]")
-    refuse(`${name} returns ${shown(given)}: write it as \`function*\``);
-  const program = driven(given);
-  let step = placed(() => program.next());
+    throwApiError(`${name} returns ${describeUserValue(given)}: write it as \`function*\``);
+  const routine = flattenRoutine(given);
+  let step = withErrorLocation(() => routine.next());
   while (step.done !== true) {
-    const call = checkedCall(name, step.value);
-    let answer: () => typeof step;
+    const call = validateCall(name, step.value);
+    let resume: () => typeof step;
     try {
       const value = yield call;
-      answer = () => program.next(value);
-    } catch (failure) {
-      if (!(failure instanceof FsFailure))
-        refuse(`${name} makes an invalid ${call.call} call: ${shown(failure)}`);
-      answer = () => program.throw(failure);
+      resume = () => routine.next(value);
+    } catch (error) {
+      if (!(error instanceof FsFailure))
+        throwApiError(`${name} makes an invalid ${call.call} call: ${describeUserValue(error)}`);
+      resume = () => routine.throw(error);
     }
-    step = placed(answer);
+    step = withErrorLocation(resume);
   }
   if (typeof step.value?.ok !== "boolean")
-    refuse(`${name} returns ${shown(step.value)}: return { ok: true, value }`);
+    throwApiError(`${name} returns ${describeUserValue(step.value)}: return { ok: true, value }`);
   return step.value;
 }
 
-function checkedCall(name: string, call: FsCall): FsCall {
+function validateCall(name: string, call: FsCall): FsCall {
   if (typeof call.call !== "string")
-    refuse(`${name} yields no call: write \`yield*\` before each of \`calls\``);
-  for (const [member, value] of Object.entries(call)) {
-    const [what] = MEMBERS.find(([, names, is]) => names.test(member) && !is(value)) ?? [];
-    if (what !== undefined)
-      refuse(`${name} calls ${call.call} with ${shown(value)} as \`${member}\`: it needs ${what}`);
+    throwApiError(`${name} yields no call: write \`yield*\` before each of \`calls\``);
+  for (const [field, value] of Object.entries(call)) {
+    const [expected] = ARGUMENT_RULES.find(([, names, is]) => names.test(field) && !is(value)) ?? [];
+    if (expected !== undefined)
+      throwApiError(
+        `${name} calls ${call.call} with ${describeUserValue(value)} as \`${field}\`: it needs ${expected}`,
+      );
   }
   return call;
 }

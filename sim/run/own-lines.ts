@@ -3,7 +3,7 @@
  * protocol does not support.
  */
 import {
-  type Deed,
+  type ScriptAction,
   deedOf,
   type Line,
   printVerb,
@@ -11,17 +11,17 @@ import {
   type Verb,
   type WhenPhase,
 } from "../script/script.ts";
-import type { Cast } from "./participants.ts";
+import type { ProtocolUnderTest } from "./participants.ts";
 
-export type Has = {
+export type ProtocolCapabilities = {
   readonly uploads: boolean;
   readonly disk: boolean;
   /** True if the protocol exports `atEnd`, which requires all servers to recover when the faults end. */
   readonly end: boolean;
 };
 
-type Kinds = readonly Verb["kind"][];
-const OF_ALL: Kinds = [
+type VerbKinds = readonly Verb["kind"][];
+const GENERIC_VERBS: VerbKinds = [
   "link",
   "rate",
   "cut",
@@ -42,31 +42,36 @@ const OF_ALL: Kinds = [
   "clock",
   "run",
 ];
-const OF_DISKS: Kinds = ["fail", "slow", "hang", "freeze", "lose", "save"];
-const OF_UPLOADS: Kinds = ["upload", "config", "rot", "edit", "remove"];
-const OF_OPERATORS: Kinds = ["reload", "keys", "put", "space"];
-const CLIENT = /\bc\d/;
+const DISK_VERBS: VerbKinds = ["fail", "slow", "hang", "freeze", "lose", "save"];
+const UPLOAD_VERBS: VerbKinds = ["upload", "config", "rot", "edit", "remove"];
+const OPERATOR_VERBS: VerbKinds = ["reload", "keys", "put", "space"];
+const CLIENT_NAME = /\bc\d/;
 /** Matches uploads to additional directories. A custom protocol has only one directory. */
-const BESIDE = / \/beside-/;
-const PHASES_OF_ALL: readonly WhenPhase[] = ["down", "running"];
+const OTHER_DIRECTORY_PATH = / \/beside-/;
+const GENERIC_PHASES: readonly WhenPhase[] = ["down", "running"];
 
-export function withOwnLines({ seed, cluster, lines }: Script, cast: Cast, has: Has): Script {
-  const kinds: Kinds = [
-    ...OF_ALL,
-    ...(has.disk ? OF_DISKS : []),
-    ...(has.uploads ? OF_UPLOADS : []),
-    ...(cast.told === undefined ? [] : OF_OPERATORS),
-    ...(cast.reader === undefined ? [] : (["read"] as const)),
+export function filterForProtocol(
+  { seed, cluster, lines }: Script,
+  protocol: ProtocolUnderTest,
+  capabilities: ProtocolCapabilities,
+): Script {
+  const kinds: VerbKinds = [
+    ...GENERIC_VERBS,
+    ...(capabilities.disk ? DISK_VERBS : []),
+    ...(capabilities.uploads ? UPLOAD_VERBS : []),
+    ...(protocol.told === undefined ? [] : OPERATOR_VERBS),
+    ...(protocol.reader === undefined ? [] : (["read"] as const)),
   ];
-  const isKept = ({ verb }: Line): boolean =>
-    kinds.includes(deedOf(verb).kind) && !(has.uploads ? BESIDE : CLIENT).test(printVerb(verb));
+  const isSupported = ({ verb }: Line): boolean =>
+    kinds.includes(deedOf(verb).kind) &&
+    !(capabilities.uploads ? OTHER_DIRECTORY_PATH : CLIENT_NAME).test(printVerb(verb));
   // Without uploads, a server never enters Ciruela's phases, so schedule the fault at a fixed time instead.
-  const inTime = ({ at, verb }: Line): Line =>
-    verb.kind !== "when" || has.uploads || PHASES_OF_ALL.includes(verb.phase)
+  const withFixedTime = ({ at, verb }: Line): Line =>
+    verb.kind !== "when" || capabilities.uploads || GENERIC_PHASES.includes(verb.phase)
       ? { at, verb }
       : { at: at + verb.delay, verb: verb.deed };
   const diskless = ({ at, verb }: Line): Line => {
-    if (has.disk) return { at, verb };
+    if (capabilities.disk) return { at, verb };
     return { at, verb: verb.kind === "when" ? { ...verb, deed: withoutDisk(verb.deed) } : withoutDisk(verb) };
   };
   const { nodes, levels, append, disk, core, turn } = cluster;
@@ -75,20 +80,20 @@ export function withOwnLines({ seed, cluster, lines }: Script, cast: Cast, has: 
     cluster: {
       nodes,
       disk,
-      ...(has.uploads ? { levels, append } : { levels: 1, append: false }),
-      ...(core === undefined || has.end ? {} : { core }),
+      ...(capabilities.uploads ? { levels, append } : { levels: 1, append: false }),
+      ...(core === undefined || capabilities.end ? {} : { core }),
       ...(turn === undefined ? {} : { turn }),
     },
     lines: lines
-      .filter(isKept)
-      .map(inTime)
+      .filter(isSupported)
+      .map(withFixedTime)
       .map(diskless)
       .toSorted((a, b) => a.at - b.at),
   };
 }
 
 /** Turns a crash that replaces the disk into a plain power cut. */
-function withoutDisk<V extends Verb>(verb: V): V | Deed {
+function withoutDisk<V extends Verb>(verb: V): V | ScriptAction {
   return verb.kind === "crash" && verb.disk !== "kept"
     ? { kind: "crash", host: verb.host, disk: "weak" }
     : verb;

@@ -6,7 +6,7 @@ import type { Machine } from "../../adapters/port.ts";
 import type { Now } from "../../kernel/ids.ts";
 import { FsFailure } from "../../kernel/storage/call.ts";
 import { Violation } from "../oracle/violation.ts";
-import { printAt } from "../script/script.ts";
+import { printRoundedTime } from "../script/script.ts";
 import { WALL_ZERO_MS } from "../world/clock.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
@@ -15,7 +15,7 @@ import type { World } from "../world/world.ts";
  * The objects that `node` returned, by server name, with null for a server that is down. The same record is used
  * throughout a run.
  */
-export type Servers<Server> = Readonly<Record<string, Server | null>>;
+export type ServersByName<Server> = Readonly<Record<string, Server | null>>;
 
 /**
  * An invariant of a custom protocol. Returns a message if it is violated.
@@ -24,12 +24,12 @@ export type Servers<Server> = Readonly<Record<string, Server | null>>;
  * @param clockOf  returns the current clock readings of a server
  */
 export type Check<Server> = (
-  servers: Servers<Server>,
+  servers: ServersByName<Server>,
   now: number,
   clockOf: (name: string) => Now,
 ) => string | null | undefined | void;
 
-export type OwnPromises = {
+export type CustomInvariants = {
   readonly check?: Check<unknown>;
   readonly atEnd?: Check<unknown>;
   readonly hasUploads: boolean;
@@ -37,23 +37,23 @@ export type OwnPromises = {
 };
 
 /** Reports that a `--cast` file misuses the API. This is not a protocol failure, so there is no script to shrink. */
-export class Mistake extends Error {}
+export class ProtocolApiError extends Error {}
 
-export type OwnJudge = { stepped(): void; checkAtEnd(): void };
+export type CustomInvariantChecker = { stepped(): void; checkAtEnd(): void };
 
 /** The trace event logged when a server's timer is repeatedly due immediately. */
 export const ALWAYS_DUE = "always_due";
 
-const SETTLING = 60 * SECOND;
-const SHOWN_MAX = 200;
+const SETTLE_MICROS = 60 * SECOND;
+const VALUE_LENGTH_MAX = 200;
 /** Built-in JavaScript errors, which indicate a bug in the invariant's code instead of a violation. */
-const SLIPS = [TypeError, ReferenceError, RangeError, SyntaxError];
+const BUILT_IN_ERRORS = [TypeError, ReferenceError, RangeError, SyntaxError];
 
-export function createOwnJudge(
-  own: OwnPromises,
+export function createCustomInvariantChecker(
+  invariants: CustomInvariants,
   world: () => World,
   nodes: ReadonlyMap<string, unknown>,
-): OwnJudge {
+): CustomInvariantChecker {
   const servers: Record<string, unknown> = {};
 
   function clockOf(name: string): Now {
@@ -62,61 +62,63 @@ export function createOwnJudge(
     return host.clock.now();
   }
 
-  function judge(name: "check" | "atEnd", code: "own_promise" | "own_end"): void {
-    const promise = own[name];
-    if (promise === undefined) return;
+  function runInvariant(name: "check" | "atEnd", code: "own_promise" | "own_end"): void {
+    const invariant = invariants[name];
+    if (invariant === undefined) return;
     for (const each of nodes.keys()) {
       const machine = world().host(each)?.machine() ?? null;
-      servers[each] = machine === null ? null : own.returnedFor(machine);
+      servers[each] = machine === null ? null : invariants.returnedFor(machine);
     }
     const time = world().timeline.now();
     let verdict: unknown;
     try {
-      verdict = promise(servers, WALL_ZERO_MS + Math.floor(time / MILLISECOND), clockOf);
+      verdict = invariant(servers, WALL_ZERO_MS + Math.floor(time / MILLISECOND), clockOf);
     } catch (error) {
-      if (!SLIPS.some((slip) => error instanceof slip))
-        throw new Violation(code, error instanceof Error ? error.message : shown(error));
+      if (!BUILT_IN_ERRORS.some((errorType) => error instanceof errorType))
+        throw new Violation(code, error instanceof Error ? error.message : describeUserValue(error));
       const down = Object.keys(servers).filter((each) => servers[each] === null);
       const hint = down.length === 0 ? "" : `. A server that is down is null (currently ${down.join(", ")})`;
-      throw new Mistake(`at ${printAt(time)}, \`${name}\` throws ${shown(error)}${hint}`);
+      throw new ProtocolApiError(
+        `at ${printRoundedTime(time)}, \`${name}\` throws ${describeUserValue(error)}${hint}`,
+      );
     }
     if (verdict === undefined || verdict === null) return;
     if (typeof verdict === "string" && verdict.trim() !== "") throw new Violation(code, verdict);
-    throw new Mistake(
-      `\`${name}\` returns ${shown(verdict)}: return a message if the invariant is violated, otherwise nothing`,
+    throw new ProtocolApiError(
+      `\`${name}\` returns ${describeUserValue(verdict)}: return a message if the invariant is violated, otherwise nothing`,
     );
   }
 
   return {
-    stepped: () => judge("check", "own_promise"),
+    stepped: () => runInvariant("check", "own_promise"),
     checkAtEnd() {
-      if (own.atEnd === undefined) return;
-      world().runUntil(world().timeline.now() + SETTLING);
-      judge("atEnd", "own_end");
+      if (invariants.atEnd === undefined) return;
+      world().runUntil(world().timeline.now() + SETTLE_MICROS);
+      runInvariant("atEnd", "own_end");
     },
   };
 }
 
-export function refuse(what: string): never {
-  throw new Mistake(what);
+export function throwApiError(message: string): never {
+  throw new ProtocolApiError(message);
 }
 
 /** Runs user code, and reports any exception as an API error. */
-export function called<T>(name: string, run: () => T): T {
+export function callUserCode<T>(name: string, run: () => T): T {
   try {
     return run();
   } catch (error) {
-    return refuse(`${name} throws ${shown(error)}`);
+    return throwApiError(`${name} throws ${describeUserValue(error)}`);
   }
 }
 
 /** Runs user code in which an exception fails the run, and appends the source location to the error message. */
-export function placed<T>(run: () => T): T {
+export function withErrorLocation<T>(run: () => T): T {
   try {
     return run();
   } catch (error) {
     if (!(error instanceof Error) || error instanceof FsFailure || error instanceof Violation) throw error;
-    throw new Error(`${error.message}${placeOf(error)}`, { cause: error });
+    throw new Error(`${error.message}${locationOf(error)}`, { cause: error });
   }
 }
 
@@ -124,32 +126,32 @@ export function placed<T>(run: () => T): T {
  * Returns the innermost source location of an error outside the simulator and kernel, or an empty string if there is no
  * source map.
  */
-function placeOf(error: Error): string {
-  const [root] = /^.*\/(?=sim\/run\/own-promises\.ts)/.exec(placesOf(new Error())[0] ?? "") ?? [];
+function locationOf(error: Error): string {
+  const [root] = /^.*\/(?=sim\/run\/own-promises\.ts)/.exec(locationsOf(new Error())[0] ?? "") ?? [];
   if (root === undefined) return "";
-  const isOurs = (place: string): boolean =>
-    place.startsWith(root) &&
-    /^(kernel|adapters|node_modules|sim\/(?!examples)\w+)\//.test(place.slice(root.length));
-  const place = placesOf(error).find((each) => !isOurs(each));
-  return place === undefined ? "" : ` (${place})`;
+  const isOurs = (location: string): boolean =>
+    location.startsWith(root) &&
+    /^(kernel|adapters|node_modules|sim\/(?!examples)\w+)\//.test(location.slice(root.length));
+  const location = locationsOf(error).find((each) => !isOurs(each));
+  return location === undefined ? "" : ` (${location})`;
 }
 
-function placesOf({ stack = "" }: Error): readonly string[] {
+function locationsOf({ stack = "" }: Error): readonly string[] {
   const frames = stack.matchAll(/^ +at (?:[^/\n]*\()?(?:file:\/\/)?(\/.*:\d+):\d+\)?$/gm);
-  return Array.from(frames, ([, place = ""]) => place);
+  return Array.from(frames, ([, location = ""]) => location);
 }
 
 /** Formats a value from user code for an error message. */
-export function shown(value: unknown): string {
+export function describeUserValue(value: unknown): string {
   if (value instanceof Promise) {
     value.catch(() => {}); // an unhandled rejection would terminate the process
     return "a Promise, but it must not be async";
   }
-  if (value instanceof Error) return `${value.name}: ${value.message}${placeOf(value)}`;
+  if (value instanceof Error) return `${value.name}: ${value.message}${locationOf(value)}`;
   if (typeof value === "function") return "a function";
-  if (typeof value === "string") return JSON.stringify(value).slice(0, SHOWN_MAX);
+  if (typeof value === "string") return JSON.stringify(value).slice(0, VALUE_LENGTH_MAX);
   if (typeof value !== "object" || value === null) return String(value);
   return Array.isArray(value)
     ? "an array"
-    : `an object with { ${Object.keys(value).join(", ").slice(0, SHOWN_MAX)} }`;
+    : `an object with { ${Object.keys(value).join(", ").slice(0, VALUE_LENGTH_MAX)} }`;
 }

@@ -7,20 +7,20 @@ import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { ServerSettings } from "../../kernel/config.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
 import type { Effect } from "../../kernel/effect.ts";
-import type { Event, Space } from "../../kernel/event.ts";
+import type { Event, DiskSpace } from "../../kernel/event.ts";
 import type { Features } from "../../kernel/features/feature.ts";
 import type { Address } from "../../kernel/ids.ts";
-import type { openedBy, Reading } from "../../kernel/client/reader.ts";
-import type { Report } from "../../kernel/report.ts";
+import type { openedIndexOf, ReadResult } from "../../kernel/client/reader.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
 import type { Security } from "../../kernel/security.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
-import type { Surveyed } from "../../kernel/client/survey.ts";
+import type { SurveyedServer } from "../../kernel/client/survey.ts";
 import type { Process, Start } from "../world/host-types.ts";
-import type { OwnPromises } from "./own-promises.ts";
-import type { Part } from "../disk/part.ts";
-import type { Observation } from "../oracle/oracle.ts";
-import type { CleanRules } from "../script/retention-rules.ts";
-import type { Knobs } from "../plan/knobs.ts";
+import type { CustomInvariants } from "./own-promises.ts";
+import type { PartialUpload } from "../disk/part.ts";
+import type { UploadObservation } from "../oracle/oracle.ts";
+import type { AutoCleanRules } from "../script/retention-rules.ts";
+import type { LimitOverrides } from "../plan/knobs.ts";
 import type { HookRules } from "../script/hook-rules.ts";
 import type { SigningKey } from "../script/life.ts";
 import type { ReadVerb, UploadVerb } from "../script/script.ts";
@@ -39,13 +39,13 @@ export type NodeSpec = {
   readonly append: boolean;
   /** False while the main directory is removed from the configuration. */
   readonly isServing: boolean;
-  readonly clean: CleanRules | null;
+  readonly clean: AutoCleanRules | null;
   /** Current text of the keep list, or null if the file is unreadable. */
   readonly keepList: string | null;
   /** The servers in this server's peer file. */
   readonly peers: readonly { readonly name: string; readonly address: Address }[];
   /** The signing keys that may upload, or that could until they expired. */
-  readonly keys: readonly KeyRule[];
+  readonly keys: readonly SigningKeyRule[];
   /** True if the server emulates version 0.6.12. */
   readonly isOld?: boolean;
   /** True if the file system that holds the images is case-insensitive. */
@@ -53,16 +53,16 @@ export type NodeSpec = {
   /** The hooks that run for each version. */
   readonly hooks?: HookRules | null;
   /** The free space that is reported to the server. If the list is empty, none is reported. */
-  readonly space: readonly Space[];
+  readonly space: readonly DiskSpace[];
   /** The protocol features that the server supports beyond 0.6.12. */
   readonly features: Features;
   readonly settings?: ServerSettings;
   readonly security?: Security;
   /** Overrides for the kernel's default limits. */
-  readonly limits?: Knobs;
+  readonly limits?: LimitOverrides;
 };
 
-export type KeyRule = {
+export type SigningKeyRule = {
   readonly key: SigningKey;
   readonly publicKey: PublicKey;
   /** The key is valid for signatures up to this time (Unix milliseconds), or indefinitely if null. */
@@ -103,7 +103,7 @@ export type ClientSpec = {
    * For a partial upload, the blocks that the client has. The others come from `oldImage`. Null if the client has the
    * whole image.
    */
-  readonly part: Part | null;
+  readonly part: PartialUpload | null;
   /** True if the client first uploads to a path that no server accepts, so the real upload is in the second batch. */
   readonly isSecond?: boolean;
   readonly features: Features;
@@ -124,23 +124,23 @@ export type ReaderSpec = {
 };
 
 /** A result or progress notification from a reading client. */
-export type Told =
-  | { readonly kind: "reading"; readonly reading: Reading }
+export type ReaderNotification =
+  | { readonly kind: "reading"; readonly reading: ReadResult }
   /**
    * Notifications from a client that keeps a version open: it has opened the version, requests a block, or gets the
    * result.
    */
-  | { readonly kind: "opened"; readonly opened: NonNullable<ReturnType<typeof openedBy>> }
+  | { readonly kind: "opened"; readonly opened: NonNullable<ReturnType<typeof openedIndexOf>> }
   | { readonly kind: "wanted"; readonly block: number }
   | {
       readonly kind: "given";
       readonly block: number;
       readonly given: Extract<Effect, { kind: "block" }>["given"];
     }
-  | { readonly kind: "survey"; readonly machines: readonly Surveyed[] };
+  | { readonly kind: "survey"; readonly machines: readonly SurveyedServer[] };
 
 /** The protocol under test (the "cast"): creates its servers and clients, and interprets their output. */
-export type Cast = {
+export type ProtocolUnderTest = {
   /**
    * True if the protocol uses the kernel's messages and trace events, so those are checked as well as the published
    * trees.
@@ -149,24 +149,32 @@ export type Cast = {
   node(spec: NodeSpec, start: Start): Process;
   client(spec: ClientSpec, start: Start): Process;
   /** Creates a reading client, which passes its result to `tell`. If this is absent, `read` actions have no effect. */
-  readonly reader?: (spec: ReaderSpec, start: Start, tell: (told: Told) => void) => Process;
+  readonly reader?: (
+    spec: ReaderSpec,
+    start: Start,
+    tell: (notification: ReaderNotification) => void,
+  ) => Process;
   /**
    * Returns the events that notify a server of a new configuration or new keys. If this is absent, such actions have no
    * effect.
    */
   told?(spec: NodeSpec): readonly Event[];
   /** The invariants of a custom protocol that was loaded with `--cast`. */
-  readonly own?: OwnPromises;
+  readonly own?: CustomInvariants;
   /** Translates a trace event or report from a server or client into observations about uploads. */
-  observe(host: NodeSpec | ClientSpec, seen: Seen, lookup: Lookup): readonly Observation[];
+  observe(
+    host: NodeSpec | ClientSpec,
+    output: MachineOutput,
+    lookup: RunLookup,
+  ): readonly UploadObservation[];
 };
 
 /** Output of a state machine: a trace event (`mark`) for its log, or a report to its user. */
-export type Seen =
+export type MachineOutput =
   | { readonly kind: "mark"; readonly mark: string; readonly fields: TraceFields }
-  | { readonly kind: "report"; readonly report: Report };
+  | { readonly kind: "report"; readonly report: UploaderReport };
 
-export type Lookup = {
+export type RunLookup = {
   /** Returns the uploads of this image to this path that were signed at `timestamp` (Unix milliseconds). */
   uploadsOf(path: string, image: string, timestamp: number): readonly number[];
   hostOfMachine(machine: string): string | null;

@@ -5,7 +5,7 @@
  */
 import type { Script } from "../script/script.ts";
 
-export { castWith as castOf } from "./cast.ts";
+export { kernelProtocolWith as castOf } from "./cast.ts";
 
 /** Filters a generated script down to the actions that the protocol supports. The kernel supports all of them. */
 export const suited = (script: Script): Script => script;

@@ -10,39 +10,39 @@ import { type Features, featuresWithout } from "../../kernel/features/feature.ts
 import type { Event } from "../../kernel/event.ts";
 import type { Address, ConnId } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
-import { addressOf, DB } from "../network/addresses.ts";
+import { addressOf, DB_ROOT } from "../network/addresses.ts";
 import type { Host } from "../world/host-types.ts";
-import type { Mishap } from "../network/network.ts";
-import { type Oracle, type Site, Violation } from "../oracle/oracle.ts";
-import { keepsVersion } from "../oracle/versions.ts";
-import { OF_THE_IMAGE } from "../oracle/readings.ts";
-import { judgeTimes } from "../oracle/told-times.ts";
-import { insideOf, treeAt } from "../oracle/trees.ts";
+import type { NetworkFault } from "../network/network.ts";
+import { type Oracle, type CheckedServer, Violation } from "../oracle/oracle.ts";
+import { hasRetainedVersion } from "../oracle/versions.ts";
+import { IMAGE_CONTENT_ERRORS } from "../oracle/readings.ts";
+import { checkReportedMtimes } from "../oracle/told-times.ts";
+import { relativeDiskPath, treeAt } from "../oracle/trees.ts";
 import type { Subtree } from "../disk/trees.ts";
 import { deedOf, type ReadVerb, type Script } from "../script/script.ts";
 import { serversBehindRelay } from "./relayed-servers.ts";
-import { COPY } from "./reader.ts";
-import type { Cast, NodeSpec, ReaderSpec, Told } from "./participants.ts";
+import { COPY_DIRECTORY } from "./reader.ts";
+import type { ProtocolUnderTest, NodeSpec, ReaderSpec, ReaderNotification } from "./participants.ts";
 import type { SigningKey } from "../script/life.ts";
-import { judgePages } from "../oracle/status-pages.ts";
-import { createWantedBlocks, hasBytes, type WantedBlocks } from "./wanted-blocks.ts";
+import { checkStatusEndpoints } from "../oracle/status-pages.ts";
+import { createBlockRequestChecker, containsBlock, type BlockRequestChecker } from "./wanted-blocks.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
 
-const TARGET = "/home/target" as RootName;
+const TARGET_ROOT = "/home/target" as RootName;
 /** Time allowed after the deadline for the client to delete its partial copy. */
-const END = 5 * SECOND;
+const CLEANUP_MICROS = 5 * SECOND;
 /** How long a reader waits for a first response, or for any response if it has only one server. */
-const ANSWER = 30 * SECOND;
+const FIRST_RESPONSE_MICROS = 30 * SECOND;
 /** After this time, every request has either completed or timed out. */
-const PATIENCE = DEFAULT_LIMITS.requestMs * MILLISECOND + SECOND;
+const REQUEST_TIMEOUT_MICROS = DEFAULT_LIMITS.requestMs * MILLISECOND + SECOND;
 /** How long a silent server may delay a block before the client requests it elsewhere. */
-const HELD = 3 * SECOND;
+const BLOCK_FAILOVER_MICROS = 3 * SECOND;
 /** Faults that leave no lasting effect once the server is reachable again. Any other fault may persist. */
-const PASSING =
+const TRANSIENT_FAULTS =
   /^(crash_weak|crash_ordered|crash_kept|mass_crash|pause|restart|reset|halve|clock|peers|join|keep|upload)$/;
 /** Network faults that only add delay. */
-const HARMLESS: readonly Mishap["kind"][] = ["retransmit", "tail"];
+const DELAY_ONLY_FAULTS: readonly NetworkFault["kind"][] = ["retransmit", "tail"];
 
 /** The parts of the cluster state that reading clients need. */
 type Cluster = {
@@ -50,13 +50,13 @@ type Cluster = {
   readonly world: World;
   readonly nodes: ReadonlyMap<string, Pick<NodeSpec, "security" | "settings">>;
   readonly oracle: Oracle;
-  readonly checkedServers: ReadonlyMap<string, Site>;
+  readonly checkedServers: ReadonlyMap<string, CheckedServer>;
   readonly hostile: ReadonlySet<string>;
   readonly disabled: ReadonlyMap<string, Features>;
   readonly publicKeyOf: (key: SigningKey) => PublicKey;
 };
 
-type Client = {
+type ReadingClient = {
   readonly spec: ReaderSpec;
   readonly host: Host;
   readonly since: number;
@@ -74,36 +74,36 @@ type Client = {
   readonly isShutOut: boolean;
   /** True if a fault has hit the client's own host. */
   isDisturbed: boolean;
-  result: Told | null;
+  result: ReaderNotification | null;
   /** The checker for block requests, if the client keeps a version open. */
-  blocks: WantedBlocks | null;
+  blocks: BlockRequestChecker | null;
 };
 
-function treeOf({ checkedServers: sites, hostile }: Cluster, server: string, { path }: ReadVerb): Subtree | null {
-  const site = hostile.has(server) ? undefined : sites.get(server);
-  return site === undefined ? null : treeAt(site, path);
+function treeOf({ checkedServers, hostile }: Cluster, server: string, { path }: ReadVerb): Subtree | null {
+  const checkedServer = hostile.has(server) ? undefined : checkedServers.get(server);
+  return checkedServer === undefined ? null : treeAt(checkedServer, path);
 }
 
 /** Returns true if a volume is mounted on a file of the image, or on one of its parent directories. */
-function isCovered({ checkedServers: sites }: Cluster, server: string, { path }: ReadVerb, file: string): boolean {
-  const site = sites.get(server);
-  if (site === undefined) return false;
-  const full = `/${insideOf(site, path)}/${file}/`;
-  return site.disk.mountPoints(site.root).some((point) => full.startsWith(`${point}/`));
+function isCovered({ checkedServers }: Cluster, server: string, { path }: ReadVerb, file: string): boolean {
+  const checkedServer = checkedServers.get(server);
+  if (checkedServer === undefined) return false;
+  const full = `/${relativeDiskPath(checkedServer, path)}/${file}/`;
+  return checkedServer.disk.mountPoints(checkedServer.root).some((point) => full.startsWith(`${point}/`));
 }
 
 /** Returns the maximum duration of a read, including cleanup. */
-function timeOf({ deadline, lasts = 0 }: ReadVerb): number {
-  return deadline + lasts + END;
+function maxDurationOf({ deadline, lasts = 0 }: ReadVerb): number {
+  return deadline + lasts + CLEANUP_MICROS;
 }
 
-export type Readers = {
+export type ReadingClients = {
   names(): readonly string[];
   /** Starts a reading client. Returns false if the protocol under test has no reader. */
-  start(cluster: Cluster, cast: Cast, verb: ReadVerb): boolean;
+  start(cluster: Cluster, protocol: ProtocolUnderTest, verb: ReadVerb): boolean;
   /** Records that a fault has hit a server or a client. */
   disturbed(kind: string, host: Host | null): void;
-  onNetworkFault(mishap: Mishap): void;
+  onNetworkFault(fault: NetworkFault): void;
   stepped(cluster: Cluster, host: Host, event: Event): void;
   /** Re-evaluates the running reads after a server's reachability or contents have changed. */
   changed(cluster: Cluster): void;
@@ -113,53 +113,57 @@ export type Readers = {
   endsAt(): number;
 };
 
-export function createReaders(): Readers {
-  const clients = new Map<string, Client>();
-  const running = new Set<Client>();
+export function createReadingClients(): ReadingClients {
+  const clients = new Map<string, ReadingClient>();
+  const running = new Set<ReadingClient>();
   /** Servers that have suffered a lasting fault. */
-  const harmed = new Set<string>();
+  const impairedServers = new Set<string>();
   let isDamaged = false;
 
-  function isWell(cluster: Cluster, client: Client, name: string): boolean {
+  function isHealthy(cluster: Cluster, client: ReadingClient, name: string): boolean {
     const { world, hostile } = cluster;
-    const { station } = client.host;
+    const { station: endpoint } = client.host;
     const server = world.host(name)?.station;
-    if (server === undefined || hostile.has(name) || harmed.has(name)) return false;
+    if (server === undefined || hostile.has(name) || impairedServers.has(name)) return false;
     if (isClosedTo(cluster, client, name)) return false;
     return (
       server.state === "up" &&
-      world.network.reaches(station, server, "large") &&
-      world.network.reaches(server, station, "large")
+      world.network.reaches(endpoint, server, "large") &&
+      world.network.reaches(server, endpoint, "large")
     );
   }
 
   /** Returns true if the server is in closed mode and does not trust the client's only key. */
-  function isClosedTo({ nodes, checkedServers: sites }: Cluster, { spec }: Client, name: string): boolean {
+  function isClosedTo({ nodes, checkedServers }: Cluster, { spec }: ReadingClient, name: string): boolean {
     const { key } = spec.read;
     const isClosed = nodes.get(name)?.security?.mode === "closed";
-    return isClosed && key !== undefined && sites.get(name)?.lasting.some((each) => each === key) !== true;
+    return (
+      isClosed && key !== undefined && checkedServers.get(name)?.lasting.some((each) => each === key) !== true
+    );
   }
 
-  function check(cluster: Cluster, client: Client): void {
+  function dropUnsteadyServers(cluster: Cluster, client: ReadingClient): void {
     const { steady, spec, since } = client;
     for (const name of steady) {
-      const site = cluster.checkedServers.get(name);
-      const isWhole = site !== undefined && cluster.oracle.clientReads.isIntact(site, spec.read.path, since);
-      if (!isWhole || !isWell(cluster, client, name)) steady.delete(name);
+      const checkedServer = cluster.checkedServers.get(name);
+      const isIntact =
+        checkedServer !== undefined &&
+        cluster.oracle.clientReads.isIntact(checkedServer, spec.read.path, since);
+      if (!isIntact || !isHealthy(cluster, client, name)) steady.delete(name);
     }
     if (client.behindRelay.size === 0) return;
     const stillBehind = steady.size === 0 ? [] : serversBehindRelay(cluster, client.host.station, spec.read);
     for (const name of client.behindRelay)
-      if (harmed.has(name) || !stillBehind.includes(name)) client.behindRelay.delete(name);
+      if (impairedServers.has(name) || !stillBehind.includes(name)) client.behindRelay.delete(name);
   }
 
   /** Checks the status endpoints of the given servers, whatever they are currently doing. */
-  function readPages({ world, hostile, oracle }: Cluster, from: readonly string[]): void {
+  function checkEndpoints({ world, hostile, oracle }: Cluster, from: readonly string[]): void {
     if (hostile.size > 0) return;
     for (const name of new Set(from)) {
       const server = world.host(name);
       if (server?.station.state === "up")
-        judgePages(server, oracle.clientReads.basesOf(name), oracle, isDamaged);
+        checkStatusEndpoints(server, oracle.clientReads.basesOf(name), oracle, isDamaged);
     }
   }
 
@@ -167,13 +171,13 @@ export function createReaders(): Readers {
     return [...nodes.values()].every(({ security }) => security?.mode === "closed");
   }
 
-  function judge(cluster: Cluster, client: Client): void {
+  function checkResult(cluster: Cluster, client: ReadingClient): void {
     const { spec, host, since, steady, silent, isDisturbed, result: told } = client;
     if (!isDisturbed) client.blocks?.checkOverdue(Infinity);
     if (told === null || isDisturbed) return;
     const { name, read: verb } = spec;
-    const isLiedTo = cluster.hostile.size > 0;
-    readPages(cluster, verb.from);
+    const hasByzantineSource = cluster.hostile.size > 0;
+    checkEndpoints(cluster, verb.from);
     if (told.kind === "survey") {
       const hostOf = (address: Address): string | null =>
         cluster.world.network.endpointAt(address)?.name ?? null;
@@ -184,33 +188,42 @@ export function createReaders(): Readers {
       );
     }
     if (told.kind !== "reading") return;
-    const { reading } = told;
+    const { reading: result } = told;
     if (verb.key === "stranger") {
-      if (reading.ok && client.isShutOut && areClosed(cluster) && !isLiedTo)
+      if (result.ok && client.isShutOut && areClosed(cluster) && !hasByzantineSource)
         throw new Violation(
           "read_by_stranger",
           `${name} read ${verb.path}, although no server knows its key`,
         );
-      if (!reading.ok) return;
+      if (!result.ok) return;
     }
-    const copy = host.disk.subtree(TARGET, COPY);
-    cluster.oracle.clientReads.read({ client: name, verb, since, copy, hasByzantineSource: isLiedTo }, reading);
-    const left = [...host.disk.tree(TARGET).keys()].find(
-      (entry) => !reading.ok || !`${entry}/`.startsWith(`${COPY}/`),
+    const copy = host.disk.subtree(TARGET_ROOT, COPY_DIRECTORY);
+    cluster.oracle.clientReads.read({ client: name, verb, since, copy, hasByzantineSource }, result);
+    const leftover = [...host.disk.tree(TARGET_ROOT).keys()].find(
+      (entry) => !result.ok || !`${entry}/`.startsWith(`${COPY_DIRECTORY}/`),
     );
-    if (left !== undefined) throw new Violation("part_left", `${name} exited and left ${left} behind`);
-    if (!reading.ok && silent !== null)
+    if (leftover !== undefined)
+      throw new Violation("part_left", `${name} exited and left ${leftover} behind`);
+    if (!result.ok && silent !== null)
       throw new Violation("reading_failed", `${name} waited too long for ${silent}, which sent nothing`);
     const waited = cluster.world.timeline.now() - since;
-    const isSilence = !reading.ok && reading.code === "unreachable" && reading.detail.endsWith("no response");
-    if (isSilence && verb.wanted !== "blocks" && waited < Math.min(ANSWER, verb.deadline) - END)
+    const isSilence = !result.ok && result.code === "unreachable" && result.detail.endsWith("no response");
+    if (
+      isSilence &&
+      verb.wanted !== "blocks" &&
+      waited < Math.min(FIRST_RESPONSE_MICROS, verb.deadline) - CLEANUP_MICROS
+    )
       throw new Violation("reading_failed", `${name} gave up on a slow server too early`);
     const [server] = steady;
-    if (reading.ok || server === undefined || OF_THE_IMAGE.includes(reading.code)) return;
+    if (result.ok || server === undefined || IMAGE_CONTENT_ERRORS.includes(result.code)) return;
     // Slow or unresponsive servers may legitimately use up the whole deadline.
-    const isShort = verb.deadline < PATIENCE * verb.from.length - END;
-    if (reading.code === "deadline" && (isShort || verb.from.some((each) => harmed.has(each)))) return;
-    const why = `${reading.code}${reading.detail === "" ? "" : `, ${reading.detail}`}`;
+    const isDeadlineShort = verb.deadline < REQUEST_TIMEOUT_MICROS * verb.from.length - CLEANUP_MICROS;
+    if (
+      result.code === "deadline" &&
+      (isDeadlineShort || verb.from.some((each) => impairedServers.has(each)))
+    )
+      return;
+    const why = `${result.code}${result.detail === "" ? "" : `, ${result.detail}`}`;
     throw new Violation(
       "reading_failed",
       `${name} failed to read ${verb.path} (${why}), although ${server} has it`,
@@ -218,57 +231,69 @@ export function createReaders(): Readers {
   }
 
   /** Handles a notification from a running client, and checks it immediately where possible. */
-  function hear(cluster: Cluster, client: Client, told: Told): void {
+  function onNotification(cluster: Cluster, client: ReadingClient, notification: ReaderNotification): void {
     const { spec, since, blocks, isDisturbed } = client;
     const { name, read: verb } = spec;
-    const { oracle, world, hostile, checkedServers: sites, disabled } = cluster;
+    const { oracle, world, hostile, checkedServers, disabled } = cluster;
     const now = world.timeline.now();
-    if (told.kind === "reading" || told.kind === "survey") client.result = told;
-    if (told.kind === "wanted") {
-      if (!isDisturbed) blocks?.checkOverdue(now - verb.deadline - END);
-      blocks?.onRequest(told.block, now);
+    if (notification.kind === "reading" || notification.kind === "survey") client.result = notification;
+    if (notification.kind === "wanted") {
+      if (!isDisturbed) blocks?.checkOverdue(now - verb.deadline - CLEANUP_MICROS);
+      blocks?.onRequest(notification.block, now);
     }
-    if (told.kind === "given" && !isDisturbed) blocks?.onResult(told.block, told.given);
-    if (told.kind !== "opened") return;
-    const { index, origin, times } = told.opened;
-    const reading = { ok: true, file: null, index } as const;
-    oracle.clientReads.read({ client: name, verb, since, copy: null, hasByzantineSource: hostile.size > 0 }, reading);
+    if (notification.kind === "given" && !isDisturbed)
+      blocks?.onResult(notification.block, notification.given);
+    if (notification.kind !== "opened") return;
+    const { index, origin, times } = notification.opened;
+    const result = { ok: true, file: null, index } as const;
+    oracle.clientReads.read(
+      { client: name, verb, since, copy: null, hasByzantineSource: hostile.size > 0 },
+      result,
+    );
     const sender = origin.address === null ? undefined : world.network.endpointAt(origin.address)?.name;
     const tree = sender === undefined ? undefined : client.trees.get(sender);
     const isSame = tree !== undefined && sender !== undefined && treeOf(cluster, sender, verb) === tree;
-    const isClockSet = cluster.script.lines.some((line) => {
-      const deed = deedOf(line.verb);
-      return deed.kind === "clock" && deed.host === sender;
+    const wasClockStepped = cluster.script.lines.some((line) => {
+      const action = deedOf(line.verb);
+      return action.kind === "clock" && action.host === sender;
     });
     if (times !== null && isSame && tree !== null && !isDamaged)
-      judgeTimes(name, sender, index, times, tree, isClockSet, (file) =>
+      checkReportedMtimes(name, sender, index, times, tree, wasClockStepped, (file) =>
         isCovered(cluster, sender, verb, file),
       );
-    client.blocks = createWantedBlocks({
+    client.blocks = createBlockRequestChecker({
       client: name,
       index,
       content: oracle.clientReads.contentOf(verb.path, index.image),
       servers: verb.key === "stranger" ? [] : verb.from,
       canSupply(server, want, wantedAt) {
-        const site = sites.get(server);
-        if (site === undefined || !isWell(cluster, client, server)) return false;
-        return oracle.clientReads.has(site, verb.path, wantedAt, (content) => hasBytes(content, want));
+        const checkedServer = checkedServers.get(server);
+        if (checkedServer === undefined || !isHealthy(cluster, client, server)) return false;
+        return oracle.clientReads.has(checkedServer, verb.path, wantedAt, (content) =>
+          containsBlock(content, want),
+        );
       },
       retainsVersion(server) {
-        const site = sites.get(server);
-        if (site === undefined || site.isLegacy || !isWell(cluster, client, server)) return false;
-        const isAsked = [server, verb.client].every((each) => !disabled.get(each)?.includes("many-blocks"));
-        const most = cluster.nodes.get(server)?.settings?.everywhere.keepVersions ?? 0;
-        return isAsked && keepsVersion(site, DB, verb.path, { image: index.image, limit: most });
+        const checkedServer = checkedServers.get(server);
+        if (checkedServer === undefined || checkedServer.isLegacy || !isHealthy(cluster, client, server))
+          return false;
+        const supportsBlockNumbers = [server, verb.client].every(
+          (each) => !disabled.get(each)?.includes("many-blocks"),
+        );
+        const limit = cluster.nodes.get(server)?.settings?.everywhere.keepVersions ?? 0;
+        return (
+          supportsBlockNumbers &&
+          hasRetainedVersion(checkedServer, DB_ROOT, verb.path, { image: index.image, limit })
+        );
       },
-      isDeadlineShort: verb.deadline < HELD * verb.from.length + 2 * SECOND,
+      isDeadlineShort: verb.deadline < BLOCK_FAILOVER_MICROS * verb.from.length + 2 * SECOND,
     });
   }
 
   return {
     names: () => [...clients.keys()],
-    start(cluster, cast, verb) {
-      const { reader } = cast;
+    start(cluster, protocol, verb) {
+      const { reader } = protocol;
       if (reader === undefined) return false;
       const { world } = cluster;
       const { timeline } = world;
@@ -278,8 +303,8 @@ export function createReaders(): Readers {
         name,
         read: verb,
         to: verb.from.map(addressOf),
-        db: DB,
-        target: TARGET,
+        db: DB_ROOT,
+        target: TARGET_ROOT,
         keys:
           verb.key === undefined
             ? [cluster.publicKeyOf("known"), cluster.publicKeyOf("second")]
@@ -292,12 +317,12 @@ export function createReaders(): Readers {
         address: `10.97.0.${id}:0` as Address,
         listens: false,
         disk: "weak",
-        boot: (start) => reader(spec, start, (told) => hear(cluster, client, told)),
+        boot: (start) => reader(spec, start, (notification) => onNotification(cluster, client, notification)),
       });
-      host.disk.makeRoot(DB);
-      host.disk.makeRoot(TARGET);
+      host.disk.makeRoot(DB_ROOT);
+      host.disk.makeRoot(TARGET_ROOT);
       const steady = new Set(verb.from);
-      const client: Client = {
+      const client: ReadingClient = {
         spec,
         host,
         since: timeline.now(),
@@ -314,9 +339,9 @@ export function createReaders(): Readers {
       clients.set(name, client);
       running.add(client);
       host.start();
-      check(cluster, client);
-      readPages(cluster, verb.from);
-      timeline.after(timeOf(verb), () => {
+      dropUnsteadyServers(cluster, client);
+      checkEndpoints(cluster, verb.from);
+      timeline.after(maxDurationOf(verb), () => {
         if (!running.has(client) || client.isDisturbed || host.state() !== "running") return;
         throw new Violation("reading_hangs", `${name} is still reading ${verb.path} after its deadline`);
       });
@@ -324,7 +349,7 @@ export function createReaders(): Readers {
     },
     disturbed(kind, host) {
       if (host === null) return;
-      if (!PASSING.test(kind)) harmed.add(host.name);
+      if (!TRANSIENT_FAULTS.test(kind)) impairedServers.add(host.name);
       for (const client of running) {
         if (client.host === host) client.isDisturbed = true;
         if (kind === "upload") continue;
@@ -335,7 +360,7 @@ export function createReaders(): Readers {
     },
     onNetworkFault({ kind, what, from, to }) {
       isDamaged ||= kind === "corrupt" || kind === "flip";
-      if (running.size === 0 || what === "datagram" || HARMLESS.includes(kind)) return;
+      if (running.size === 0 || what === "datagram" || DELAY_ONLY_FAULTS.includes(kind)) return;
       for (const client of running) {
         const other = client.host.station === to ? from : client.host.station === from ? to : null;
         if (other === null) continue;
@@ -346,33 +371,34 @@ export function createReaders(): Readers {
     stepped(cluster, host, event) {
       const client = running.size === 0 ? undefined : clients.get(host.name);
       if (client === undefined) return;
-      const heardAt = cluster.world.timeline.now();
+      const lastSeenAt = cluster.world.timeline.now();
       if ((event.kind === "frame" || event.kind === "arriving") && client.server?.conn === event.conn)
-        client.server.lastSeenAt = heardAt;
+        client.server.lastSeenAt = lastSeenAt;
       if (event.kind === "conn_closed" && client.server?.conn === event.conn) {
-        const patience = client.spec.read.from.length === 1 ? ANSWER + SECOND : PATIENCE;
-        if (heardAt - client.server.lastSeenAt >= patience) client.silent = client.server.name;
+        const timeout =
+          client.spec.read.from.length === 1 ? FIRST_RESPONSE_MICROS + SECOND : REQUEST_TIMEOUT_MICROS;
+        if (lastSeenAt - client.server.lastSeenAt >= timeout) client.silent = client.server.name;
         client.server = null;
       }
       if (event.kind !== "conn_open") return;
       const server = cluster.world.network.endpointAt(event.address)?.name ?? "";
-      client.server = { name: server, conn: event.conn, lastSeenAt: heardAt };
+      client.server = { name: server, conn: event.conn, lastSeenAt };
     },
     changed(cluster) {
       for (const client of running) {
-        check(cluster, client);
+        dropUnsteadyServers(cluster, client);
         client.blocks?.changed();
       }
     },
     stopped(cluster, host) {
       const client = clients.get(host.name);
-      if (client !== undefined && running.delete(client)) judge(cluster, client);
+      if (client !== undefined && running.delete(client)) checkResult(cluster, client);
     },
     endsAt: () =>
       Math.max(
         0,
         ...[...running].map(({ host, since, spec }) =>
-          host.state() === "down" ? 0 : since + timeOf(spec.read),
+          host.state() === "down" ? 0 : since + maxDurationOf(spec.read),
         ),
       ),
   };
@@ -383,12 +409,13 @@ export function createReaders(): Readers {
  * may be damaged.
  */
 function lastIndexIn(
-  { script, checkedServers: sites }: Cluster,
+  { script, checkedServers }: Cluster,
   server: string | undefined,
   nth: number,
 ): Pick<ReaderSpec, "last"> {
-  const site = script.cluster.limits?.differenceBytesMin === undefined ? undefined : sites.get(server ?? "");
-  const texts = [...(site?.disk.tree(DB) ?? [])].flatMap(([file, entry]) =>
+  const checkedServer =
+    script.cluster.limits?.differenceBytesMin === undefined ? undefined : checkedServers.get(server ?? "");
+  const texts = [...(checkedServer?.disk.tree(DB_ROOT) ?? [])].flatMap(([file, entry]) =>
     file.startsWith("indexes/") && entry.kind === "file" ? [entry.bytes] : [],
   );
   const last = texts[nth % texts.length];

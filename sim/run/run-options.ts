@@ -1,8 +1,8 @@
 /** Options for running a script: observer callbacks, and switches for determinism checks and benchmarks. */
 import type { TraceFields } from "../../kernel/log-events.ts";
 import type { Crypto } from "../digest/crypto.ts";
-import type { Mishap } from "../network/network.ts";
-import type { TraceReader } from "../digest/trace.ts";
+import type { NetworkFault } from "../network/network.ts";
+import type { TraceListener } from "../digest/trace.ts";
 import type { World } from "../world/world.ts";
 
 export type RunOptions = {
@@ -11,9 +11,9 @@ export type RunOptions = {
   readonly built?: (world: World) => void;
   /** Called for each trace event, after the oracle has checked it. */
   readonly marked?: (host: string, mark: string, fields: TraceFields) => void;
-  readonly reader?: TraceReader;
+  readonly reader?: TraceListener;
   /** Called for each message that a network fault affects. `cause` is the ID of the event that sent it. */
-  readonly mishap?: (mishap: Mishap, cause: number) => void;
+  readonly mishap?: (fault: NetworkFault, cause: number) => void;
   /** A positive seed that shuffles the order of servers and peer files. The shuffle must not change the run. */
   readonly shuffle?: number;
   /** True to count events without hashing them, which speeds up benchmarks but produces no digest. */

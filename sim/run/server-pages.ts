@@ -6,23 +6,23 @@ import type { NodeState } from "../../kernel/node.ts";
 import { overviewOf, pathsAfter } from "../../kernel/overview.ts";
 import {
   healthOf,
-  healthWords,
+  formatHealthSummary,
   type Json,
   metricsOf,
   printMetrics,
   statusPage,
 } from "../../kernel/status.ts";
 
-const OTHERS: ReadonlyMap<string, (state: NodeState) => Json> = new Map([
+const EXTRA_ENDPOINTS: ReadonlyMap<string, (state: NodeState) => Json> = new Map([
   ["/overview/", overviewOfAll],
   ["/readyz", (state) => healthOf(state, "/readyz")],
   ["/metrics as text", (state) => printMetrics(metricsOf(state))],
-  ["words for systemd", healthWords],
+  ["words for systemd", formatHealthSummary],
 ]);
 
 /** Returns the content of an endpoint, or null if it does not exist. */
-export function pageOf(state: NodeState, path: string): Json {
-  const other = OTHERS.get(path);
+export function renderEndpoint(state: NodeState, path: string): Json {
+  const other = EXTRA_ENDPOINTS.get(path);
   return other === undefined ? statusPage(state, path) : other(state);
 }
 

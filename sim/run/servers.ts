@@ -1,69 +1,69 @@
 /** Creates the servers of a script, each with its initial configuration, peer file and disks. */
 import { DEFAULT_SETTINGS, type Hook, type ServerSettings } from "../../kernel/config.ts";
-import { byEvent, type HookEvent } from "../../kernel/hook-events.ts";
+import { byHookEvent, type HookEvent } from "../../kernel/hook-events.ts";
 import { featuresWithout } from "../../kernel/features/feature.ts";
-import { keyed, next } from "../../kernel/prng.ts";
+import { keyedPrng, nextUint32 } from "../../kernel/prng.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
-import { addressOf, DB, IMAGES, KEY } from "../network/addresses.ts";
+import { addressOf, DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../network/addresses.ts";
 import type { Host } from "../world/host-types.ts";
 import type { HookRules } from "../script/hook-rules.ts";
 import { SIGNING_KEYS, type SigningKey } from "../script/life.ts";
-import { commandAt } from "./commands.ts";
+import { simulateHook } from "./commands.ts";
 import type { ConfigVerb, Script } from "../script/script.ts";
-import { securityOf } from "./secured.ts";
-import type { Cast, KeyRule, NodeSpec } from "./participants.ts";
+import { scriptedSecurityOf } from "./secured.ts";
+import type { ProtocolUnderTest, SigningKeyRule, NodeSpec } from "./participants.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
-import { withRule, setSite } from "./server-files.ts";
-import { watchFaults } from "./failing-calls.ts";
-import type { Cluster } from "./cluster.ts";
+import { withKeyRule, updateCheckedServer } from "./server-files.ts";
+import { installDiskErrorHook } from "./failing-calls.ts";
+import type { SimulatedCluster } from "./cluster.ts";
 
 const IMAGES_DEVICE = 2; // a separate file system, so syncing the images does not sync the database
-const FOLDING = { fold: (name: string) => name.toLowerCase(), bytesMax: 255 };
-const HOOK_TIMEOUT = 60 * SECOND;
+const CASE_INSENSITIVE_NAMES = { fold: (name: string) => name.toLowerCase(), bytesMax: 255 };
+const HOOK_TIMEOUT_MICROS = 60 * SECOND;
 /** The keys that may upload unless a `config` line overrides them. */
-const TRUSTED: readonly SigningKey[] = SIGNING_KEYS.filter((key) => key !== "stranger");
+const TRUSTED_KEYS: readonly SigningKey[] = SIGNING_KEYS.filter((key) => key !== "stranger");
 
 export function addNode(
-  cluster: Cluster,
-  cast: Cast,
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
   name: string,
   peers: readonly string[],
   machine: string | null = null,
 ): Host {
   const { script, world } = cluster;
-  const own = configOf(script, name);
-  const append = own?.append ?? script.cluster.append;
-  const levels = own?.levels ?? script.cluster.levels;
-  const keys = own?.keys ?? TRUSTED;
-  const clean = own?.clean ?? script.cluster.clean ?? "no";
+  const overrides = configOf(script, name);
+  const append = overrides?.append ?? script.cluster.append;
+  const levels = overrides?.levels ?? script.cluster.levels;
+  const keys = overrides?.keys ?? TRUSTED_KEYS;
+  const clean = overrides?.clean ?? script.cluster.clean ?? "no";
   const rules = clean === "no" ? null : clean;
-  const isHookless = !cast.speaks || own?.old === true || own?.isHookless === true; // custom protocols have no hooks
+  const isHookless = !protocol.speaks || overrides?.old === true || overrides?.isHookless === true; // custom protocols have no hooks
   const hooks = isHookless ? null : (script.cluster.hooks ?? null);
   const spec: NodeSpec = {
     name,
     address: addressOf(name),
     machine: machineOf(machine ?? name),
-    db: DB,
-    directories: [{ key: KEY, root: IMAGES }],
-    beside: directoriesBeside(script, name),
+    db: DB_ROOT,
+    directories: [{ key: SITE_KEY, root: IMAGES_ROOT }],
+    beside: otherDirectoriesOf(script, name),
     levels,
     append,
     isServing: true,
     clean: rules,
     keepList: rules?.list === true ? "" : null,
     peers: peerFileOf(name, peers),
-    keys: [...cluster.commonKeys].reduce<readonly KeyRule[]>(
-      (rules, [key, rule]) => withRule(rules, key, rule),
+    keys: [...cluster.commonKeys].reduce<readonly SigningKeyRule[]>(
+      (rules, [key, rule]) => withKeyRule(rules, key, rule),
       keys.map((key) => ({ key, publicKey: cluster.publicKeyOf(key), until: null, uploads: true })),
     ),
     space: [],
-    isOld: own?.old === true,
-    folds: own?.folds === true,
-    features: own?.old === true ? [] : featuresWithout(cluster.disabled.get(name) ?? []),
+    isOld: overrides?.old === true,
+    folds: overrides?.folds === true,
+    features: overrides?.old === true ? [] : featuresWithout(cluster.disabled.get(name) ?? []),
     settings: settingsOf(script.cluster, name, hooks),
     hooks,
     limits: script.cluster.limits ?? {},
-    security: securityOf(cluster.securityChanges, name, own?.old === true),
+    security: scriptedSecurityOf(cluster.securityChanges, name, overrides?.old === true),
   };
   cluster.nodes.set(name, spec);
   cluster.oracle.listed(name, peers.map(addressOf));
@@ -72,22 +72,22 @@ export function addNode(
     address: addressOf(name),
     listens: true,
     disk: script.cluster.disk,
-    boot: (start) => cast.node(cluster.nodes.get(name) as NodeSpec, start),
-    commandOf: (run, draw) => commandAt(cluster, name, run, draw),
+    boot: (start) => protocol.node(cluster.nodes.get(name) as NodeSpec, start),
+    commandOf: (run, prng) => simulateHook(cluster, name, run, prng),
   });
-  host.disk.makeRoot(DB);
-  host.disk.makeRoot(IMAGES, IMAGES_DEVICE);
-  if (spec.folds === true) host.disk.setNames(IMAGES, FOLDING);
+  host.disk.makeRoot(DB_ROOT);
+  host.disk.makeRoot(IMAGES_ROOT, IMAGES_DEVICE);
+  if (spec.folds === true) host.disk.setNames(IMAGES_ROOT, CASE_INSENSITIVE_NAMES);
   for (const { root } of spec.beside ?? []) host.disk.makeRoot(root, IMAGES_DEVICE);
-  watchFaults(cluster, host);
-  setSite(cluster, spec);
+  installDiskErrorHook(cluster, host);
+  updateCheckedServer(cluster, spec);
   return host;
 }
 
 /**
  * Returns the server's additional directories. Their names are long, so that the full list does not fit in one packet.
  */
-function directoriesBeside({ cluster: { beside = 0 } }: Script, name: string): NodeSpec["directories"] {
+function otherDirectoriesOf({ cluster: { beside = 0 } }: Script, name: string): NodeSpec["directories"] {
   const count = Math.max(0, beside - (Number(name.slice(1)) % 2));
   return Array.from({ length: count }, (_, at) => {
     const key = `beside-${String(at).padStart(4, "0")}-${"long".repeat(12)}`;
@@ -100,12 +100,12 @@ export function settingsOf(
   name: string,
   hooks: HookRules | null,
 ): ServerSettings {
-  const timeoutMs = (hooks?.timeout ?? HOOK_TIMEOUT) / MILLISECOND;
+  const timeoutMs = (hooks?.timeout ?? HOOK_TIMEOUT_MICROS) / MILLISECOND;
   const hookOf = (event: HookEvent): Hook | null =>
     hooks === null || hooks[event] === null ? null : { command: [event], timeoutMs };
   return {
     ...DEFAULT_SETTINGS,
-    everywhere: { ...byEvent(hookOf), keepVersions: versions },
+    everywhere: { ...byHookEvent(hookOf), keepVersions: versions },
     zone: zoneOf(zones, name),
     uploadRate: uploadRate ?? null,
     downloadRate: downloadRate ?? null,
@@ -128,15 +128,15 @@ export function peerFileOf(name: string, peers: readonly string[]): NodeSpec["pe
 }
 
 /** Shares peer entries between peer files, because a run may have a thousand files of a thousand entries each. */
-const entries = new Map<string, NodeSpec["peers"][number]>();
+const peerEntries = new Map<string, NodeSpec["peers"][number]>();
 
 function entryOf(name: string): NodeSpec["peers"][number] {
-  const known = entries.get(name) ?? { name, address: addressOf(name) };
-  entries.set(name, known);
+  const known = peerEntries.get(name) ?? { name, address: addressOf(name) };
+  peerEntries.set(name, known);
   return known;
 }
 
 export function machineOf(name: string): string {
-  const stream = keyed("machine", name);
-  return Array.from({ length: 4 }, () => next(stream).toString(16).padStart(8, "0")).join("");
+  const stream = keyedPrng("machine", name);
+  return Array.from({ length: 4 }, () => nextUint32(stream).toString(16).padStart(8, "0")).join("");
 }

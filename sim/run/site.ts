@@ -2,27 +2,33 @@
  * Builds the checkers' view of a server from its current configuration. The view remembers earlier keys, because
  * uploads accepted under them may still be in flight.
  */
-import { firstNameOf } from "../disk/calls.ts";
+import { originalRootName } from "../disk/calls.ts";
 import type { Host } from "../world/host-types.ts";
-import type { Site } from "../oracle/oracle.ts";
+import type { CheckedServer } from "../oracle/oracle.ts";
 import type { NodeSpec } from "./participants.ts";
 
 /** @param before  the previous view of this server, or undefined when the server is created */
-export function siteOf(spec: NodeSpec, { disk, clock }: Host, before: Site | undefined): Site | null {
+export function checkedServerOf(
+  spec: NodeSpec,
+  { disk, clock }: Host,
+  before: CheckedServer | undefined,
+): CheckedServer | null {
   const { name, append, levels, isServing, clean } = spec;
   const [directory] = spec.directories;
   if (directory === undefined) return null;
-  const now = spec.keys.map(({ key }) => key);
+  const currentKeys = spec.keys.map(({ key }) => key);
   const rulesOf = (key: string): NodeSpec["keys"] => spec.keys.filter((each) => each.key === key);
-  const site: Site = {
+  const server: CheckedServer = {
     host: name,
     disk,
     key: directory.key,
-    root: firstNameOf(directory.root),
+    root: originalRootName(directory.root),
     append,
     levels: isServing ? levels : 0,
-    keys: [...new Set([...(before?.keys ?? []), ...now])],
-    lasting: (before?.lasting ?? now).filter((key) => rulesOf(key).some(({ until }) => until === null)),
+    keys: [...new Set([...(before?.keys ?? []), ...currentKeys])],
+    lasting: (before?.lasting ?? currentKeys).filter((key) =>
+      rulesOf(key).some(({ until }) => until === null),
+    ),
     takes: (key, timestamp) => rulesOf(key).some(({ until }) => until === null || timestamp <= until),
     isChanged: before !== undefined,
     clean: isServing ? clean : null,
@@ -32,18 +38,18 @@ export function siteOf(spec: NodeSpec, { disk, clock }: Host, before: Site | und
     wall: () => clock.now().wall,
   };
   // The additional directories name no key group, so only master keys may write there.
-  const masters: Pick<Site, "keys" | "lasting" | "takes"> = {
-    keys: site.keys.filter((key) => key !== "second"),
-    lasting: site.lasting.filter((key) => key !== "second"),
-    takes: (key, timestamp) => key !== "second" && site.takes(key, timestamp),
+  const masters: Pick<CheckedServer, "keys" | "lasting" | "takes"> = {
+    keys: server.keys.filter((key) => key !== "second"),
+    lasting: server.lasting.filter((key) => key !== "second"),
+    takes: (key, timestamp) => key !== "second" && server.takes(key, timestamp),
   };
-  const beside = (spec.beside ?? []).map(({ key, root }) => ({
-    ...site,
+  const otherDirectories = (spec.beside ?? []).map(({ key, root }) => ({
+    ...server,
     ...masters,
     key,
     root,
     levels,
     clean,
   }));
-  return { ...site, otherDirectories: beside };
+  return { ...server, otherDirectories };
 }

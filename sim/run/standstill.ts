@@ -7,14 +7,14 @@
 import type { TraceFields } from "../../kernel/log-events.ts";
 import type { Address, VPath } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
-import type { Traffic } from "../network/network.ts";
-import type { Signed } from "../oracle/ledger.ts";
+import type { TrafficKind } from "../network/network.ts";
+import type { LedgerVersion } from "../oracle/ledger.ts";
 import { Violation } from "../oracle/oracle.ts";
 import type { Line, Script } from "../script/script.ts";
 import type { Host } from "../world/host-types.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
-import { imageAt } from "./histories.ts";
+import { committedImageAt } from "./histories.ts";
 import type { ClientSpec, NodeSpec } from "./participants.ts";
 
 type Cluster = {
@@ -22,11 +22,11 @@ type Cluster = {
   readonly world: World;
   readonly nodes: ReadonlyMap<string, NodeSpec>;
   readonly clients: ReadonlyMap<string, ClientSpec>;
-  readonly signedBy: (client: string) => Signed | null;
+  readonly signedBy: (client: string) => LedgerVersion | null;
   readonly healed: boolean;
 };
 
-export type Standstill = {
+export type StallChecker = {
   /** Handles a trace event from a server. */
   said(host: Host, mark: string, fields: TraceFields): void;
   /** Records that a server has started, which clears its problems. */
@@ -35,35 +35,38 @@ export type Standstill = {
   recordProgress(host: string): void;
 };
 
-const PLAIN = ["cut", "heal", "freeze", "link", "restart", "run", "look"];
+const SUPPORTED_VERBS = ["cut", "heal", "freeze", "link", "restart", "run", "look"];
 /** Time allowed to learn of a version, suspect a connection and probe it three times. */
-const DELAY = 25 * SECOND;
+const DETECTION_MICROS = 25 * SECOND;
 /** A reported cause may have ended this long ago, because the report lags behind the detection. */
-const GRACE = 8 * SECOND;
-const NONE: Standstill = { said: () => {}, started: () => {}, recordProgress: () => {} };
+const GRACE_MICROS = 8 * SECOND;
+const DISABLED_CHECKER: StallChecker = { said: () => {}, started: () => {}, recordProgress: () => {} };
 
-function isPlain({ verb }: Line): boolean {
-  if (verb.kind !== "upload") return PLAIN.includes(verb.kind);
+function isSupported({ verb }: Line): boolean {
+  if (verb.kind !== "upload") return SUPPORTED_VERBS.includes(verb.kind);
   return verb.mode === "replace" && verb.key === "known" && verb.skew === 0 && verb.canary === undefined;
 }
 
-export function watchStandstill(cluster: Cluster): Standstill {
-  const { lines, cluster: rest } = cluster.script;
-  const { stillMs } = rest.limits ?? {};
-  const isOpen =
-    rest.hooks === undefined && rest.clean === undefined && rest.core === undefined && !rest.append;
-  if (stillMs === undefined || !isOpen || !lines.every(isPlain)) return NONE;
+export function createStallChecker(cluster: Cluster): StallChecker {
+  const { lines, cluster: options } = cluster.script;
+  const { stillMs } = options.limits ?? {};
+  const isApplicable =
+    options.hooks === undefined &&
+    options.clean === undefined &&
+    options.core === undefined &&
+    !options.append;
+  if (stillMs === undefined || !isApplicable || !lines.every(isSupported)) return DISABLED_CHECKER;
   const { world, nodes, clients, signedBy } = cluster;
   const { network, timeline } = world;
-  const bound = stillMs * MILLISECOND + DELAY;
-  const told = new Map<string, Set<string>>();
+  const limit = stillMs * MILLISECOND + DETECTION_MICROS;
+  const reported = new Map<string, Set<string>>();
   /** The last time at which each server was up to date, by path, and the last time at which it made progress. */
-  const wellAt = new Map<string, number>();
-  const movedAt = new Map<string, number>();
+  const upToDateAt = new Map<string, number>();
+  const progressAt = new Map<string, number>();
   /** The last time at which each link was cut or each disk was frozen. */
   const faultAt = new Map<string, number>();
 
-  function look(): void {
+  function poll(): void {
     if (cluster.healed) return;
     const hosts = [...nodes.keys()].flatMap((name) => world.host(name) ?? []);
     for (const host of hosts) {
@@ -74,23 +77,23 @@ export function watchStandstill(cluster: Cluster): Standstill {
             faultAt.set(`${what} ${host.name} ${other.name}`, timeline.now());
     }
     for (const path of new Set([...clients.values()].map(({ upload }) => upload.path)))
-      for (const host of hosts) judge(host, hosts, path);
-    timeline.after(SECOND, look);
+      for (const host of hosts) checkStallReported(host, hosts, path);
+    timeline.after(SECOND, poll);
   }
 
-  function judge(host: Host, hosts: readonly Host[], path: string): void {
-    const place = `${host.name} ${path}`;
-    const mine = rankAt(host, path);
-    const isBehind = hosts.some((other) => hears(host, other) && rankAt(other, path) > mine);
-    if (!isBehind || host.station.state !== "up") wellAt.set(place, timeline.now());
-    const since = Math.max(wellAt.get(place) ?? 0, movedAt.get(host.name) ?? 0);
-    if (timeline.now() - since < bound) return;
-    const own = told.get(host.name) ?? new Set();
+  function checkStallReported(host: Host, hosts: readonly Host[], path: string): void {
+    const location = `${host.name} ${path}`;
+    const mine = signedAt(host, path);
+    const isBehind = hosts.some((other) => exchangesGossip(host, other) && signedAt(other, path) > mine);
+    if (!isBehind || host.station.state !== "up") upToDateAt.set(location, timeline.now());
+    const since = Math.max(upToDateAt.get(location) ?? 0, progressAt.get(host.name) ?? 0);
+    if (timeline.now() - since < limit) return;
+    const own = reported.get(host.name) ?? new Set();
     const page = JSON.stringify([...own]);
     const isFetching = isFetchingAt(host, path);
     if (isFetching ? own.has(`download ${path}`) : own.size > 0) return;
     const isNamed = hosts.some((other) =>
-      told.get(other.name)?.has(`connections of ${host.station.address}`),
+      reported.get(other.name)?.has(`connections of ${host.station.address}`),
     );
     if (isNamed && !isFetching) return;
     throw new Violation(
@@ -104,14 +107,14 @@ export function watchStandstill(cluster: Cluster): Standstill {
     return state?.downloads?.running.has(path as VPath) ?? false;
   }
 
-  function hears(host: Host, other: Host): boolean {
+  function exchangesGossip(host: Host, other: Host): boolean {
     const [a, b] = [host.station, other.station];
     return b.state === "up" && network.reaches(a, b, "datagrams") && network.reaches(b, a, "datagrams");
   }
 
   /** Returns the signature timestamp of the committed image at a path, or 0 if there is none. */
-  function rankAt({ name }: Host, path: string): number {
-    const image = imageAt(cluster, name, path);
+  function signedAt({ name }: Host, path: string): number {
+    const image = committedImageAt(cluster, name, path);
     const signed = [...clients.values()].flatMap((client) =>
       client.upload.path === path ? (signedBy(client.name) ?? []) : [],
     );
@@ -122,36 +125,36 @@ export function watchStandstill(cluster: Cluster): Standstill {
   }
 
   function isRecent(fault: string): boolean {
-    return timeline.now() - (faultAt.get(fault) ?? -Infinity) < GRACE + (stillMs ?? 0) * MILLISECOND;
+    return timeline.now() - (faultAt.get(fault) ?? -Infinity) < GRACE_MICROS + (stillMs ?? 0) * MILLISECOND;
   }
 
-  function isTrue(host: Host, about: string, what: string): boolean {
+  function isRealCause(host: Host, about: string, what: string): boolean {
     if (about.startsWith("frozen disk ")) return isRecent(`disk ${host.name}`);
     const other = network.endpointAt(about.replace("connections of ", "") as Address)?.name ?? "";
-    const isCut = (kind: Traffic, from: string, to: string): boolean => isRecent(`${kind} ${from} ${to}`);
+    const isCut = (kind: TrafficKind, from: string, to: string): boolean => isRecent(`${kind} ${from} ${to}`);
     if (what.includes("large packets")) return isCut("large", other, host.name);
     return isCut("connections", other, host.name) || isCut("connections", host.name, other);
   }
 
-  timeline.after(SECOND, look);
+  timeline.after(SECOND, poll);
   return {
     said(host, mark, fields) {
       const [about, what] = [String(fields["about"]), String(fields["what"])];
-      const own = told.get(host.name) ?? new Set<string>();
-      told.set(host.name, own);
-      if (mark === "download_started") movedAt.set(host.name, timeline.now());
+      const own = reported.get(host.name) ?? new Set<string>();
+      reported.set(host.name, own);
+      if (mark === "download_started") progressAt.set(host.name, timeline.now());
       if (mark === "problem_over") own.delete(about);
       if (mark !== "problem") return;
       own.add(about);
-      if (/^(frozen disk|connections of) /.test(about) && !isTrue(host, about, what))
+      if (/^(frozen disk|connections of) /.test(about) && !isRealCause(host, about, what))
         throw new Violation("standstill_untold", `${host.name} reports a problem that has no cause: ${what}`);
     },
     started(host) {
-      told.delete(host);
-      movedAt.set(host, timeline.now());
+      reported.delete(host);
+      progressAt.set(host, timeline.now());
     },
     recordProgress(host) {
-      movedAt.set(host, timeline.now());
+      progressAt.set(host, timeline.now());
     },
   };
 }

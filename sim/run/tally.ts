@@ -8,14 +8,14 @@ import type { FsCall } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { OpId } from "../../kernel/ids.ts";
 import type { Host } from "../world/host-types.ts";
-import { type Activity, type Phase, phasesOf } from "../script/phases.ts";
+import { type ServerActivity, type Phase, phasesOf } from "../script/phases.ts";
 
-export type Counts = Readonly<Record<string, number>>;
+export type CoverageCounts = Readonly<Record<string, number>>;
 
-export type Tally = {
+export type FaultCoverage = {
   /** Counts a fault. `host` is null if it hit no particular host. Phases are recorded only for servers. */
   hit(kind: string, host: Host | null): void;
-  countRareEvent(sight: Sight): void;
+  countRareEvent(rareEvent: RareEvent): void;
   phasesAt(host: Host): ReadonlySet<Phase>;
   /** Tracks a server's downloads through its trace events. */
   onTraceEvent(host: string, mark: string, path: string): void;
@@ -25,17 +25,17 @@ export type Tally = {
   measure(traffic: () => number): void;
   /** Returns the amount of traffic before the first fault, or null if there has been no fault. */
   trafficBeforeFault(): number | null;
-  faults(): Counts;
+  faults(): CoverageCounts;
   /** Returns the fault counts, keyed by `kind phase`. */
-  faultsByPhase(): Counts;
-  rareEvents(): Counts;
+  faultsByPhase(): CoverageCounts;
+  rareEvents(): CoverageCounts;
 };
 
 /**
  * The rare events that a search should reach. The names are frozen: `U11` is the atomic switch, `U12` its sync, `U13`
  * and `U14` record the commit, `RM2` writes the tombstone, `RM3` hides the tree and `RM4` deletes the state file.
  */
-export const SIGHTS = [
+export const RARE_EVENTS = [
   "cut_between_U11_U12",
   "cut_between_U12_U13",
   "cut_between_U13_U14",
@@ -53,41 +53,45 @@ export const SIGHTS = [
   "news_in_several_packets",
   "upload_replaced_in_flight",
 ] as const;
-export type Sight = (typeof SIGHTS)[number];
+export type RareEvent = (typeof RARE_EVENTS)[number];
 
 /** Actions that are counted, but are not faults. */
-const HARMLESS = ["upload", "rate", "join"];
-const ENDS = ["download_done", "download_aborted", "download_superseded"];
+const NON_FAULT_VERBS = ["upload", "rate", "join"];
+const DOWNLOAD_END_EVENTS = ["download_done", "download_aborted", "download_superseded"];
 /**
  * The rare event for a power cut after each final step of a commit: the atomic switch, its sync, and the rename of the
  * upload record.
  */
-const STEPS: readonly Sight[] = ["cut_between_U11_U12", "cut_between_U12_U13", "cut_between_U13_U14"];
+const COMMIT_STEPS: readonly RareEvent[] = [
+  "cut_between_U11_U12",
+  "cut_between_U12_U13",
+  "cut_between_U13_U14",
+];
 /** The rare event for a power cut after each step of a removal: writing the tombstone, and hiding the tree. */
-const REMOVAL_STEPS: readonly Sight[] = ["cut_between_RM2_RM3", "cut_between_RM3_RM4"];
+const REMOVAL_STEPS: readonly RareEvent[] = ["cut_between_RM2_RM3", "cut_between_RM3_RM4"];
 
-export function createTally(isServer: (host: string) => boolean): Tally {
+export function createFaultCoverage(isServer: (host: string) => boolean): FaultCoverage {
   const faults: Record<string, number> = {};
   const cells = new Map<string, Map<Phase, number>>();
-  const sights: Record<string, number> = {};
+  const rareEvents: Record<string, number> = {};
   const downloads = new Map<string, Set<string>>();
-  /** By server and disk request: the number of completed commit steps (see `STEPS`). */
+  /** By server and disk request: the number of completed commit steps (see `COMMIT_STEPS`). */
   const commits = new Map<string, Map<OpId, number>>();
   /** By server and disk request: the number of completed removal steps (see `REMOVAL_STEPS`). */
   const removals = new Map<string, Map<OpId, number>>();
 
   /** Caches each host's phases, because consecutive faults usually find it in the same state. */
-  const looked = new Map<Host, Activity & { readonly phases: ReadonlySet<Phase> }>();
+  const phaseCache = new Map<Host, ServerActivity & { readonly phases: ReadonlySet<Phase> }>();
 
   let traffic = (): number => 0;
-  let calm: number | null = null;
+  let trafficBeforeFault: number | null = null;
 
-  function saw(sight: Sight): void {
-    sights[sight] = (sights[sight] ?? 0) + 1;
+  function countRareEvent(rareEvent: RareEvent): void {
+    rareEvents[rareEvent] = (rareEvents[rareEvent] ?? 0) + 1;
   }
 
   function phasesAt(host: Host): ReadonlySet<Phase> {
-    const last = looked.get(host);
+    const last = phaseCache.get(host);
     const down = host.state() === "down";
     const starting = host.station.state === "closed";
     const requests = host.requests();
@@ -105,47 +109,47 @@ export function createTally(isServer: (host: string) => boolean): Tally {
       return last.phases;
     const activity = { down, starting, requests, connecting, reconciling, fetching };
     const phases = phasesOf(activity);
-    looked.set(host, { ...activity, phases });
+    phaseCache.set(host, { ...activity, phases });
     return phases;
   }
 
   function powerCut(host: Host, phases: ReadonlySet<Phase>): void {
-    if (phases.has("recovering")) saw("cut_again_in_recovery");
+    if (phases.has("recovering")) countRareEvent("cut_again_in_recovery");
     for (const [running, steps] of [
-      [commits, STEPS],
+      [commits, COMMIT_STEPS],
       [removals, REMOVAL_STEPS],
     ] as const) {
       for (const done of running.get(host.name)?.values() ?? []) {
         const step = steps[done - 1];
-        if (step !== undefined) saw(step);
+        if (step !== undefined) countRareEvent(step);
       }
       running.delete(host.name);
     }
   }
 
   return {
-    countRareEvent: saw,
+    countRareEvent,
     phasesAt,
     measure(next) {
       traffic = next;
     },
-    trafficBeforeFault: () => calm,
+    trafficBeforeFault: () => trafficBeforeFault,
     hit(kind, host) {
-      if (calm === null && !HARMLESS.includes(kind)) calm = traffic();
+      if (trafficBeforeFault === null && !NON_FAULT_VERBS.includes(kind)) trafficBeforeFault = traffic();
       faults[kind] = (faults[kind] ?? 0) + 1;
       if (host === null || !isServer(host.name)) return;
       const phases = phasesAt(host);
-      let met = cells.get(kind);
-      if (met === undefined) cells.set(kind, (met = new Map<Phase, number>()));
-      for (const phase of phases) met.set(phase, (met.get(phase) ?? 0) + 1);
+      let countsByPhase = cells.get(kind);
+      if (countsByPhase === undefined) cells.set(kind, (countsByPhase = new Map<Phase, number>()));
+      for (const phase of phases) countsByPhase.set(phase, (countsByPhase.get(phase) ?? 0) + 1);
       if (kind === "crash_weak" || kind === "crash_ordered") powerCut(host, phases);
     },
     onTraceEvent(host, mark, path) {
       const running = downloads.get(host) ?? new Set<string>();
       if (mark === "download_started") downloads.set(host, running.add(path));
-      else if (ENDS.includes(mark)) running.delete(path);
+      else if (DOWNLOAD_END_EVENTS.includes(mark)) running.delete(path);
       else if (mark === "recovered") downloads.delete(host);
-      if (mark === "download_superseded") saw("upload_replaced_in_flight");
+      if (mark === "download_superseded") countRareEvent("upload_replaced_in_flight");
     },
     performed(host, call, request, op) {
       if (request === "remove") {
@@ -171,10 +175,10 @@ export function createTally(isServer: (host: string) => boolean): Tally {
     faults: () => faults,
     faultsByPhase: () =>
       Object.fromEntries(
-        [...cells].flatMap(([kind, met]) =>
-          Array.from(met, ([phase, count]) => [`${kind} ${phase}`, count] as const),
+        [...cells].flatMap(([kind, countsByPhase]) =>
+          Array.from(countsByPhase, ([phase, count]) => [`${kind} ${phase}`, count] as const),
         ),
       ),
-    rareEvents: () => sights,
+    rareEvents: () => rareEvents,
   };
 }

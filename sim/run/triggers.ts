@@ -13,7 +13,7 @@ import { type Phase, phaseOfRequest } from "../script/phases.ts";
 import type { WhenPhase, WhenVerb } from "../script/script.ts";
 import type { Timeline } from "../world/timeline.ts";
 
-export type Triggers = {
+export type PhaseTriggers = {
   /** Arms a trigger. `text` identifies it in the list of triggers that never fired. */
   arm(verb: WhenVerb, text: string, act: () => void): void;
   /** Re-evaluates a host's triggers, because its phase may have changed. */
@@ -26,7 +26,7 @@ export type Triggers = {
   disarm(): readonly string[];
 };
 
-type Armed = {
+type ArmedTrigger = {
   readonly verb: WhenVerb;
   readonly text: string;
   readonly act: () => void;
@@ -38,71 +38,71 @@ type Armed = {
 export function createTriggers(
   timeline: Timeline,
   phasesAt: (host: string) => ReadonlySet<WhenPhase>,
-): Triggers {
-  let waiting: Armed[] = [];
-  const armed = new Map<string, Armed[]>();
+): PhaseTriggers {
+  let waiting: ArmedTrigger[] = [];
+  const armed = new Map<string, ArmedTrigger[]>();
 
-  function isInside({ verb }: Armed): boolean {
+  function isInside({ verb }: ArmedTrigger): boolean {
     const phases = phasesAt(verb.host);
     return verb.phase === "running" ? phases.size > 0 && !phases.has("down") : phases.has(verb.phase);
   }
 
-  function review(each: Armed): void {
-    const inside = isInside(each);
-    if (inside && !each.inside) {
-      each.entries += 1;
-      if (each.verb.call === null && each.entries === each.verb.nth) fire(each);
+  function updateTrigger(trigger: ArmedTrigger): void {
+    const inside = isInside(trigger);
+    if (inside && !trigger.inside) {
+      trigger.entries += 1;
+      if (trigger.verb.call === null && trigger.entries === trigger.verb.nth) fire(trigger);
     }
-    each.inside = inside;
+    trigger.inside = inside;
   }
 
-  function fire(each: Armed): void {
-    const { host, delay } = each.verb;
+  function fire(trigger: ArmedTrigger): void {
+    const { host, delay } = trigger.verb;
     armed.set(
       host,
-      (armed.get(host) ?? []).filter((other) => other !== each),
+      (armed.get(host) ?? []).filter((other) => other !== trigger),
     );
     timeline.after(delay, () => {
-      if (!waiting.includes(each)) return;
-      waiting = waiting.filter((other) => other !== each);
-      each.act();
+      if (!waiting.includes(trigger)) return;
+      waiting = waiting.filter((other) => other !== trigger);
+      trigger.act();
     });
   }
 
   return {
     arm(verb, text, act) {
-      const each: Armed = { verb, text, act, inside: false, entries: 0, calls: 0 };
-      waiting.push(each);
-      armed.set(verb.host, [...(armed.get(verb.host) ?? []), each]);
-      review(each);
+      const trigger: ArmedTrigger = { verb, text, act, inside: false, entries: 0, calls: 0 };
+      waiting.push(trigger);
+      armed.set(verb.host, [...(armed.get(verb.host) ?? []), trigger]);
+      updateTrigger(trigger);
     },
     changed(host) {
       if (armed.size === 0) return;
-      for (const each of armed.get(host) ?? []) review(each);
+      for (const trigger of armed.get(host) ?? []) updateTrigger(trigger);
     },
     performed(host, call, request) {
       if (armed.size === 0) return;
-      for (const each of armed.get(host) ?? []) {
-        const { call: wanted, nth, phase } = each.verb;
-        if (wanted === null || !each.inside || each.entries < nth) continue;
+      for (const trigger of armed.get(host) ?? []) {
+        const { call: wanted, nth, phase } = trigger.verb;
+        if (wanted === null || !trigger.inside || trigger.entries < nth) continue;
         if (wanted.name !== "*" && wanted.name !== call) continue;
-        if (HAVE_REQUESTS.has(phase) && phaseOfRequest(request) !== phase) continue;
-        each.calls += 1;
-        if (each.calls === wanted.nth) fire(each);
+        if (PHASES_WITH_REQUESTS.has(phase) && phaseOfRequest(request) !== phase) continue;
+        trigger.calls += 1;
+        if (trigger.calls === wanted.nth) fire(trigger);
       }
     },
     waiting: () => waiting.length,
     disarm() {
-      const never = waiting.map(({ text }) => text);
+      const unfired = waiting.map(({ text }) => text);
       waiting = [];
       armed.clear();
-      return never;
+      return unfired;
     },
   };
 }
 
 /** Phases in which only the calls of the phase's own disk requests count. In other phases, every call counts. */
-const HAVE_REQUESTS: ReadonlySet<string> = new Set<Phase>([
+const PHASES_WITH_REQUESTS: ReadonlySet<string> = new Set<Phase>([
   "recovering",
   "promising",
   "indexing",

@@ -6,30 +6,30 @@ import { featuresWithout } from "../../kernel/features/feature.ts";
 import type { Address, VPath } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
-import { addressOf, DB } from "../network/addresses.ts";
-import { startChanging } from "./changing-source.ts";
-import { type Cluster, secretOf } from "./cluster.ts";
-import { imageAt } from "./histories.ts";
-import { watchFaults } from "./failing-calls.ts";
+import { addressOf, DB_ROOT } from "../network/addresses.ts";
+import { startSwitchingSource } from "./changing-source.ts";
+import { type SimulatedCluster, secretOf } from "./cluster.ts";
+import { committedImageAt } from "./histories.ts";
+import { installDiskErrorHook } from "./failing-calls.ts";
 import {
-  changeTree,
+  updateTreeInPlace,
   type Content,
   contentBlocks,
   contentBytes,
   contentOf,
-  plantShelves,
-  plantTree,
+  writeStaleScanCaches,
+  writeGeneratedTree,
 } from "../disk/content.ts";
-import { type Part, partOf } from "../disk/part.ts";
+import { type PartialUpload, buildPartialUpload } from "../disk/part.ts";
 import type { UploadVerb } from "../script/script.ts";
-import type { Cast, ClientSpec } from "./participants.ts";
+import type { ProtocolUnderTest, ClientSpec } from "./participants.ts";
 import type { Host } from "../world/host-types.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
-const SOURCE = "/home/source" as RootName;
+const SOURCE_ROOT = "/home/source" as RootName;
 /** Offset added to an upload's ID to form the ID of its pre-signed rollback. */
-export const RETREATS = 100_000;
-type Back = { readonly upload: UploadVerb; readonly image: string };
+export const ROLLBACK_ID_OFFSET = 100_000;
+type RollbackTarget = { readonly upload: UploadVerb; readonly image: string };
 
 const NO_IMAGE = "0".repeat(64); // an ID that matches no image
 
@@ -43,7 +43,10 @@ function contentOfUpload({
 }
 
 /** Returns a client that uploaded the image from files. A rollback's client does not know the content. */
-function withFiles({ clients, signedBy }: Cluster, image: string | null | undefined): ClientSpec | undefined {
+function originalUploaderOf(
+  { clients, signedBy }: SimulatedCluster,
+  image: string | null | undefined,
+): ClientSpec | undefined {
   return [...clients.values()].find(
     ({ name, known }) => known === null && signedBy(name)?.image === (image ?? ""),
   );
@@ -52,21 +55,22 @@ function withFiles({ clients, signedBy }: Cluster, image: string | null | undefi
 /**
  * Builds a canary plan. The rollback to the current image is registered as an extra upload, which only servers perform.
  */
-function planOf(
-  cluster: Cluster,
+function canaryPlanOf(
+  cluster: SimulatedCluster,
   { path, key, to }: UploadVerb,
   steps: readonly (readonly string[])[],
   id: number,
 ): NonNullable<ClientSpec["canary"]> {
   const { oracle } = cluster;
-  const retreat = RETREATS + id;
-  const asked = [...to, ...cluster.nodes.keys()];
-  const present = asked.map((name) => imageAt(cluster, name, path)).find((image) => image !== null) ?? null;
-  const before = withFiles(cluster, present);
+  const rollbackId = ROLLBACK_ID_OFFSET + id;
+  const candidates = [...to, ...cluster.nodes.keys()];
+  const present =
+    candidates.map((name) => committedImageAt(cluster, name, path)).find((image) => image !== null) ?? null;
+  const before = originalUploaderOf(cluster, present);
   oracle.expectCanary(id, steps, before === undefined);
   if (before !== undefined)
     oracle.expectUpload({
-      id: retreat,
+      id: rollbackId,
       path,
       content: contentOfUpload(before.upload),
       key,
@@ -74,47 +78,54 @@ function planOf(
       old: null,
     });
   const machines = steps.map((hosts) => hosts.map((name) => cluster.nodes.get(name)?.machine ?? ""));
-  return { steps: machines, before: before === undefined ? null : present, retreat };
+  return { steps: machines, before: before === undefined ? null : present, retreat: rollbackId };
 }
 
 /**
  * Returns the image and original upload that a rollback restores. Like a user, the client can only name a version that
  * a server lists.
  */
-function broughtBack(cluster: Cluster, { path, back, to }: UploadVerb): Back | null {
+function rollbackTargetOf(cluster: SimulatedCluster, { path, back, to }: UploadVerb): RollbackTarget | null {
   if (back === undefined) return null;
   const image = cluster.signedBy(back)?.image;
-  const upload = withFiles(cluster, image)?.upload;
+  const upload = originalUploaderOf(cluster, image)?.upload;
   if (upload === undefined || image === undefined) return null;
   const isListed = to.some((host) => {
     const state: Partial<NodeState> | null = cluster.world.host(host)?.inspect() ?? null;
-    const kept = state?.history?.retained.get(path as VPath) ?? [];
-    return kept.some(({ version }) => version.image === image) || imageAt(cluster, host, path) === image;
+    const retained = state?.history?.retained.get(path as VPath) ?? [];
+    return (
+      retained.some(({ version }) => version.image === image) ||
+      committedImageAt(cluster, host, path) === image
+    );
   });
   return isListed ? { upload, image } : null;
 }
 
 /** Returns the changed blocks for a partial upload, such as a mount makes, or null for a full upload. */
-function partOfUpload(cluster: Cluster, { old, isPart, caches }: UploadVerb, content: Content): Part | null {
+function partOfUpload(
+  cluster: SimulatedCluster,
+  { old, isPart, caches }: UploadVerb,
+  content: Content,
+): PartialUpload | null {
   const before = old === null ? undefined : cluster.clients.get(old);
   if (isPart === undefined || caches === true || before === undefined || before.known !== null) return null;
-  return partOf(content, contentOfUpload(before.upload));
+  return buildPartialUpload(content, contentOfUpload(before.upload));
 }
 
 function changingSourceOf(
-  cluster: Cluster,
+  cluster: SimulatedCluster,
   host: Host,
   verb: UploadVerb,
   final: Content,
-): ReturnType<typeof startChanging> | null {
+): ReturnType<typeof startSwitchingSource> | null {
   const { other, files, bytes, switches = 1, every = 10 } = verb;
   if (other === undefined) return null;
   const change = (from: Content, to: Content): void => {
     host.disk.setFaultHook(null); // the script's disk faults apply only to the client's own calls
-    changeTree(host.disk, SOURCE, from, to);
-    watchFaults(cluster, host);
+    updateTreeInPlace(host.disk, SOURCE_ROOT, from, to);
+    installDiskErrorHook(cluster, host);
   };
-  return startChanging({
+  return startSwitchingSource({
     client: host.name,
     final,
     other: contentOf(other, files, bytes),
@@ -125,10 +136,15 @@ function changingSourceOf(
 }
 
 /** Starts an upload. Each upload runs on its own host, so a script may use one client name twice. */
-export function startUpload(cluster: Cluster, cast: Cast, verb: UploadVerb, given?: Content): void {
-  const back = cast.speaks ? broughtBack(cluster, verb) : null;
+export function startUpload(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  verb: UploadVerb,
+  given?: Content,
+): void {
+  const rollback = protocol.speaks ? rollbackTargetOf(cluster, verb) : null;
   // Custom protocols never get empty uploads, because they have no check for them.
-  const written = cast.speaks ? (back?.upload ?? verb) : { ...verb, isEmpty: undefined };
+  const written = protocol.speaks ? (rollback?.upload ?? verb) : { ...verb, isEmpty: undefined };
   const content = given ?? contentOfUpload(written);
   const { world, clients, oracle } = cluster;
   const id = clients.size + 1;
@@ -139,8 +155,8 @@ export function startUpload(cluster: Cluster, cast: Cast, verb: UploadVerb, give
   const oldImage = verb.old === null ? null : (cluster.signedBy(verb.old)?.image ?? NO_IMAGE);
   oracle.expectUpload({ id, path, content, key, mode, old: oldImage });
   const stopped = verb.stops === undefined ? null : cluster.signedBy(verb.stops);
-  const part = cast.speaks && back === null ? partOfUpload(cluster, verb, content) : null;
-  const canary = verb.canary === undefined ? {} : { canary: planOf(cluster, verb, verb.canary, id) };
+  const part = protocol.speaks && rollback === null ? partOfUpload(cluster, verb, content) : null;
+  const canary = verb.canary === undefined ? {} : { canary: canaryPlanOf(cluster, verb, verb.canary, id) };
   for (const to of verb.to) {
     const target = world.host(to);
     if (target?.station.state === "up" || target?.station.state === "paused")
@@ -149,16 +165,16 @@ export function startUpload(cluster: Cluster, cast: Cast, verb: UploadVerb, give
   const spec: ClientSpec = {
     name,
     address: `10.98.0.${id}:0` as Address,
-    db: DB,
-    source: SOURCE,
+    db: DB_ROOT,
+    source: SOURCE_ROOT,
     id,
     upload: verb,
     servers: verb.to.map(addressOf),
     secret: secretOf(cluster.script, verb.key),
     oldImage,
     ...canary,
-    known: back?.image ?? null,
-    ...(back === null || stopped === null ? {} : { takesBack: stopped.timestamp }),
+    known: rollback?.image ?? null,
+    ...(rollback === null || stopped === null ? {} : { takesBack: stopped.timestamp }),
     part,
     isSecond: cluster.script.cluster.limits?.watchesPerConnMax === 1,
     features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
@@ -170,22 +186,22 @@ export function startUpload(cluster: Cluster, cast: Cast, verb: UploadVerb, give
     address: spec.address,
     listens: false,
     disk: "weak",
-    boot: (start) => wrap?.(cast.client(spec, start), start.crypto) ?? cast.client(spec, start),
+    boot: (start) => wrap?.(protocol.client(spec, start), start.crypto) ?? protocol.client(spec, start),
   });
-  host.disk.makeRoot(DB);
-  host.disk.makeRoot(SOURCE);
+  host.disk.makeRoot(DB_ROOT);
+  host.disk.makeRoot(SOURCE_ROOT);
   const before = verb.caches === true ? clients.get(previous) : undefined;
   const disk = world.host(previous)?.disk.snapshot();
   if (before === undefined || disk === undefined) {
-    plantTree(host.disk, SOURCE, part?.files ?? content);
-    if (verb.caches === true) plantShelves(host.disk, DB);
+    writeGeneratedTree(host.disk, SOURCE_ROOT, part?.files ?? content);
+    if (verb.caches === true) writeStaleScanCaches(host.disk, DB_ROOT);
   } else {
     host.disk.continue(disk);
-    changeTree(host.disk, SOURCE, contentOfUpload(before.upload), content);
+    updateTreeInPlace(host.disk, SOURCE_ROOT, contentOfUpload(before.upload), content);
   }
-  const isScanned = cast.speaks && part === null && back === null;
+  const isScanned = protocol.speaks && part === null && rollback === null;
   const wrap = isScanned ? changingSourceOf(cluster, host, verb, content) : null;
-  watchFaults(cluster, host);
+  installDiskErrorHook(cluster, host);
   host.clock.stepWall(Math.round(verb.skew / MILLISECOND));
   host.start();
 }

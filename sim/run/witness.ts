@@ -3,26 +3,26 @@
  * oracle.
  */
 import { SOURCE_EMPTY } from "../../kernel/client/uploader.ts";
-import type { Report } from "../../kernel/report.ts";
-import { FUTURE_MS } from "../oracle/convergence.ts";
-import type { Signed } from "../oracle/ledger.ts";
-import { type Observation, type Oracle, type Site, Violation } from "../oracle/oracle.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
+import { FUTURE_SIGNATURE_MAX_MS } from "../oracle/convergence.ts";
+import type { LedgerVersion } from "../oracle/ledger.ts";
+import { type UploadObservation, type Oracle, type CheckedServer, Violation } from "../oracle/oracle.ts";
 import { deedOf, type Script } from "../script/script.ts";
-import type { Deliveries } from "../measure/traffic.ts";
+import type { DeliveryTracker } from "../measure/traffic.ts";
 import type { Host } from "../world/host-types.ts";
 import type { World } from "../world/world.ts";
-import type { Cast, ClientSpec, Lookup, NodeSpec, Seen } from "./participants.ts";
-import type { Tally } from "./tally.ts";
+import type { ProtocolUnderTest, ClientSpec, RunLookup, NodeSpec, MachineOutput } from "./participants.ts";
+import type { FaultCoverage } from "./tally.ts";
 
 /** The parts of the cluster state that the observer needs. */
 type Cluster = {
   readonly script: Script;
   readonly world: World;
   readonly oracle: Oracle;
-  readonly coverage: Tally;
-  readonly deliveries: Deliveries;
+  readonly coverage: FaultCoverage;
+  readonly deliveries: DeliveryTracker;
   readonly clients: ReadonlyMap<string, ClientSpec>;
-  readonly checkedServers: ReadonlyMap<string, Site>;
+  readonly checkedServers: ReadonlyMap<string, CheckedServer>;
   readonly hostile: ReadonlySet<string>;
   readonly damaged: ReadonlySet<string>;
   readonly clockSteppedAt: ReadonlyMap<string, number>;
@@ -30,13 +30,13 @@ type Cluster = {
   readonly spuriouslyRejected: Set<string>;
 };
 
-export type Witness = {
+export type LogObserver = {
   /** The version that each client has signed, by client name. */
-  readonly signed: ReadonlyMap<string, Signed>;
+  readonly signed: ReadonlyMap<string, LedgerVersion>;
   /** Handles a trace event from a server or client. */
-  logged(cluster: Cluster, host: Host, seen: Extract<Seen, { kind: "mark" }>): void;
+  logged(cluster: Cluster, host: Host, output: Extract<MachineOutput, { kind: "mark" }>): void;
   /** Handles a report from a client to its user. */
-  reported(cluster: Cluster, host: Host, report: Report): void;
+  reported(cluster: Cluster, host: Host, report: UploaderReport): void;
   /** Records that a fault has hit this client. */
   disturbed(client: string): void;
   /** Records that some message was corrupted in transit. */
@@ -44,26 +44,38 @@ export type Witness = {
 };
 
 /** A client whose clock is behind the current version signs up to this many milliseconds after that version. */
-const AFTER_MS = 2;
+const SUPERSEDE_GAP_MS = 2;
 
 /** Verbs that can change the membership that servers see, or the images that they accept. */
-const MEMBERS: readonly string[] = ["join", "leave", "peers", "names", "config", "reload", "keys", "start"];
+const MEMBERSHIP_VERBS: readonly string[] = [
+  "join",
+  "leave",
+  "peers",
+  "names",
+  "config",
+  "reload",
+  "keys",
+  "start",
+];
 
 /** @param nodes  the servers of the run by name, including those that join later */
-export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>): Witness {
-  const troubled = new Set<string>();
-  const signed = new Map<string, Signed>();
-  const signings = new Map<string, number[]>();
+export function createLogObserver(
+  protocol: ProtocolUnderTest,
+  nodes: ReadonlyMap<string, NodeSpec>,
+): LogObserver {
+  const faultyClients = new Set<string>();
+  const signed = new Map<string, LedgerVersion>();
+  const uploadsBySignature = new Map<string, number[]>();
   const signedAt = new Map<number, number>();
   const versions = new Map<number, { readonly at: string; readonly image: string }>();
   /** The signature timestamps so far, by path and signing key. */
-  const timesBy = new Map<string, readonly number[]>();
+  const timestampsByKey = new Map<string, readonly number[]>();
   let isFlipped = false;
   /** By server, path and timestamp: the image that the server accepted last. */
-  const met = new Map<string, Map<string, string>>();
+  const acceptedImages = new Map<string, Map<string, string>>();
 
-  const lookup: Lookup = {
-    uploadsOf: (path, image, timestamp) => signings.get(`${path} ${image} ${timestamp}`) ?? [],
+  const lookup: RunLookup = {
+    uploadsOf: (path, image, timestamp) => uploadsBySignature.get(`${path} ${image} ${timestamp}`) ?? [],
     hostOfMachine(machine) {
       const found = [...nodes.values()].filter((spec) => spec.machine === machine);
       // A cloned machine ID does not identify a single host.
@@ -72,20 +84,20 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     hostOfAddress: (address) => [...nodes.values()].find((spec) => spec.address === address)?.name ?? null,
   };
 
-  function hear(cluster: Cluster, host: Host, seen: Seen): void {
+  function observeOutput(cluster: Cluster, host: Host, output: MachineOutput): void {
     const spec = nodes.get(host.name) ?? cluster.clients.get(host.name);
     if (spec === undefined) return;
-    for (const observation of cast.observe(spec, seen, lookup)) observe(cluster, observation, host);
+    for (const observation of protocol.observe(spec, output, lookup)) observe(cluster, observation, host);
   }
 
   /** Returns true if the server has already accepted a different image with the same path and timestamp. */
-  function hasEqual(upload: number, host: string): boolean {
+  function hasTimestampTie(upload: number, host: string): boolean {
     const mine = versions.get(upload);
-    const there = met.get(host) ?? new Map<string, string>();
-    met.set(host, there);
+    const accepted = acceptedImages.get(host) ?? new Map<string, string>();
+    acceptedImages.set(host, accepted);
     if (mine === undefined) return false;
-    const before = there.get(mine.at);
-    there.set(mine.at, mine.image);
+    const before = accepted.get(mine.at);
+    accepted.set(mine.at, mine.image);
     return before !== undefined && before !== mine.image;
   }
 
@@ -93,90 +105,121 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
    * Returns how many servers must confirm an upload. With `--confirm all`, the number is certain only if the membership
    * never changes.
    */
-  function wantedBy(
+  function requiredConfirmations(
     { lines }: Script,
     { upload: { confirm = 0 } }: ClientSpec,
   ): { readonly hosts: readonly string[]; readonly count: number } {
     const hosts = [...nodes.keys()];
     if (confirm !== "all") return { hosts, count: confirm };
-    const isSteady = !lines.some(({ verb }) => MEMBERS.includes(deedOf(verb).kind));
-    return { hosts, count: isSteady ? hosts.length : 1 };
+    const hasStableMembership = !lines.some(({ verb }) => MEMBERSHIP_VERBS.includes(deedOf(verb).kind));
+    return { hosts, count: hasStableMembership ? hosts.length : 1 };
   }
 
-  function sign(cluster: Cluster, seen: Extract<Observation, { kind: "signed" }>, wall: number): void {
-    const { clients, deliveries, oracle, checkedServers: sites, coverage: tally, world } = cluster;
-    signedAt.set(seen.upload, world.timeline.now());
-    deliveries.signed(seen.upload, world.timeline.now());
+  function recordSignature(
+    cluster: Cluster,
+    observation: Extract<UploadObservation, { kind: "signed" }>,
+    wall: number,
+  ): void {
+    const { clients, deliveries, oracle, checkedServers, coverage, world } = cluster;
+    signedAt.set(observation.upload, world.timeline.now());
+    deliveries.signed(observation.upload, world.timeline.now());
     const spec = [...clients.values()].find(
-      (each) => each.id === seen.upload || each.canary?.retreat === seen.upload,
+      (each) => each.id === observation.upload || each.canary?.retreat === observation.upload,
     );
-    if (spec?.id === seen.upload) signed.set(spec.name, seen);
-    if (cast.speaks && isRefused(spec))
+    if (spec?.id === observation.upload) signed.set(spec.name, observation);
+    if (protocol.speaks && isEmptyReplace(spec))
       throw new Violation("empty_signed", `${spec?.name} signed an image without files`);
     // A client trusts only its own key, so only its own earlier signatures justify a timestamp in the future.
     const own = `${spec?.upload.path} ${spec?.upload.key}`;
-    const before = timesBy.get(own) ?? [];
-    timesBy.set(own, [...before, seen.timestamp]);
-    const isAfterOwn = before.some((time) => seen.timestamp > time && seen.timestamp <= time + AFTER_MS);
-    if (seen.timestamp > wall + FUTURE_MS + AFTER_MS && !isAfterOwn)
+    const before = timestampsByKey.get(own) ?? [];
+    timestampsByKey.set(own, [...before, observation.timestamp]);
+    const isAfterOwn = before.some(
+      (time) => observation.timestamp > time && observation.timestamp <= time + SUPERSEDE_GAP_MS,
+    );
+    if (observation.timestamp > wall + FUTURE_SIGNATURE_MAX_MS + SUPERSEDE_GAP_MS && !isAfterOwn)
       throw new Violation(
         "signed_ahead",
-        `${spec?.name} signed ${seen.timestamp - wall} ms ahead of its clock`,
+        `${spec?.name} signed ${observation.timestamp - wall} ms ahead of its clock`,
       );
     const counts = (time: number): boolean =>
-      time <= seen.timestamp + FUTURE_MS - AFTER_MS || before.includes(time);
+      time <= observation.timestamp + FUTURE_SIGNATURE_MAX_MS - SUPERSEDE_GAP_MS || before.includes(time);
     // Until the first fault, every server responds to the client's query for the current version.
-    if (spec?.upload.looks === true && tally.trafficBeforeFault() === null)
+    if (spec?.upload.looks === true && coverage.trafficBeforeFault() === null)
       for (const to of spec.upload.to) {
-        const site = sites.get(to);
+        const server = checkedServers.get(to);
         const { path } = spec.upload;
-        if (site !== undefined)
-          oracle.clientReads.signed(spec.name, site, path, seen.timestamp, world.timeline.now(), counts);
+        if (server !== undefined)
+          oracle.clientReads.signed(
+            spec.name,
+            server,
+            path,
+            observation.timestamp,
+            world.timeline.now(),
+            counts,
+          );
       }
-    const name = `${spec?.upload.path} ${seen.image} ${seen.timestamp}`;
-    versions.set(seen.upload, { at: `${spec?.upload.path} ${seen.timestamp}`, image: seen.image });
-    signings.set(name, [...(signings.get(name) ?? []), seen.upload]);
+    const name = `${spec?.upload.path} ${observation.image} ${observation.timestamp}`;
+    versions.set(observation.upload, {
+      at: `${spec?.upload.path} ${observation.timestamp}`,
+      image: observation.image,
+    });
+    uploadsBySignature.set(name, [...(uploadsBySignature.get(name) ?? []), observation.upload]);
   }
 
-  function observe(cluster: Cluster, seen: Observation, host: Host): void {
-    const { clients, deliveries, hostile, oracle, checkedServers: sites, clockSteppedAt: steps, coverage: tally, world } = cluster;
-    if (seen.kind === "signed") sign(cluster, seen, host.clock.now().wall);
+  function observe(cluster: Cluster, observation: UploadObservation, host: Host): void {
+    const { clients, deliveries, hostile, oracle, checkedServers, clockSteppedAt, coverage, world } = cluster;
+    if (observation.kind === "signed") recordSignature(cluster, observation, host.clock.now().wall);
     // If the clock was stepped after the signature, the server may have validated the timestamp against the earlier
     // time.
-    const steady = (steps.get(host.name) ?? 0) <= (signedAt.get(seen.upload) ?? 0);
-    if (seen.kind === "accepted" && hasEqual(seen.upload, seen.host)) tally.countRareEvent("equal_timestamps_met");
-    if (seen.kind === "accepted" && seen.fresh === true && steady) {
-      oracle.checkNotFromFuture(seen.upload, host.name, host.clock.now().wall + FUTURE_MS);
+    const isClockUnchanged = (clockSteppedAt.get(host.name) ?? 0) <= (signedAt.get(observation.upload) ?? 0);
+    if (observation.kind === "accepted" && hasTimestampTie(observation.upload, observation.host))
+      coverage.countRareEvent("equal_timestamps_met");
+    if (observation.kind === "accepted" && observation.fresh === true && isClockUnchanged) {
+      oracle.checkNotFromFuture(
+        observation.upload,
+        host.name,
+        host.clock.now().wall + FUTURE_SIGNATURE_MAX_MS,
+      );
     }
-    const site = seen.kind === "acknowledged" && clients.has(host.name) ? sites.get(seen.host) : undefined;
-    if (site !== undefined && !isFlipped && hostile.size === 0) oracle.hooks.checkReceipt(site, seen.upload);
-    if (seen.kind === "acknowledged") deliveries.reported(seen.upload, seen.host, world.timeline.now());
+    const server =
+      observation.kind === "acknowledged" && clients.has(host.name)
+        ? checkedServers.get(observation.host)
+        : undefined;
+    if (server !== undefined && !isFlipped && hostile.size === 0)
+      oracle.hooks.checkReceipt(server, observation.upload);
+    if (observation.kind === "acknowledged")
+      deliveries.reported(observation.upload, observation.host, world.timeline.now());
     // Acceptances and receipts from a Byzantine server guarantee nothing.
-    if ("host" in seen && hostile.has(seen.host)) return;
-    oracle.observe(seen);
+    if ("host" in observation && hostile.has(observation.host)) return;
+    oracle.observe(observation);
   }
 
   return {
     signed,
-    logged: hear,
+    logged: observeOutput,
     reported(cluster, host, report) {
-      const { clients, damaged, spuriouslyRejected: misheard, oracle, refused, script, checkedServers: sites } = cluster;
-      hear(cluster, host, { kind: "report", report });
+      const { clients, damaged, spuriouslyRejected, oracle, refused, script, checkedServers } = cluster;
+      observeOutput(cluster, host, { kind: "report", report });
       const client = clients.get(host.name);
       if (report.type === "rejected") refused.set(`${host.name} ${report.host}`, report.reason);
-      if (report.type === "rejected" && damaged.has(host.name)) misheard.add(host.name);
-      const isWell = !troubled.has(host.name) && !damaged.has(host.name);
-      if (report.type === "error" && isWell && !(isRefused(client) && report.code === SOURCE_EMPTY))
+      if (report.type === "rejected" && damaged.has(host.name)) spuriouslyRejected.add(host.name);
+      const isHealthy = !faultyClients.has(host.name) && !damaged.has(host.name);
+      if (report.type === "error" && isHealthy && !(isEmptyReplace(client) && report.code === SOURCE_EMPTY))
         throw new Violation("source_blamed", `${host.name} reports ${report.code} of ${report.detail}`);
       if (client !== undefined)
-        oracle.reported(client.id, report, (name) => sites.get(name), wantedBy(script, client));
+        oracle.reported(
+          client.id,
+          report,
+          (name) => checkedServers.get(name),
+          requiredConfirmations(script, client),
+        );
     },
-    disturbed: (client) => void troubled.add(client),
+    disturbed: (client) => void faultyClients.add(client),
     recordCorruptMessage: () => void (isFlipped = true),
   };
 }
 
 /** Returns true if the client must refuse its upload, because it would replace an image with an empty directory. */
-function isRefused(client: ClientSpec | undefined): boolean {
+function isEmptyReplace(client: ClientSpec | undefined): boolean {
   return client?.upload.isEmpty === true && client.upload.mode === "replace";
 }

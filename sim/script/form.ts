@@ -4,114 +4,118 @@
  * Each element parses, prints and documents its own words, so a verb's type, parser, printer and help text cannot
  * disagree. The specification `"for as lasting"` stores the option `for=` in the field `lasting`.
  */
-import { fail, type Word, type Words, YES_NO } from "./parse-words.ts";
+import { failSyntax, type WordType, type WordCursor, YES_NO } from "./parse-words.ts";
 
-export type Piece<Members> = {
+export type GrammarElement<Fields> = {
   /** The syntax of this element in the help text. */
   readonly usage: string;
   readonly about?: string | undefined;
   /** Names of this element's `name=value` options, which may appear anywhere in the line. */
   readonly names?: readonly string[];
-  readonly parse: (words: Words) => Members;
-  print(members: Members): readonly string[];
+  readonly parse: (words: WordCursor) => Fields;
+  print(fields: Fields): readonly string[];
 };
 
-export type Form<Members> = Piece<Members> & { readonly elements: readonly Piece<object>[] };
-export type MembersOf<P> = P extends { readonly parse: (words: Words) => infer Members } ? Members : never;
+export type LineGrammar<Fields> = GrammarElement<Fields> & {
+  readonly elements: readonly GrammarElement<object>[];
+};
+export type FieldsOf<P> = P extends { readonly parse: (words: WordCursor) => infer Fields } ? Fields : never;
 /** The union of the parsed forms of all verbs in a table, discriminated by the verb's name in `kind`. */
 export type VerbsOf<Table> = {
-  [Kind in keyof Table]: Flat<{ kind: Kind } & MembersOf<Table[Kind]>>;
+  [Kind in keyof Table]: Flat<{ kind: Kind } & FieldsOf<Table[Kind]>>;
 }[keyof Table];
 
 type Flat<T> = { readonly [Key in keyof T]: T[Key] };
-type All<Pieces> = Pieces extends readonly [infer First, ...infer Rest]
-  ? MembersOf<First> & All<Rest>
+type MergedFields<Elements> = Elements extends readonly [infer First, ...infer Rest]
+  ? FieldsOf<First> & MergedFields<Rest>
   : object;
 type KeyOf<Spec extends string> = Spec extends `${string} as ${infer Key}` ? Key : Spec;
-type Has<Spec extends string, T> = Record<KeyOf<Spec>, T>;
-type Loose = Readonly<Record<string, unknown>>;
+type OptionField<Spec extends string, T> = Record<KeyOf<Spec>, T>;
+type UntypedFields = Readonly<Record<string, unknown>>;
 
 /** Combines elements into the grammar of one verb. `about` is its help text. */
-export function form<const Pieces extends readonly Piece<object>[]>(
+export function defineGrammar<const Elements extends readonly GrammarElement<object>[]>(
   about: string,
-  ...pieces: Pieces
-): Form<Flat<All<Pieces>>> {
-  const names = pieces.flatMap((piece) => piece.names ?? []);
+  ...elements: Elements
+): LineGrammar<Flat<MergedFields<Elements>>> {
+  const names = elements.flatMap((element) => element.names ?? []);
   return {
     about,
-    elements: pieces,
+    elements,
     names,
-    usage: pieces.map(({ usage: shown }) => shown).join(" "),
+    usage: elements.map(({ usage }) => usage).join(" "),
     parse(words) {
       words.extractOptions(names);
-      return Object.assign({}, ...pieces.map((piece) => piece.parse(words))) as Flat<All<Pieces>>;
+      return Object.assign({}, ...elements.map((element) => element.parse(words))) as Flat<
+        MergedFields<Elements>
+      >;
     },
-    print: (members) => pieces.flatMap((piece) => piece.print(members)),
+    print: (fields) => elements.flatMap((element) => element.print(fields)),
   };
 }
 
-/** Defines a positional argument. `what` describes it in the error message if it is missing. */
-export function word<const Key extends string, T>(
+/** Defines a positional argument. `description` describes it in the error message if it is missing. */
+export function positional<const Key extends string, T>(
   key: Key,
-  of: Word<T>,
-  what: string,
-): Piece<Record<Key, T>> {
+  wordType: WordType<T>,
+  description: string,
+): GrammarElement<Record<Key, T>> {
   return {
-    usage: of.usage,
-    parse: (words) => ({ [key]: of.parse(words.take(what)) }) as Record<Key, T>,
-    print: (members) => [of.print(members[key])],
+    usage: wordType.usage,
+    parse: (words) => ({ [key]: wordType.parse(words.take(description)) }) as Record<Key, T>,
+    print: (fields) => [wordType.print(fields[key])],
   };
 }
 
-/** Defines a fixed keyword. `otherwise` is the error message if a different word appears. */
-export function literal(text: string, otherwise: string): Piece<object> {
+/** Defines a fixed keyword. `errorMessage` is the error message if a different word appears. */
+export function keyword(text: string, errorMessage: string): GrammarElement<object> {
   return {
     usage: text,
-    parse: (words) => (words.take(`\`${text}\``) === text ? {} : fail(otherwise)),
+    parse: (words) => (words.take(`\`${text}\``) === text ? {} : failSyntax(errorMessage)),
     print: () => [text],
   };
 }
 
-/** Adds validation to an element. `wrong` returns an error message, or null if the fields are valid. */
-export function checked<P extends Piece<object>>(
-  piece: P,
-  wrong: (members: MembersOf<P>) => string | null,
+/** Adds validation to an element. `validate` returns an error message, or null if the fields are valid. */
+export function withValidation<P extends GrammarElement<object>>(
+  element: P,
+  validate: (fields: FieldsOf<P>) => string | null,
 ): P {
   return {
-    ...piece,
+    ...element,
     parse(words) {
-      const members = piece.parse(words);
-      const reason = wrong(members as MembersOf<P>);
-      return reason === null ? members : fail(reason);
+      const fields = element.parse(words);
+      const reason = validate(fields as FieldsOf<P>);
+      return reason === null ? fields : failSyntax(reason);
     },
   };
 }
 
 /** Defines a required option. */
-export function needed<const Spec extends string, T>(
+export function requiredOption<const Spec extends string, T>(
   spec: Spec,
-  of: Word<T>,
+  wordType: WordType<T>,
   about?: string,
-): Piece<Has<Spec, T>> {
-  const piece = option<Has<Spec, T>, T>(
+): GrammarElement<OptionField<Spec, T>> {
+  const element = option<OptionField<Spec, T>, T>(
     spec,
-    of,
+    wordType,
     about,
-    (name) => fail(`${name}= is missing`),
+    (name) => failSyntax(`${name}= is missing`),
     () => true,
   );
-  return { ...piece, usage: piece.usage.slice(1, -1) };
+  return { ...element, usage: element.usage.slice(1, -1) };
 }
 
 /** Defines an option whose field is absent if the option is omitted. */
-export function optional<const Spec extends string, T>(
+export function optionalOption<const Spec extends string, T>(
   spec: Spec,
-  of: Word<T>,
+  wordType: WordType<T>,
   about?: string,
-): Piece<Partial<Has<Spec, T>>> {
+): GrammarElement<Partial<OptionField<Spec, T>>> {
   return option(
     spec,
-    of,
+    wordType,
     about,
     () => undefined,
     (value) => value !== undefined,
@@ -119,31 +123,31 @@ export function optional<const Spec extends string, T>(
 }
 
 /** Defines an option with a default value. The option is printed only if its value differs from the default. */
-export function usual<const Spec extends string, T, const Usual extends T | null>(
+export function defaultedOption<const Spec extends string, T, const Default extends T | null>(
   spec: Spec,
-  of: Word<T>,
-  value: Usual,
+  wordType: WordType<T>,
+  value: Default,
   about?: string,
-): Piece<Has<Spec, T | Extract<Usual, null>>> {
+): GrammarElement<OptionField<Spec, T | Extract<Default, null>>> {
   return option(
     spec,
-    of,
+    wordType,
     about,
     () => value,
-    (given) => (Array.isArray(value) ? String(given) !== String(value) : given !== value),
+    (actual) => (Array.isArray(value) ? String(actual) !== String(value) : actual !== value),
   );
 }
 
 /** Defines an option with a default value. The option is always printed. */
-export function always<const Spec extends string, T>(
+export function printedOption<const Spec extends string, T>(
   spec: Spec,
-  of: Word<T>,
+  wordType: WordType<T>,
   value: NoInfer<T>,
   about?: string,
-): Piece<Has<Spec, T>> {
+): GrammarElement<OptionField<Spec, T>> {
   return option(
     spec,
-    of,
+    wordType,
     about,
     () => value,
     () => true,
@@ -151,45 +155,45 @@ export function always<const Spec extends string, T>(
 }
 
 /** Defines a flag whose field is either true or absent. `on` is the word that sets it. */
-export function flag<const Spec extends string>(
+export function flagOption<const Spec extends string>(
   spec: Spec,
   about: string,
   on: "yes" | "no" = "yes",
-): Piece<Partial<Has<Spec, true>>> {
-  const of: Word<true | undefined> = {
+): GrammarElement<Partial<OptionField<Spec, true>>> {
+  const wordType: WordType<true | undefined> = {
     usage: on,
     parse: (text: string) => YES_NO.parse(text) === (on === "yes") || undefined,
     print: () => on,
   };
   return option(
     spec,
-    of,
+    wordType,
     about,
     () => undefined,
     (value) => value === true,
   );
 }
 
-function option<Members, T>(
+function option<Fields, T>(
   spec: string,
-  of: Word<T>,
+  wordType: WordType<T>,
   about: string | undefined,
-  without: (name: string) => unknown,
+  whenOmitted: (name: string) => unknown,
   isPrinted: (value: unknown) => boolean,
-): Piece<Members> {
+): GrammarElement<Fields> {
   const [name = "", key = name] = spec.split(" as ");
   return {
-    usage: `[${name}=${of.usage}]`,
+    usage: `[${name}=${wordType.usage}]`,
     about,
     names: [name],
     parse(words) {
       const text = words.option(name);
-      const value = text === undefined ? without(name) : of.parse(text);
-      return (value === undefined ? {} : { [key]: value }) as Members;
+      const value = text === undefined ? whenOmitted(name) : wordType.parse(text);
+      return (value === undefined ? {} : { [key]: value }) as Fields;
     },
-    print(members) {
-      const value = (members as Loose)[key];
-      return isPrinted(value) ? [`${name}=${of.print(value as T)}`] : [];
+    print(fields) {
+      const value = (fields as UntypedFields)[key];
+      return isPrinted(value) ? [`${name}=${wordType.print(value as T)}`] : [];
     },
   };
 }

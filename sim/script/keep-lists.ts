@@ -4,10 +4,10 @@
  */
 import type { Event } from "../../kernel/event.ts";
 import { keyOf, type VPath } from "../../kernel/ids.ts";
-import type { CleanRules } from "./retention-rules.ts";
+import type { AutoCleanRules } from "./retention-rules.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 
-export const KEEP_FORMS = [
+export const KEEP_LIST_FORMATS = [
   "names",
   "paths",
   "disk",
@@ -20,18 +20,18 @@ export const KEEP_FORMS = [
   "place",
   "equals",
 ] as const;
-export type KeepForm = (typeof KEEP_FORMS)[number];
+export type KeepListFormat = (typeof KEEP_LIST_FORMATS)[number];
 
 /**
  * Returns the text of a keep list that names `paths` in the given format.
  *
  * @param root the image directory on the disk
  */
-export function keepText(paths: readonly string[], form: KeepForm, root: string): string {
+export function formatKeepList(paths: readonly string[], format: KeepListFormat, root: string): string {
   const names = paths.map((path) => path.slice(keyOf(path as VPath).length + 2));
   const lines = (lineOf: (name: string) => string): string =>
     names.map((name) => `${lineOf(name)}\n`).join("");
-  switch (form) {
+  switch (format) {
     case "paths":
       return paths.map((path) => `${path}\n`).join("");
     case "disk":
@@ -51,8 +51,8 @@ export function keepText(paths: readonly string[], form: KeepForm, root: string)
     case "place": {
       // Append a path that stops above the image level, and so does not identify any image.
       const [first = "name"] = names;
-      const place = root.split("/").slice(0, first.split("/").length + 1);
-      return `${lines((name) => name)}${place.join("/")}\n`;
+      const prefix = root.split("/").slice(0, first.split("/").length + 1);
+      return `${lines((name) => name)}${prefix.join("/")}\n`;
     }
     case "equals": // The name is ambiguous: it could be the whole word, or only the part after `=`.
       return lines((name) => name.replace(/[^/]+$/, "release=$&"));
@@ -61,8 +61,8 @@ export function keepText(paths: readonly string[], form: KeepForm, root: string)
   }
 }
 
-type Configured = {
-  readonly clean: CleanRules | null;
+type KeepListConfig = {
+  readonly clean: AutoCleanRules | null;
   readonly levels: number;
   readonly isServing: boolean;
   readonly directories: readonly { readonly key: string; readonly root: RootName }[];
@@ -71,7 +71,13 @@ type Configured = {
 };
 
 /** Returns the `keep_list` events that deliver a server's keep lists to its kernel. */
-export function keepLists({ clean, keepList, directories, levels, isServing }: Configured): readonly Event[] {
+export function keepListEvents({
+  clean,
+  keepList,
+  directories,
+  levels,
+  isServing,
+}: KeepListConfig): readonly Event[] {
   if (!isServing || clean?.list !== true) return [];
   return directories.map(({ key, root }) => ({
     kind: "keep_list",

@@ -8,13 +8,13 @@ import { FAILING_CODES } from "./script.ts";
 import { type Phase, PHASES } from "./phases.ts";
 
 /** A group of fault kinds, the phases in which they cannot occur, and the reason. */
-type Need = {
+type PhaseRestriction = {
   readonly kinds: readonly string[];
   readonly never: readonly Phase[];
   readonly reason: string;
 };
 
-const NEEDS: readonly Need[] = [
+const PHASE_RESTRICTIONS: readonly PhaseRestriction[] = [
   {
     kinds: [
       "loss",
@@ -88,17 +88,17 @@ const NEEDS: readonly Need[] = [
   { kinds: ["upload"], never: ["down", "recovering"], reason: "a client can only reach a listening server" },
 ];
 
-export const FAULT_NAMES: readonly string[] = NEEDS.flatMap(({ kinds }) => kinds).toSorted((a, b) =>
-  a < b ? -1 : 1,
+export const FAULT_NAMES: readonly string[] = PHASE_RESTRICTIONS.flatMap(({ kinds }) => kinds).toSorted(
+  (a, b) => (a < b ? -1 : 1),
 );
 
 /**
  * All possible combinations of fault and phase (the cells of the coverage table), as strings of the form `kind phase`.
  */
-export const CELLS: readonly string[] = FAULT_NAMES.flatMap((kind) =>
-  PHASES.filter((phase) => canMeet(kind, phase)).map((phase) => `${kind} ${phase}`),
+export const FAULT_PHASE_CELLS: readonly string[] = FAULT_NAMES.flatMap((kind) =>
+  PHASES.filter((phase) => canOccurInPhase(kind, phase)).map((phase) => `${kind} ${phase}`),
 );
 
-export function canMeet(kind: string, phase: Phase): boolean {
-  return NEEDS.every(({ kinds, never }) => !kinds.includes(kind) || !never.includes(phase));
+export function canOccurInPhase(kind: string, phase: Phase): boolean {
+  return PHASE_RESTRICTIONS.every(({ kinds, never }) => !kinds.includes(kind) || !never.includes(phase));
 }

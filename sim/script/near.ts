@@ -4,7 +4,7 @@
  * Returns true if the words differ by at most one inserted, deleted or changed letter, or by two adjacent letters being
  * swapped.
  */
-export function isNear(a: string, b: string): boolean {
+export function isLikelyTypo(a: string, b: string): boolean {
   let at = 0;
   while (at < a.length && a[at] === b[at]) at += 1;
   const [left, right] = [a.slice(at), b.slice(at)];

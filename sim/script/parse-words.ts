@@ -1,12 +1,12 @@
 /** Splits a script line into words, and defines parsers for single words such as numbers, times, hosts and paths. */
-import type { Share } from "../network/network.ts";
+import type { Probability } from "../network/network.ts";
 import { printTime } from "./print-time.ts";
 
 /** A syntax error in a script line. */
-export class Trouble extends Error {}
+export class ScriptSyntaxError extends Error {}
 
 /** A cursor over the words of one line. Positional words are consumed in order, and `name=value` options by name. */
-export class Words {
+export class WordCursor {
   private readonly words: string[];
   private readonly options = new Map<string, string>();
 
@@ -18,8 +18,8 @@ export class Words {
     return this.words.length === 0;
   }
 
-  take(what: string): string {
-    return this.words.shift() ?? fail(`${what} is missing`);
+  take(description: string): string {
+    return this.words.shift() ?? failSyntax(`${description} is missing`);
   }
 
   /** Extracts the named options from the line, so that only the other words remain to be consumed in order. */
@@ -36,13 +36,13 @@ export class Words {
     return this.options.get(name);
   }
 
-  isNext(shape: RegExp): boolean {
-    return shape.test(this.words[0] ?? "");
+  isNext(pattern: RegExp): boolean {
+    return pattern.test(this.words[0] ?? "");
   }
 
   /** Consumes and returns the next word if it matches the pattern. */
-  takeIf(shape: RegExp): string | undefined {
-    return this.isNext(shape) ? this.words.shift() : undefined;
+  takeIf(pattern: RegExp): string | undefined {
+    return this.isNext(pattern) ? this.words.shift() : undefined;
   }
 
   rest(): string[] {
@@ -50,102 +50,112 @@ export class Words {
   }
 
   end(): void {
-    const [left] = this.words;
-    if (left !== undefined) fail(`unexpected ${left}`);
+    const [leftover] = this.words;
+    if (leftover !== undefined) failSyntax(`unexpected ${leftover}`);
   }
 }
 
-export function fail(what: string): never {
-  throw new Trouble(what);
+export function failSyntax(description: string): never {
+  throw new ScriptSyntaxError(description);
 }
 
 /** The parser, printer and help text for one type of word. */
-export type Word<T> = {
+export type WordType<T> = {
   readonly usage: string;
   readonly parse: (word: string) => T;
   readonly print: (value: T) => string;
 };
 
-export function shaped(shown: string, shape: RegExp, what: string): Word<string> {
+export function matchingWord(usage: string, pattern: RegExp, description: string): WordType<string> {
   return {
-    usage: shown,
-    parse: (word) => (shape.test(word) ? word : fail(`${word} is not a ${what}`)),
+    usage,
+    parse: (word) => (pattern.test(word) ? word : failSyntax(`${word} is not a ${description}`)),
     print: String,
   };
 }
 
-export function whole(least: number, most: number): Word<number> {
+export function integerWord(lowest: number, highest: number): WordType<number> {
   const parse = (word: string): number => {
     const value = Number(word);
-    if (!/^-?\d+$/.test(word) || value < least || value > most)
-      fail(`${word} is not a whole number from ${least} to ${most}`);
+    if (!/^-?\d+$/.test(word) || value < lowest || value > highest)
+      failSyntax(`${word} is not a whole number from ${lowest} to ${highest}`);
     return value === 0 ? 0 : value; // Normalise -0 to 0.
   };
   return { usage: "N", parse, print: String };
 }
 
-export function oneOf<const T extends string>(known: readonly T[], shown = known.join("|")): Word<T> {
+export function oneOf<const T extends string>(choices: readonly T[], usage = choices.join("|")): WordType<T> {
   const parse = (word: string): T =>
-    known.find((each) => each === word) ?? fail(`${word} is not one of ${known.join(", ")}`);
-  return { usage: shown, parse, print: String };
+    choices.find((each) => each === word) ?? failSyntax(`${word} is not one of ${choices.join(", ")}`);
+  return { usage, parse, print: String };
 }
 
 /** Defines a boolean that is written as one of two words. */
-export function either(on: string, off: string): Word<boolean> {
-  const { usage: shown, parse } = oneOf([on, off]);
-  return { usage: shown, parse: (word) => parse(word) === on, print: (is) => (is ? on : off) };
+export function booleanWord(on: string, off: string): WordType<boolean> {
+  const { usage, parse } = oneOf([on, off]);
+  return { usage, parse: (word) => parse(word) === on, print: (is) => (is ? on : off) };
 }
 
-export function listOf<T>(of: Word<T>, between = ","): Word<readonly T[]> {
+export function listOf<T>(base: WordType<T>, separator = ","): WordType<readonly T[]> {
   return {
-    usage: `${of.usage}${between}...`,
+    usage: `${base.usage}${separator}...`,
     parse: (word) =>
       word
-        .split(between)
+        .split(separator)
         .filter((each) => each !== "")
-        .map(of.parse),
-    print: (values) => values.map(of.print).join(between),
+        .map(base.parse),
+    print: (values) => values.map(base.print).join(separator),
   };
 }
 
 /** Extends a word type with the keyword `text`, which stands for `value`. */
-export function or<T, const Value>(of: Word<T>, text: string, value: Value): Word<T | Value> {
+export function orKeyword<T, const Value>(
+  base: WordType<T>,
+  text: string,
+  value: Value,
+): WordType<T | Value> {
   return {
-    usage: `${of.usage}|${text}`,
-    parse: (word) => (word === text ? value : of.parse(word)),
-    print: (given) => (given === value ? text : of.print(given as T)),
+    usage: `${base.usage}|${text}`,
+    parse: (word) => (word === text ? value : base.parse(word)),
+    print: (actual) => (actual === value ? text : base.print(actual as T)),
   };
 }
 
 /** Extends a list type with the keyword `text`, which stands for the empty list. */
-export function orEmpty<T>(of: Word<readonly T[]>, text: string): Word<readonly T[]> {
-  return { ...or(of, text, []), print: (values) => (values.length === 0 ? text : of.print(values)) };
-}
-
-/** Restricts a word type. `wrong` returns an error message, or null if the value is valid. */
-export function narrowed<T>(of: Word<T>, wrong: (value: T, word: string) => string | null): Word<T> {
-  const parse = (word: string): T => {
-    const value = of.parse(word);
-    const reason = wrong(value, word);
-    return reason === null ? value : fail(reason);
+export function orEmpty<T>(base: WordType<readonly T[]>, text: string): WordType<readonly T[]> {
+  return {
+    ...orKeyword(base, text, []),
+    print: (values) => (values.length === 0 ? text : base.print(values)),
   };
-  return { ...of, parse };
 }
 
-export const YES_NO = either("yes", "no");
-export const HOST = shaped("HOST", /^[a-z][a-z0-9]*$/, "host like n1");
+/** Restricts a word type. `validate` returns an error message, or null if the value is valid. */
+export function restrictedWord<T>(
+  base: WordType<T>,
+  validate: (value: T, word: string) => string | null,
+): WordType<T> {
+  const parse = (word: string): T => {
+    const value = base.parse(word);
+    const reason = validate(value, word);
+    return reason === null ? value : failSyntax(reason);
+  };
+  return { ...base, parse };
+}
+
+export const YES_NO = booleanWord("yes", "no");
+export const HOST = matchingWord("HOST", /^[a-z][a-z0-9]*$/, "host like n1");
 export const HOSTS = listOf(HOST);
-export const PATTERN: Word<string> = or(HOST, "*", "*");
-export const PATH = shaped("PATH", /^(\/[\wäöü.-]+)+$/, "path like /site/current");
+export const HOST_PATTERN: WordType<string> = orKeyword(HOST, "*", "*");
+export const PATH = matchingWord("PATH", /^(\/[\wäöü.-]+)+$/, "path like /site/current");
 
 /** A time such as `5ms` or `2s`, parsed into microseconds. */
-export const TIME: Word<number> = {
+export const TIME: WordType<number> = {
   usage: "TIME",
-  parse: (word) => parseTime(word) ?? fail(`${word} is not a time like 5ms or 2s`),
+  parse: (word) => parseTime(word) ?? failSyntax(`${word} is not a time like 5ms or 2s`),
   print: printTime,
 };
 
-export const SIGNED: Word<number> = {
+export const SIGNED_TIME: WordType<number> = {
   usage: "±TIME",
   parse(word) {
     const micros = TIME.parse(word.replace(/^[+-]/, ""));
@@ -154,24 +164,24 @@ export const SIGNED: Word<number> = {
   print: (micros) => `${micros < 0 ? "-" : "+"}${printTime(Math.abs(micros))}`,
 };
 
-export const SHARE: Word<Share> = {
+export const FRACTION: WordType<Probability> = {
   usage: "N/N",
   parse(word) {
-    const [hits = "", outOf = "", more] = word.split("/");
-    if (more !== undefined) fail(`${word} is not a fraction like 1/100`);
-    const bound = whole(1, 1e9).parse(outOf);
-    return { hits: whole(0, bound).parse(hits), outOf: bound };
+    const [hits = "", outOf = "", extra] = word.split("/");
+    if (extra !== undefined) failSyntax(`${word} is not a fraction like 1/100`);
+    const denominator = integerWord(1, 1e9).parse(outOf);
+    return { hits: integerWord(0, denominator).parse(hits), outOf: denominator };
   },
   print: ({ hits, outOf }) => `${hits}/${outOf}`,
 };
 
-export const RANGE: Word<{ readonly min: number; readonly max: number }> = {
+export const TIME_RANGE: WordType<{ readonly min: number; readonly max: number }> = {
   usage: "TIME..TIME",
   parse(word) {
-    const [least = "", most = "", more] = word.split("..");
-    if (more !== undefined) fail(`${word} is not a range like 5ms..40ms`);
-    const [min, max] = [TIME.parse(least), TIME.parse(most)];
-    return max >= min ? { min, max } : fail(`${word} ends before it begins`);
+    const [lowest = "", highest = "", extra] = word.split("..");
+    if (extra !== undefined) failSyntax(`${word} is not a range like 5ms..40ms`);
+    const [min, max] = [TIME.parse(lowest), TIME.parse(highest)];
+    return max >= min ? { min, max } : failSyntax(`${word} ends before it begins`);
   },
   print: ({ min, max }) => `${printTime(min)}..${printTime(max)}`,
 };

@@ -17,7 +17,7 @@
  *   serving       it is reading blocks or indexes for other hosts
  *   idle          none of the above applies, and no disk request is pending
  */
-import type { RequestKind } from "../../kernel/storage/request.ts";
+import type { DiskRequestKind } from "../../kernel/storage/request.ts";
 
 export const PHASES = [
   "down",
@@ -38,18 +38,18 @@ export const PHASES = [
 export type Phase = (typeof PHASES)[number];
 
 /** The externally observable activity of a server, from which its phases are derived. */
-export type Activity = {
+export type ServerActivity = {
   readonly down: boolean;
   /** True if the process is running but not yet listening. */
   readonly starting: boolean;
   /** The kinds of all running and queued disk requests. */
-  readonly requests: ReadonlySet<RequestKind>;
+  readonly requests: ReadonlySet<DiskRequestKind>;
   readonly connecting: boolean;
   readonly reconciling: boolean;
   readonly fetching: boolean;
 };
 
-const REQUESTS_OF: { readonly [Each in Phase]?: readonly RequestKind[] } = {
+const REQUESTS_BY_PHASE: { readonly [Each in Phase]?: readonly DiskRequestKind[] } = {
   recovering: ["recover"],
   promising: ["put_promise", "put_state", "revert_records"],
   indexing: ["store_index", "load_index"],
@@ -61,11 +61,13 @@ const REQUESTS_OF: { readonly [Each in Phase]?: readonly RequestKind[] } = {
   collecting: ["list_index_folders", "list_indexes", "drop_index"],
   serving: ["read_block", "read_blocks", "sum_blocks", "list_times", "read_index"],
 };
-const PHASE_OF = new Map(PHASES.flatMap((phase) => (REQUESTS_OF[phase] ?? []).map((kind) => [kind, phase])));
+const PHASE_BY_REQUEST = new Map(
+  PHASES.flatMap((phase) => (REQUESTS_BY_PHASE[phase] ?? []).map((kind) => [kind, phase])),
+);
 
 /** Returns the phase to which a kind of disk request belongs, or null if there is none. */
-export function phaseOfRequest(kind: RequestKind): Phase | null {
-  return PHASE_OF.get(kind) ?? null;
+export function phaseOfRequest(kind: DiskRequestKind): Phase | null {
+  return PHASE_BY_REQUEST.get(kind) ?? null;
 }
 
 export function phasesOf({
@@ -75,7 +77,7 @@ export function phasesOf({
   connecting,
   reconciling,
   fetching,
-}: Activity): ReadonlySet<Phase> {
+}: ServerActivity): ReadonlySet<Phase> {
   if (down) return new Set(["down"]);
   if (starting) return new Set(["recovering"]); // A starting server is in no other phase.
   const phases = new Set<Phase>();

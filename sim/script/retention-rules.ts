@@ -1,7 +1,7 @@
 /** The script notation for a directory's auto-clean rules. */
-import { fail, TIME, whole, type Word } from "./parse-words.ts";
+import { failSyntax, TIME, integerWord, type WordType } from "./parse-words.ts";
 
-export type CleanRules = {
+export type AutoCleanRules = {
   /** Number of newest images that are always kept. */
   readonly min: number;
   /** Maximum number of images that are kept because they are at most `recent` microseconds old. */
@@ -11,15 +11,15 @@ export type CleanRules = {
   readonly list: boolean;
 };
 
-export const CLEAN_RULES: Word<CleanRules> = {
+export const AUTO_CLEAN_RULES: WordType<AutoCleanRules> = {
   usage: "MIN,MAX,RECENT[,list]",
   parse(word) {
-    const [min = "", max = "", recent = "", list, more] = word.split(",");
-    if (more !== undefined || (list !== undefined && list !== "list"))
-      fail(`${word} is not a rule like 1,100,20s or 1,100,20s,list`);
+    const [min = "", max = "", recent = "", list, extra] = word.split(",");
+    if (extra !== undefined || (list !== undefined && list !== "list"))
+      failSyntax(`${word} is not a rule like 1,100,20s or 1,100,20s,list`);
     return {
-      min: whole(1, 1e6).parse(min),
-      max: whole(0, 1e6).parse(max),
+      min: integerWord(1, 1e6).parse(min),
+      max: integerWord(0, 1e6).parse(max),
       recent: TIME.parse(recent),
       list: list !== undefined,
     };

@@ -12,77 +12,81 @@
 import type { FsCall, FsCode } from "../../kernel/storage/call.ts";
 import { FEATURES, type Features } from "../../kernel/features/feature.ts";
 import type { CrashModel } from "../disk/disk.ts";
-import { TRAFFIC } from "../network/network.ts";
-import { type Knobs, LIMIT_MAX, LIMIT_NAMES } from "../plan/knobs.ts";
+import { TRAFFIC_KINDS } from "../network/network.ts";
+import { type LimitOverrides, LIMIT_MAX, LIMIT_NAMES } from "../plan/knobs.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import {
-  always,
-  flag,
-  type Form,
-  form,
-  literal,
-  type MembersOf,
-  needed,
-  optional,
-  type Piece,
-  usual,
+  printedOption,
+  flagOption,
+  type LineGrammar,
+  defineGrammar,
+  keyword,
+  type FieldsOf,
+  requiredOption,
+  optionalOption,
+  type GrammarElement,
+  defaultedOption,
   type VerbsOf,
-  word,
+  positional,
 } from "./form.ts";
-import { HOOKS } from "./hook-rules.ts";
-import { KEEP_FORMS } from "./keep-lists.ts";
+import { HOOK_OPTIONS } from "./hook-rules.ts";
+import { KEEP_LIST_FORMATS } from "./keep-lists.ts";
 import {
-  append,
-  clean,
-  host,
-  hostOrAll,
-  lasting,
-  levels,
-  LIFE,
-  type Place,
-  place,
-  PLACES,
+  appendOption,
+  cleanOption,
+  hostArg,
+  hostOrAllArg,
+  durationOption,
+  levelsOption,
+  OPERATOR_VERBS,
+  type DiskLocation,
+  locationArg,
+  DISK_LOCATIONS,
   SIGNING_KEYS,
 } from "./life.ts";
 import {
-  either,
-  fail,
+  booleanWord,
+  failSyntax,
   HOST,
   HOSTS,
   listOf,
-  narrowed,
+  restrictedWord,
   oneOf,
-  or,
+  orKeyword,
   orEmpty,
   PATH,
-  PATTERN,
-  RANGE,
-  SHARE,
-  SIGNED,
+  HOST_PATTERN,
+  TIME_RANGE,
+  FRACTION,
+  SIGNED_TIME,
   TIME,
-  whole,
-  type Word,
-  type Words,
+  integerWord,
+  type WordType,
+  type WordCursor,
   YES_NO,
 } from "./parse-words.ts";
 import { PHASES } from "./phases.ts";
-import { isNear } from "./near.ts";
+import { isLikelyTypo } from "./near.ts";
 import { printTime } from "./print-time.ts";
-import { CLEAN_RULES } from "./retention-rules.ts";
+import { AUTO_CLEAN_RULES } from "./retention-rules.ts";
 
-export type Script = { readonly seed: number; readonly cluster: Cluster; readonly lines: readonly Line[] };
-export type Cluster = MembersOf<typeof CLUSTER>;
+export type Script = {
+  readonly seed: number;
+  readonly cluster: ClusterSettings;
+  readonly lines: readonly Line[];
+};
+export type ClusterSettings = FieldsOf<typeof CLUSTER_GRAMMAR>;
 export type Line = { readonly at: number; readonly verb: Verb };
 
 /** The verb of a script line. `run` does nothing, but keeps faults active at least until its time. */
 export type Verb = VerbsOf<typeof VERBS> | { readonly kind: "run" };
 /** An action that takes effect immediately, unlike `when` and `config`. */
-export type Deed = VerbsOf<typeof DEEDS>;
-export type UploadVerb = Extract<Deed, { kind: "upload" }>;
-export type ReadVerb = Extract<Deed, { kind: "read" }>;
+export type ScriptAction = VerbsOf<typeof ACTIONS>;
+export type UploadVerb = Extract<ScriptAction, { kind: "upload" }>;
+export type ReadVerb = Extract<ScriptAction, { kind: "read" }>;
 export type ConfigVerb = Extract<Verb, { kind: "config" }>;
 export type WhenVerb = Extract<Verb, { kind: "when" }>;
-export type LinkFields = Omit<Extract<Deed, { kind: "link" }>, "kind" | "from" | "to">;
+export type LinkFields = Omit<Extract<ScriptAction, { kind: "link" }>, "kind" | "from" | "to">;
 
 /**
  * The phases that `when` accepts. In `hooking`, a hook is running. In `held`, a complete version awaits its check hook
@@ -91,15 +95,23 @@ export type LinkFields = Omit<Extract<Deed, { kind: "link" }>, "kind" | "from" |
 export const WHEN_PHASES = [...PHASES, "running", "hooking", "held"] as const;
 export type WhenPhase = (typeof WHEN_PHASES)[number];
 
-export const DEFAULT_BYTES = 20_000;
-export const DEFAULT_DEADLINE = 30 * SECOND;
+export const DEFAULT_FILE_BYTES_MAX = 20_000;
+export const DEFAULT_DEADLINE_MICROS = 30 * SECOND;
 export const NODES_MAX = 10_000;
 
 /** The ways in which a Byzantine server can misbehave. `adversary.ts` implements them. */
-export const LIES = ["blocks", "index", "gossip", "replay", "slow", "silent", "equivocate"] as const;
-export type Lie = (typeof LIES)[number];
+export const BYZANTINE_BEHAVIOURS = [
+  "blocks",
+  "index",
+  "gossip",
+  "replay",
+  "slow",
+  "silent",
+  "equivocate",
+] as const;
+export type ByzantineBehaviour = (typeof BYZANTINE_BEHAVIOURS)[number];
 
-/** The file-system calls that the `fail` verb can target, followed by the error codes that it can inject. */
+/** The file-system calls that the `failSyntax` verb can target, followed by the error codes that it can inject. */
 export const FAILING_CALLS = [
   "create_file",
   "open_file",
@@ -136,115 +148,115 @@ export const FAILING_CODES = [
   "unsupported",
 ] as const satisfies readonly FsCode[];
 
-const NTH = whole(1, 1e6);
-const CALL = or(oneOf(FAILING_CALLS, "CALL"), "*", "*");
+const NTH = integerWord(1, 1e6);
+const CALL = orKeyword(oneOf(FAILING_CALLS, "CALL"), "*", "*");
 const FEATURE_LIST = listOf(oneOf(FEATURES, "FEATURE"));
-const IN_ORDER: Word<Features> = {
+const SORTED_FEATURES: WordType<Features> = {
   ...FEATURE_LIST,
   parse: (text) => FEATURES.filter((each) => FEATURE_LIST.parse(text).includes(each)),
 };
-const CONTENT: Word<number> = {
+const CONTENT: WordType<number> = {
   usage: "#N",
   parse: (text) =>
     text.startsWith("#")
-      ? whole(0, 1e9).parse(text.slice(1))
-      : fail(`${text} is not a content number like #7`),
+      ? integerWord(0, 1e9).parse(text.slice(1))
+      : failSyntax(`${text} is not a content number like #7`),
   print: (content) => `#${content}`,
 };
-const FILE: Word<string> = {
+const FILE: WordType<string> = {
   usage: "FILE",
   parse(text) {
     try {
       return decodeURIComponent(text);
     } catch {
-      return fail(`${text} is not a file path like sub1/two%20words1`);
+      return failSyntax(`${text} is not a file path like sub1/two%20words1`);
     }
   },
   print: (file) => encodeURIComponent(file).replaceAll("%2F", "/"),
 };
 
-const client = word("client", HOST, "a client");
-const path = word("path", PATH, "a path");
-const call = word("call", CALL, "a call");
-const from = word("from", PATTERN, "a host");
-const to = word("to", PATTERN, "a second host");
-const peers = needed("peers", HOSTS);
-const machine = usual("machine", HOST, null, "start with the machine ID of this host name");
-const nthFile = always("nth", whole(0, 1e6), 0);
+const client = positional("client", HOST, "a client");
+const path = positional("path", PATH, "a path");
+const call = positional("call", CALL, "a call");
+const from = positional("from", HOST_PATTERN, "a host");
+const to = positional("to", HOST_PATTERN, "a second host");
+const peers = requiredOption("peers", HOSTS);
+const machine = defaultedOption("machine", HOST, null, "start with the machine ID of this host name");
+const nthFile = printedOption("nth", integerWord(0, 1e6), 0);
 
-const arrow: Piece<{ from: string; to: string }> = {
+const directedPair: GrammarElement<{ from: string; to: string }> = {
   usage: "FROM>TO",
   parse(words) {
     const text = words.take("FROM>TO");
-    const [first, second, more] = text.split(">");
-    if (first === undefined || second === undefined || more !== undefined)
-      return fail(`${text} is not FROM>TO`);
-    return { from: PATTERN.parse(first), to: PATTERN.parse(second) };
+    const [first, second, extra] = text.split(">");
+    if (first === undefined || second === undefined || extra !== undefined)
+      return failSyntax(`${text} is not FROM>TO`);
+    return { from: HOST_PATTERN.parse(first), to: HOST_PATTERN.parse(second) };
   },
   print: (ends) => [`${ends.from}>${ends.to}`],
 };
 
-const pair: Piece<{ from: string; to: string; oneWay: boolean }> = {
+const hostPair: GrammarElement<{ from: string; to: string; oneWay: boolean }> = {
   usage: "FROM TO|FROM>TO",
   parse: (words) =>
     words.isNext(/>/)
-      ? { ...arrow.parse(words), oneWay: true }
+      ? { ...directedPair.parse(words), oneWay: true }
       : { ...from.parse(words), ...to.parse(words), oneWay: false },
-  print: (ends) => (ends.oneWay ? arrow.print(ends) : [ends.from, ends.to]),
+  print: (ends) => (ends.oneWay ? directedPair.print(ends) : [ends.from, ends.to]),
 };
 
-const pairOrAll: Piece<MembersOf<typeof pair> & { only?: undefined }> = {
-  usage: `[${pair.usage}]`,
-  parse: (words) => (words.done() ? { from: "*", to: "*", oneWay: false } : pair.parse(words)),
-  print: (ends) => (ends.from === "*" && ends.to === "*" && !ends.oneWay ? [] : pair.print(ends)),
+const pairOrAll: GrammarElement<FieldsOf<typeof hostPair> & { only?: undefined }> = {
+  usage: `[${hostPair.usage}]`,
+  parse: (words) => (words.done() ? { from: "*", to: "*", oneWay: false } : hostPair.parse(words)),
+  print: (ends) => (ends.from === "*" && ends.to === "*" && !ends.oneWay ? [] : hostPair.print(ends)),
 };
 
-const diskLeft: Piece<{ disk: string; only?: Place }> = {
+const diskAfterCrash: GrammarElement<{ disk: string; only?: DiskLocation }> = {
   usage: "[disk|images|indexes=weak|ordered|kept|empty|old|HOST]",
   about:
     "`empty`: a new disk; `old`: the copy made by `save`; HOST: a copy of that server's disk. With `images` or `indexes`, the process is killed and only that disk is replaced",
-  names: ["disk", ...PLACES],
+  names: ["disk", ...DISK_LOCATIONS],
   parse(words) {
-    const only = PLACES.find((name) => words.option(name) !== undefined);
-    if (["disk", ...PLACES].filter((name) => words.option(name) !== undefined).length > 1)
-      fail("crash takes only one of disk=, images= and indexes=");
+    const only = DISK_LOCATIONS.find((name) => words.option(name) !== undefined);
+    if (["disk", ...DISK_LOCATIONS].filter((name) => words.option(name) !== undefined).length > 1)
+      failSyntax("crash takes only one of disk=, images= and indexes=");
     const text = words.option(only ?? "disk") ?? "weak";
     const disk = /^[a-z]+\d+$/.test(text)
       ? text
       : oneOf(["weak", "ordered", "kept", "empty", "old"]).parse(text);
     if (only === undefined) return { disk };
     return ["weak", "ordered", "kept"].includes(disk)
-      ? fail(`${disk} applies to all disks, so use it with disk=`)
+      ? failSyntax(`${disk} applies to all disks, so use it with disk=`)
       : { disk, only };
   },
   print: ({ disk, only }) => [`${only ?? "disk"}=${disk}`],
 };
 
-const READS = form(
+const READ_OPTIONS = defineGrammar(
   "the default is the whole image. `list`: the index; `blocks`: random blocks for this long, like a mount; `servers`: which servers have it; `file`: one file",
-  flag("list", ""),
-  optional("blocks as lasts", TIME),
-  flag("servers", ""),
-  optional("file", FILE),
+  flagOption("list", ""),
+  optionalOption("blocks as lasts", TIME),
+  flagOption("servers", ""),
+  optionalOption("file", FILE),
 );
-const wanted: Piece<{
+const readTarget: GrammarElement<{
   wanted: "tree" | "names" | "blocks" | "servers" | { readonly file: string };
   lasts?: number;
 }> = {
-  ...READS,
+  ...READ_OPTIONS,
   parse(words) {
-    const { list, servers, file, ...rest } = READS.parse(words);
+    const { list, servers, file, ...rest } = READ_OPTIONS.parse(words);
     const all = rest.lasts !== undefined ? "blocks" : list ? "names" : servers ? "servers" : "tree";
     return { wanted: file === undefined ? all : { file }, ...rest };
   },
-  print: ({ wanted: what, ...rest }) =>
-    READS.print({
+  print: ({ wanted: target, ...rest }) =>
+    READ_OPTIONS.print({
       ...rest,
-      ...(typeof what === "object"
-        ? what
-        : what === "names"
+      ...(typeof target === "object"
+        ? target
+        : target === "names"
           ? { list: true }
-          : what === "servers"
+          : target === "servers"
             ? { servers: true }
             : {}),
     }),
@@ -254,287 +266,318 @@ const wanted: Piece<{
 function serversAfter<const Key extends string>(
   key: Key,
   purpose: string,
-): Piece<Record<Key, readonly string[]>> {
+): GrammarElement<Record<Key, readonly string[]>> {
   return {
     usage: `${key} HOST...`,
     parse(words) {
-      literal(key, `\`${key}\` and its servers are missing`).parse(words);
-      const named: readonly string[] = words.rest().map(HOST.parse);
-      if (named.length === 0) fail(`a server to ${purpose} ${key} is missing`);
-      return { [key]: named } as Record<Key, readonly string[]>;
+      keyword(key, `\`${key}\` and its servers are missing`).parse(words);
+      const servers: readonly string[] = words.rest().map(HOST.parse);
+      if (servers.length === 0) failSyntax(`a server to ${purpose} ${key} is missing`);
+      return { [key]: servers } as Record<Key, readonly string[]>;
     },
-    print: (members) => [key, ...members[key]],
+    print: (fields) => [key, ...fields[key]],
   };
 }
 
-const DEEDS = {
-  upload: form(
+const ACTIONS = {
+  upload: defineGrammar(
     "a client uploads a directory; the same number always gives the same content (sim/disk/content.ts)",
     client,
     path,
-    word("content", CONTENT, "a content number like #7"),
-    always("files", whole(0, 1e6), 3),
-    usual("bytes", whole(0, 1e9), DEFAULT_BYTES, "maximum file size"),
-    usual("mode", oneOf(["append", "replace"]), "replace"),
-    usual("skew", SIGNED, 0, "how far the client's clock is ahead"),
-    usual(
+    positional("content", CONTENT, "a content number like #7"),
+    printedOption("files", integerWord(0, 1e6), 3),
+    defaultedOption("bytes", integerWord(0, 1e9), DEFAULT_FILE_BYTES_MAX, "maximum file size"),
+    defaultedOption("mode", oneOf(["append", "replace"]), "replace"),
+    defaultedOption("skew", SIGNED_TIME, 0, "how far the client's clock is ahead"),
+    defaultedOption(
       "clock as frozen",
-      either("frozen", "running"),
+      booleanWord("frozen", "running"),
       false,
       "frozen clients that start at the same time sign the same timestamp",
     ),
-    usual("key", oneOf(SIGNING_KEYS), "known"),
-    usual("old", HOST, null, "conditional replace: succeeds only if the path holds this client's upload"),
-    optional(
+    defaultedOption("key", oneOf(SIGNING_KEYS), "known"),
+    defaultedOption(
+      "old",
+      HOST,
+      null,
+      "conditional replace: succeeds only if the path holds this client's upload",
+    ),
+    optionalOption(
       "confirm",
-      or(whole(1, NODES_MAX), "all", "all"),
+      orKeyword(integerWord(1, NODES_MAX), "all", "all"),
       "number of servers that must confirm the image",
     ),
-    optional("canary", listOf(HOSTS, "/"), "canary servers, in steps"),
-    flag("look as looks", "query the servers first, and sign later than their current version"),
-    flag(
+    optionalOption("canary", listOf(HOSTS, "/"), "canary servers, in steps"),
+    flagOption("look as looks", "query the servers first, and sign later than their current version"),
+    flagOption(
       "cache as caches",
       "cache file digests; a later client with this name reuses the disk, with changed files",
     ),
-    optional(
+    optionalOption(
       "other",
       CONTENT,
       "switch the source between this content and the uploaded content during the scan",
     ),
-    optional("switches", whole(1, 1e3), "with `other`: the number of switches, by default 1"),
-    optional("every", whole(1, 1e6), "with `other`: disk calls before each switch, by default 10"),
-    flag("empty as isEmpty", "the source directory is empty, as after a failed build"),
-    optional("back", HOST, "rollback: re-sign this client's image, without its index or files"),
-    optional(
+    optionalOption("switches", integerWord(1, 1e3), "with `other`: the number of switches, by default 1"),
+    optionalOption(
+      "every",
+      integerWord(1, 1e6),
+      "with `other`: disk calls before each switch, by default 10",
+    ),
+    flagOption("empty as isEmpty", "the source directory is empty, as after a failed build"),
+    optionalOption("back", HOST, "rollback: re-sign this client's image, without its index or files"),
+    optionalOption(
       "stop as stops",
       HOST,
       "with `back`: cancel this client's upload by signing just after its timestamp",
     ),
-    flag("part as isPart", "the client has only the blocks that are missing from the image of `old`"),
+    flagOption("part as isPart", "the client has only the blocks that are missing from the image of `old`"),
     serversAfter("to", "upload"),
   ),
-  read: form(
+  read: defineGrammar(
     "a client reads an image",
     client,
     path,
-    wanted,
-    usual("signed as isSigned", YES_NO, false, "accept only an image signed by a known key"),
-    optional(
+    readTarget,
+    defaultedOption("signed as isSigned", YES_NO, false, "accept only an image signed by a known key"),
+    optionalOption(
       "key",
       oneOf(["stranger", "second"]),
       "the user's only key: either unknown to all servers, or not accepted by the `beside` directories",
     ),
-    usual("others as asksOthers", YES_NO, true, "whether to try servers other than the listed ones"),
-    usual("deadline", TIME, DEFAULT_DEADLINE),
+    defaultedOption(
+      "others as asksOthers",
+      YES_NO,
+      true,
+      "whether to try servers other than the listed ones",
+    ),
+    defaultedOption("deadline", TIME, DEFAULT_DEADLINE_MICROS),
     serversAfter("from", "read"),
   ),
-  link: form(
+  link: defineGrammar(
     "injects datagram faults on a link; connections retransmit lost data",
-    arrow,
-    optional("loss", SHARE),
-    optional("burst", TIME, "after a loss, drop everything for this long"),
-    optional("dup", SHARE),
-    optional("flip", SHARE, "flip a bit in a connection"),
-    optional("corrupt", SHARE, "flip a bit in a datagram"),
-    optional("mtu", whole(1, 65_535), "drop datagrams larger than this"),
-    optional("late", TIME, "maximum delay of a duplicate"),
-    optional("tail", SHARE, "fraction of messages that are delayed by up to `long` more"),
-    optional("long", TIME),
-    optional("delay", RANGE),
+    directedPair,
+    optionalOption("loss", FRACTION),
+    optionalOption("burst", TIME, "after a loss, drop everything for this long"),
+    optionalOption("dup", FRACTION),
+    optionalOption("flip", FRACTION, "flip a bit in a connection"),
+    optionalOption("corrupt", FRACTION, "flip a bit in a datagram"),
+    optionalOption("mtu", integerWord(1, 65_535), "drop datagrams larger than this"),
+    optionalOption("late", TIME, "maximum delay of a duplicate"),
+    optionalOption("tail", FRACTION, "fraction of messages that are delayed by up to `long` more"),
+    optionalOption("long", TIME),
+    optionalOption("delay", TIME_RANGE),
   ),
-  rate: form(
+  rate: defineGrammar(
     "sets the bandwidth in kbit/s; 0 means unlimited",
-    host,
-    always("up", whole(0, 1e9), 0),
-    always("down", whole(0, 1e9), 0),
+    hostArg,
+    printedOption("up", integerWord(0, 1e9), 0),
+    printedOption("down", integerWord(0, 1e9), 0),
   ),
-  cut: form(
+  cut: defineGrammar(
     "partitions two hosts, in both directions or in one",
-    pair,
-    optional("only", oneOf(TRAFFIC), "block only this kind of traffic"),
+    hostPair,
+    optionalOption("only", oneOf(TRAFFIC_KINDS), "block only this kind of traffic"),
   ),
-  heal: form("ends a partition; without hosts, ends all partitions", pairOrAll),
-  flap: form(
+  heal: defineGrammar("ends a partition; without hosts, ends all partitions", pairOrAll),
+  flap: defineGrammar(
     "repeatedly cuts and heals a link in both directions, and leaves it healed",
     from,
     to,
-    needed(
+    requiredOption(
       "every",
-      narrowed(TIME, (every) => (every < MILLISECOND ? `${every}us is below ${MILLISECOND}us` : null)),
+      restrictedWord(TIME, (every) => (every < MILLISECOND ? `${every}us is below ${MILLISECOND}us` : null)),
     ),
-    lasting,
+    durationOption,
   ),
-  split: form(
+  split: defineGrammar(
     "partitions two groups; a host in neither group reaches both",
-    word("from", HOSTS, "a group like n1,n2"),
-    word("to", HOSTS, "a second group"),
+    positional("from", HOSTS, "a group like n1,n2"),
+    positional("to", HOSTS, "a second group"),
   ),
-  reset: form("resets the connections at both ends", from, to),
-  halve: form("closes the connections at the first host only, leaving them half-open", from, to),
-  stall: form("the host stops reading from its connections", host, lasting),
-  crash: form(
+  reset: defineGrammar("resets the connections at both ends", from, to),
+  halve: defineGrammar("closes the connections at the first host only, leaving them half-open", from, to),
+  stall: defineGrammar("the host stops reading from its connections", hostArg, durationOption),
+  crash: defineGrammar(
     "a power cut that loses unsynced changes in any order (`weak`) or from some point on (`ordered`); `kept`: a killed process",
-    hostOrAll,
-    diskLeft,
+    hostOrAllArg,
+    diskAfterCrash,
   ),
-  save: form("takes a snapshot of the server's disk", host),
-  start: form("starts the server process", hostOrAll, machine),
-  restart: form("stops the server cleanly and starts it again", host),
-  pause: form("suspends the process", host),
-  resume: form("resumes the process", host),
-  join: form("adds a new server, or brings back a server that left, with its data", host, peers, machine),
-  leave: form("stops the server and removes it from every peer file", host),
-  peers: form("replaces the server's peer file", host, peers),
-  disable: form(
+  save: defineGrammar("takes a snapshot of the server's disk", hostArg),
+  start: defineGrammar("starts the server process", hostOrAllArg, machine),
+  restart: defineGrammar("stops the server cleanly and starts it again", hostArg),
+  pause: defineGrammar("suspends the process", hostArg),
+  resume: defineGrammar("resumes the process", hostArg),
+  join: defineGrammar(
+    "adds a new server, or brings back a server that left, with its data",
+    hostArg,
+    peers,
+    machine,
+  ),
+  leave: defineGrammar("stops the server and removes it from every peer file", hostArg),
+  peers: defineGrammar("replaces the server's peer file", hostArg, peers),
+  disable: defineGrammar(
     "disables these features on a server or client from its next start",
-    host,
-    word("features", orEmpty(IN_ORDER, "none"), "features, or `none`"),
+    hostArg,
+    positional("features", orEmpty(SORTED_FEATURES, "none"), "features, or `none`"),
   ),
-  clock: form(
+  clock: defineGrammar(
     "steps the wall clock, and makes both clocks run `drift` parts per million fast",
-    host,
-    always("step", SIGNED, 0),
-    always("drift", whole(-500_000, 500_000), 0),
+    hostArg,
+    printedOption("step", SIGNED_TIME, 0),
+    printedOption("drift", integerWord(-500_000, 500_000), 0),
   ),
-  fail: form(
+  fail: defineGrammar(
     "makes the next disk calls of this kind fail",
-    host,
+    hostArg,
     call,
-    word("code", oneOf(FAILING_CODES), "an error code"),
-    always("count", NTH, 1),
+    positional("code", oneOf(FAILING_CODES), "an error code"),
+    printedOption("count", NTH, 1),
   ),
-  slow: form("slows down disk calls by this factor", host, needed("factor", whole(1, 100_000))),
-  hang: form("makes the next disk call of this kind take this long", host, call, lasting),
-  freeze: form("blocks all disk writes; reads continue", host, lasting),
-  lose: form(
+  slow: defineGrammar(
+    "slows down disk calls by this factor",
+    hostArg,
+    requiredOption("factor", integerWord(1, 100_000)),
+  ),
+  hang: defineGrammar("makes the next disk call of this kind take this long", hostArg, call, durationOption),
+  freeze: defineGrammar("blocks all disk writes; reads continue", hostArg, durationOption),
+  lose: defineGrammar(
     "discards written data that has not been synced",
-    host,
-    always("told as isTold", YES_NO, false, "another program syncs the disk and consumes the error"),
+    hostArg,
+    printedOption("told as isTold", YES_NO, false, "another program syncs the disk and consumes the error"),
   ),
-  rot: form("flips one bit of a file on the disk (bit rot)", host, place, nthFile),
-  edit: form("another process changes one bit of a file", host, place, nthFile),
-  litter: form(
+  rot: defineGrammar("flips one bit of a file on the disk (bit rot)", hostArg, locationArg, nthFile),
+  edit: defineGrammar("another process changes one bit of a file", hostArg, locationArg, nthFile),
+  litter: defineGrammar(
     "a program that has a replaced tree open adds a file to one of its directories",
-    host,
+    hostArg,
     nthFile,
   ),
-  remove: form("another process deletes an image", host, path),
-  betray: form(
+  remove: defineGrammar("another process deletes an image", hostArg, path),
+  betray: defineGrammar(
     "makes the server Byzantine: from now on it sends false data",
-    host,
-    needed("how", listOf(oneOf(LIES))),
+    hostArg,
+    requiredOption("how", listOf(oneOf(BYZANTINE_BEHAVIOURS))),
   ),
-  keep: form(
+  keep: defineGrammar(
     "sets the server's keep list to these paths, or makes it unreadable",
-    hostOrAll,
-    word("paths", or(orEmpty(listOf(PATH), "none"), "broken", null), "paths, `none` or `broken`"),
-    usual("as as form", oneOf(KEEP_FORMS), "names"),
+    hostOrAllArg,
+    positional(
+      "paths",
+      orKeyword(orEmpty(listOf(PATH), "none"), "broken", null),
+      "paths, `none` or `broken`",
+    ),
+    defaultedOption("as as form", oneOf(KEEP_LIST_FORMATS), "names"),
   ),
-  ...LIFE,
+  ...OPERATOR_VERBS,
 };
 
 type Trigger = {
   nth: number;
   call: { readonly name: ReturnType<typeof CALL.parse>; readonly nth: number } | null;
   delay: number;
-  deed: Deed;
+  deed: ScriptAction;
 };
 
 /**
  * The trigger and action of a `when` line. These options are positional, because the action may have options with the
  * same names.
  */
-const trigger: Piece<Trigger> = {
+const trigger: GrammarElement<Trigger> = {
   usage: "[nth=N] [call=CALL:N] [+TIME] VERB ...",
   about: "the nth time the phase is entered from now, after the Nth such disk call in it, plus this delay",
   parse(words) {
     const nth = NTH.parse(words.takeIf(/^nth=/)?.slice("nth=".length) ?? "1");
     const calls = words.takeIf(/^call=/)?.slice("call=".length);
-    const [name = "", count = "1", more] = calls?.split(":") ?? [];
-    if (more !== undefined) fail(`${calls} is not a call like sync:3`);
+    const [name = "", count = "1", extra] = calls?.split(":") ?? [];
+    if (extra !== undefined) failSyntax(`${calls} is not a call like sync:3`);
     return {
       nth,
       call: calls === undefined ? null : { name: CALL.parse(name), nth: NTH.parse(count) },
       delay: TIME.parse(words.takeIf(/^\+/)?.slice(1) ?? "0s"),
-      deed: parseVerb(words, DEEDS) as Deed,
+      deed: parseVerb(words, ACTIONS) as ScriptAction,
     };
   },
-  print: ({ nth, call: after, delay, deed }) => [
+  print: ({ nth, call: after, delay, deed: action }) => [
     ...(nth === 1 ? [] : [`nth=${nth}`]),
     ...(after === null ? [] : [`call=${after.name}:${after.nth}`]),
-    ...(delay === 0 ? [] : [SIGNED.print(delay)]),
-    printVerb(deed),
+    ...(delay === 0 ? [] : [SIGNED_TIME.print(delay)]),
+    printVerb(action),
   ],
 };
 
 export const VERBS = {
-  ...DEEDS,
-  config: form(
+  ...ACTIONS,
+  config: defineGrammar(
     "overrides the configuration of one server from the start",
-    host,
-    append,
-    levels,
-    usual("keys", listOf(oneOf(SIGNING_KEYS)), null, "the keys that may upload to this server"),
-    clean,
-    flag("old", "peers treat it as a 0.6.12 server, which crashes on a file name that is not UTF-8"),
-    flag("folds", "its image file system is case-insensitive"),
-    flag("hooks as isHookless", "the server has no hooks", "no"),
+    hostArg,
+    appendOption,
+    levelsOption,
+    defaultedOption("keys", listOf(oneOf(SIGNING_KEYS)), null, "the keys that may upload to this server"),
+    cleanOption,
+    flagOption("old", "peers treat it as a 0.6.12 server, which crashes on a file name that is not UTF-8"),
+    flagOption("folds", "its image file system is case-insensitive"),
+    flagOption("hooks as isHookless", "the server has no hooks", "no"),
   ),
-  when: form(
+  when: defineGrammar(
     "runs a verb when a server enters a phase",
-    host,
-    word("phase", oneOf(WHEN_PHASES), "a phase"),
+    hostArg,
+    positional("phase", oneOf(WHEN_PHASES), "a phase"),
     trigger,
   ),
 };
 
-const KNOBS = form(
+const LIMIT_OPTIONS = defineGrammar(
   "a limit from `kernel/config.ts`, for all servers",
-  ...LIMIT_NAMES.map((name) => optional(name, whole(0, LIMIT_MAX))),
+  ...LIMIT_NAMES.map((name) => optionalOption(name, integerWord(0, LIMIT_MAX))),
 );
-const limits: Piece<{ limits?: Knobs }> = {
-  ...KNOBS,
+const limits: GrammarElement<{ limits?: LimitOverrides }> = {
+  ...LIMIT_OPTIONS,
   usage: "[BOUND=N]...",
   parse(words) {
-    const found = KNOBS.parse(words);
+    const found = LIMIT_OPTIONS.parse(words);
     return Object.keys(found).length === 0 ? {} : { limits: found };
   },
-  print: (members) => KNOBS.print(members.limits ?? {}),
+  print: (fields) => LIMIT_OPTIONS.print(fields.limits ?? {}),
 };
 
-export const CLUSTER = form(
+export const CLUSTER_GRAMMAR = defineGrammar(
   "servers n1 to nN, which list each other as peers",
-  word("nodes", whole(1, NODES_MAX), "a number of servers"),
-  always("levels", whole(1, 16), 1),
-  always("append", YES_NO, false),
-  always("disk", oneOf<CrashModel>(["weak", "ordered"]), "weak"),
-  optional("core", HOSTS, "only these servers recover at the end and must converge"),
-  optional(
+  positional("nodes", integerWord(1, NODES_MAX), "a number of servers"),
+  printedOption("levels", integerWord(1, 16), 1),
+  printedOption("append", YES_NO, false),
+  printedOption("disk", oneOf<CrashModel>(["weak", "ordered"]), "weak"),
+  optionalOption("core", HOSTS, "only these servers recover at the end and must converge"),
+  optionalOption(
     "clean",
-    CLEAN_RULES,
+    AUTO_CLEAN_RULES,
     "keep the MIN newest images, and up to MAX that are newer than RECENT; `list` also keeps those in the keep list",
   ),
-  optional(
+  optionalOption(
     "beside",
-    whole(0, 1_000),
+    integerWord(0, 1_000),
     "extra base directories that only master keys may write; every second server has one fewer",
   ),
-  optional(
+  optionalOption(
     "turn",
-    narrowed(TIME, (turn, text) =>
+    restrictedWord(TIME, (turn, text) =>
       turn >= 1 && turn <= SECOND ? null : `turn=${text} is not from 1us to 1s`,
     ),
     "interval at which each host processes its input",
   ),
-  optional("zones", whole(1, NODES_MAX), "assign servers to this many zones, round-robin"),
-  optional("versions", whole(0, 100), "number of previous versions retained per path"),
-  optional("upload-rate as uploadRate", whole(1, LIMIT_MAX), "limit per server, in bytes per second"),
-  optional("download-rate as downloadRate", whole(1, LIMIT_MAX)),
-  HOOKS,
+  optionalOption("zones", integerWord(1, NODES_MAX), "assign servers to this many zones, round-robin"),
+  optionalOption("versions", integerWord(0, 100), "number of previous versions retained per path"),
+  optionalOption(
+    "upload-rate as uploadRate",
+    integerWord(1, LIMIT_MAX),
+    "limit per server, in bytes per second",
+  ),
+  optionalOption("download-rate as downloadRate", integerWord(1, LIMIT_MAX)),
+  HOOK_OPTIONS,
   limits,
 );
 
-export const DEFAULT_CLUSTER: Cluster = { nodes: 3, levels: 1, append: false, disk: "weak" };
+export const DEFAULT_CLUSTER: ClusterSettings = { nodes: 3, levels: 1, append: false, disk: "weak" };
 
 /** Returns the action of a line: the triggered action for `when`, and otherwise the verb itself. */
 export function deedOf(verb: Verb): Exclude<Verb, WhenVerb> {
@@ -542,18 +585,18 @@ export function deedOf(verb: Verb): Exclude<Verb, WhenVerb> {
 }
 
 /** Parses the next verb and its arguments, using the grammars in `table`. */
-export function parseVerb(words: Words, table: Readonly<Record<string, Form<object>>>): Verb {
+export function parseVerb(words: WordCursor, table: Readonly<Record<string, LineGrammar<object>>>): Verb {
   const kind = words.take("a verb");
   const found = Object.hasOwn(table, kind) ? table[kind] : undefined;
   if (found !== undefined) return { kind, ...found.parse(words) } as Verb;
-  const near = Object.keys(table).find((each) => isNear(kind, each));
-  return fail(
-    `${kind} is not a verb: ${near === undefined ? "the command `verbs` lists them" : `did you mean ${near}?`}`,
+  const suggestion = Object.keys(table).find((each) => isLikelyTypo(kind, each));
+  return failSyntax(
+    `${kind} is not a verb: ${suggestion === undefined ? "the command `verbs` lists them" : `did you mean ${suggestion}?`}`,
   );
 }
 
 export function printScript({ seed, cluster, lines }: Script): string {
-  const head = [`seed ${seed}`, `cluster ${CLUSTER.print(cluster).join(" ")}`];
+  const head = [`seed ${seed}`, `cluster ${CLUSTER_GRAMMAR.print(cluster).join(" ")}`];
   return `${[...head, ...lines.map(printLine)].join("\n")}\n`;
 }
 
@@ -565,10 +608,10 @@ export function printLine({ at, verb }: Line): string {
 export function printVerb(verb: Verb): string {
   return verb.kind === "run"
     ? "run"
-    : [verb.kind, ...(VERBS[verb.kind] as Form<object>).print(verb)].join(" ");
+    : [verb.kind, ...(VERBS[verb.kind] as LineGrammar<object>).print(verb)].join(" ");
 }
 
 /** Formats a time rounded to whole milliseconds, as causal traces show it. */
-export function printAt(micros: number): string {
+export function printRoundedTime(micros: number): string {
   return printTime(Math.round(micros / 1000) * 1000);
 }

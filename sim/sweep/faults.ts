@@ -9,11 +9,11 @@
  * either one.
  */
 import type { FsCall, FsValue } from "../../kernel/storage/call.ts";
-import type { Story } from "./stories.ts";
-import { runAll } from "./uploads.ts";
-import { changes, type Fault, type SweepOptions, sweepStory } from "./sweep.ts";
+import type { SweepScenario } from "./stories.ts";
+import { runDiskRequests } from "./uploads.ts";
+import { isModifyingCall, type FileSystemMutant, type SweepOptions, sweepScenario } from "./sweep.ts";
 
-export type Planted = {
+export type SyncMutantResult = {
   readonly story: string;
   /** Describes the mutation and the step. It is the same in every scenario and request that runs that step. */
   readonly bug: string;
@@ -22,7 +22,7 @@ export type Planted = {
 };
 
 /** A file-system call that modifies or syncs the disk. Kind `shows` is a rename or unlink that readers can see. */
-type Step = {
+type DiskStep = {
   readonly request: string;
   readonly text: string;
   readonly kind: "sync" | "shows" | "other";
@@ -30,76 +30,76 @@ type Step = {
   readonly path: string;
 };
 
-const TEMPORARY = ".tmp.";
+const TEMPORARY_PREFIX = ".tmp.";
 
-type Bug = { readonly name: string; readonly at: number; readonly fault: Fault };
+type SyncMutant = { readonly name: string; readonly at: number; readonly fault: FileSystemMutant };
 
 /**
- * Maps each mutant to the first scenario and violation that exposes it, or to null. Calls `tell` after each attempt.
+ * Maps each mutant to the first scenario and violation that exposes it, or to null. Calls `onAttempt` after each attempt.
  */
-export function findBugs(
-  stories: readonly Story[],
-  tell: (planted: Planted) => void = () => undefined,
-  drawn: Pick<SweepOptions, "draws"> = {},
+export function findSyncMutants(
+  scenarios: readonly SweepScenario[],
+  onAttempt: (result: SyncMutantResult) => void = () => undefined,
+  sampling: Pick<SweepOptions, "draws"> = {},
 ): ReadonlyMap<string, string | null> {
-  const all = new Map<string, string | null>();
-  for (const story of stories) {
-    for (const { name, at, fault } of bugsOf(stepsOf(story))) {
-      if (all.get(name) != null) continue;
-      const [found = null] = sweepStory(story, "weak", { ...drawn, fault, from: at }).wrong;
-      tell({ story: story.name, bug: name, found });
-      all.set(name, found === null ? null : `${story.name}, ${found}`);
+  const results = new Map<string, string | null>();
+  for (const scenario of scenarios) {
+    for (const { name, at, fault } of generateMutants(recordSteps(scenario))) {
+      if (results.get(name) != null) continue;
+      const [found = null] = sweepScenario(scenario, "weak", { ...sampling, fault, from: at }).wrong;
+      onAttempt({ story: scenario.name, bug: name, found });
+      results.set(name, found === null ? null : `${scenario.name}, ${found}`);
     }
   }
-  return all;
+  return results;
 }
 
-function* bugsOf(steps: readonly Step[]): Generator<Bug> {
+function* generateMutants(steps: readonly DiskStep[]): Generator<SyncMutant> {
   for (const [at, { request, kind, text }] of steps.entries()) {
-    if (kind === "sync") yield { name: `without ${text}`, at, fault: without(at) };
+    if (kind === "sync") yield { name: `without ${text}`, at, fault: skipCall(at) };
     const next = steps[at + 1];
     if (next?.request === request && isOrdered(kind, next.kind))
-      yield { name: `${next.text} before ${text}`, at, fault: late([at], at + 1) };
+      yield { name: `${next.text} before ${text}`, at, fault: delayCalls([at], at + 1) };
   }
-  const parts = partsOf(steps);
-  for (const [nth, first] of parts.entries()) {
-    for (const second of parts.slice(nth + 1)) {
+  const groups = groupBySync(steps);
+  for (const [nth, first] of groups.entries()) {
+    for (const second of groups.slice(nth + 1)) {
       if (first.request !== second.request) break;
       const name = `${second.text}, synced, before ${first.text}`;
-      yield { name, at: first.calls[0] ?? 0, fault: late(first.calls, second.calls.at(-1) ?? 0) };
+      yield { name, at: first.calls[0] ?? 0, fault: delayCalls(first.calls, second.calls.at(-1) ?? 0) };
     }
   }
 }
 
 /** Returns true if the order of two steps matters: one is a sync, and the other is a visible change. */
-function isOrdered(first: Step["kind"], second: Step["kind"]): boolean {
+function isOrdered(first: DiskStep["kind"], second: DiskStep["kind"]): boolean {
   return first !== second && first !== "other" && second !== "other";
 }
 
-type Part = { readonly request: string; readonly text: string; readonly calls: readonly number[] };
+type SyncedGroup = { readonly request: string; readonly text: string; readonly calls: readonly number[] };
 
 /** Groups the visible changes with the sync of their directory that makes them durable. */
-function partsOf(steps: readonly Step[]): readonly Part[] {
-  const parts: Part[] = [];
+function groupBySync(steps: readonly DiskStep[]): readonly SyncedGroup[] {
+  const groups: SyncedGroup[] = [];
   let calls: number[] = [];
-  for (const [at, { request, kind, path: place }] of steps.entries()) {
+  for (const [at, { request, kind, path }] of steps.entries()) {
     const first = steps[calls[0] ?? at];
     if (first?.request !== request) calls = [];
-    const isEnd = kind === "sync" && calls.length > 0 && first?.path === place;
+    const isEnd = kind === "sync" && calls.length > 0 && first?.path === path;
     if (kind === "shows" || isEnd) calls.push(at);
     if (!isEnd) continue;
-    parts.push({ request, text: first.text, calls });
+    groups.push({ request, text: first.text, calls });
     calls = [];
   }
-  return parts;
+  return groups;
 }
 
 /** Returns a fault that skips the nth modifying call but reports success. */
-function without(nth: number): Fault {
+function skipCall(nth: number): FileSystemMutant {
   return (disk) => {
     let count = 0;
     return {
-      perform: (call) => (changes(call) && count++ === nth ? undefined : disk.perform(call)),
+      perform: (call) => (isModifyingCall(call) && count++ === nth ? undefined : disk.perform(call)),
     };
   };
 }
@@ -108,13 +108,13 @@ function without(nth: number): Fault {
  * Returns a fault that delays the given modifying calls until after call `until`. It also delays `close`, to keep their
  * handles valid.
  */
-function late(calls: readonly number[], until: number): Fault {
+function delayCalls(calls: readonly number[], until: number): FileSystemMutant {
   return (disk) => {
     const held: FsCall[] = [];
     let count = 0;
     return {
       perform(call) {
-        const at = changes(call) ? count++ : -1;
+        const at = isModifyingCall(call) ? count++ : -1;
         if (calls.includes(at) || (held.length > 0 && call.call === "close")) {
           held.push(call);
           return undefined;
@@ -128,30 +128,30 @@ function late(calls: readonly number[], until: number): Fault {
 }
 
 /** Runs a scenario and returns, in order, every call that modifies the disk or attempts to. */
-function stepsOf(story: Story): readonly Step[] {
-  const { disk, requests } = story.begin("weak");
-  const steps: Step[] = [];
-  const places = new Map<FsValue, string>();
-  const changed = new Map<string, string>();
+function recordSteps(scenario: SweepScenario): readonly DiskStep[] {
+  const { disk, requests } = scenario.begin("weak");
+  const steps: DiskStep[] = [];
+  const pathsByHandle = new Map<FsValue, string>();
+  const lastChanges = new Map<string, string>();
   let request = "";
   const fs = {
     perform(call: FsCall): FsValue {
-      if (changes(call)) steps.push({ request, ...describe(call, places, changed) });
+      if (isModifyingCall(call)) steps.push({ request, ...describeCall(call, pathsByHandle, lastChanges) });
       const value = disk.perform(call);
-      if (call.call === "root") places.set(value, call.root);
-      if (OPENS.has(call.call) && "dir" in call && "name" in call)
-        places.set(value, `${places.get(call.dir) ?? ""}/${plain(call.name)}`);
+      if (call.call === "root") pathsByHandle.set(value, call.root);
+      if (OPENING_CALLS.has(call.call) && "dir" in call && "name" in call)
+        pathsByHandle.set(value, `${pathsByHandle.get(call.dir) ?? ""}/${normaliseName(call.name)}`);
       return value;
     },
   };
-  runAll(fs, requests(), ({ kind }) => {
+  runDiskRequests(fs, requests(), ({ kind }) => {
     request = kind;
-    places.clear();
-    changed.clear();
+    pathsByHandle.clear();
+    lastChanges.clear();
   });
   return steps;
 }
-const OPENS: ReadonlySet<FsCall["call"]> = new Set([
+const OPENING_CALLS: ReadonlySet<FsCall["call"]> = new Set([
   "open_directory",
   "open_file",
   "open_for_write",
@@ -162,27 +162,29 @@ const OPENS: ReadonlySet<FsCall["call"]> = new Set([
  * Describes a call. A sync is identified by its path and the last change that it makes durable, and any other call by
  * its file names.
  */
-function describe(
+function describeCall(
   call: FsCall,
-  places: ReadonlyMap<FsValue, string>,
-  changed: Map<string, string>,
-): Omit<Step, "request"> {
+  pathsByHandle: ReadonlyMap<FsValue, string>,
+  lastChanges: Map<string, string>,
+): Omit<DiskStep, "request"> {
   if (call.call === "sync" || call.call === "sync_file_system") {
-    const place = places.get(call.call === "sync" ? call.handle : call.dir) ?? "";
-    const after = changed.get(place);
-    return { kind: "sync", path: place, text: `sync of ${place}${after === undefined ? "" : ` after ${after}`}` };
+    const path = pathsByHandle.get(call.call === "sync" ? call.handle : call.dir) ?? "";
+    const after = lastChanges.get(path);
+    return { kind: "sync", path, text: `sync of ${path}${after === undefined ? "" : ` after ${after}`}` };
   }
-  const dir = places.get("dir" in call ? call.dir : "fromDir" in call ? call.fromDir : undefined) ?? "";
+  const dir =
+    pathsByHandle.get("dir" in call ? call.dir : "fromDir" in call ? call.fromDir : undefined) ?? "";
   const names = call.call === "rename" ? [call.from, call.to] : "name" in call ? [call.name] : [];
-  const text = [call.call, names.map(plain).join(" to ")].join(" ");
-  if (names.length > 0) changed.set(dir, text);
-  const isSeen = !dir.includes(TEMPORARY) && names.some((name) => !name.startsWith(TEMPORARY));
-  return { kind: isSeen && SHOWS.has(call.call) ? "shows" : "other", path: dir, text };
+  const text = [call.call, names.map(normaliseName).join(" to ")].join(" ");
+  if (names.length > 0) lastChanges.set(dir, text);
+  const isVisible =
+    !dir.includes(TEMPORARY_PREFIX) && names.some((name) => !name.startsWith(TEMPORARY_PREFIX));
+  return { kind: isVisible && VISIBLE_CALLS.has(call.call) ? "shows" : "other", path: dir, text };
 }
-const SHOWS: ReadonlySet<FsCall["call"]> = new Set(["rename", "unlink"]);
+const VISIBLE_CALLS: ReadonlySet<FsCall["call"]> = new Set(["rename", "unlink"]);
 
 /** Removes the parts of a file name that differ between scenarios: stage tags and image IDs. */
-function plain(name: string): string {
+function normaliseName(name: string): string {
   return name
     .replace(/^(\.tmp\..+)\.\w+$/, "$1")
     .replace(/[0-9a-f]{64}/, "IMAGE")

@@ -7,57 +7,62 @@
  * visible.
  */
 import type { UnixMs } from "../../kernel/ids.ts";
-import type { Descent, Heritage, Present, Spare } from "../../kernel/storage/descent.ts";
+import type {
+  FileGenerations,
+  RecyclingInput,
+  CurrentVersionAges,
+  SpareTree,
+} from "../../kernel/storage/descent.ts";
 import type { FsCall } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { NO_TRANSFER } from "../../kernel/storage/transfer.ts";
 import { byteString } from "../../kernel/text.ts";
-import { type ContentEntry, plantTree } from "../disk/content.ts";
-import { putLitter } from "../disk/foreign.ts";
+import { type ContentEntry, writeGeneratedTree } from "../disk/content.ts";
+import { createStrayFile } from "../disk/foreign.ts";
 import type { CrashModel, SimDisk } from "../disk/disk.ts";
 import {
-  DB,
-  IMAGES,
-  HOME,
-  PATH,
-  BESIDE,
-  type Requests,
-  type Sealed,
-  newDisk,
-  perform,
-  valueOf,
-  OLD,
-  NEW,
-  MANY,
-  OTHER,
-  CROWD,
-  EQUAL,
-  VARIED,
-  VARIED_NEW,
-  A,
-  B,
-  C,
-  placeOf,
-  type Upload,
-  TIMESTAMPS,
-  upload,
-  blockOf,
-  runAll,
-  startOf,
+  DB_ROOT,
+  IMAGES_ROOT,
+  CLIENT_ROOT,
+  TARGET_PATH,
+  NEIGHBOUR_PATH,
+  type DiskRequestSequence,
+  type FixtureImage,
+  createSweepDisk,
+  performDiskRequest,
+  expectDiskValue,
+  OLD_IMAGE,
+  NEW_IMAGE,
+  MANY_FILES_IMAGE,
+  NEIGHBOUR_IMAGE,
+  BULK_SYNC_IMAGE,
+  DUPLICATE_FILES_IMAGE,
+  VARIED_IMAGE,
+  VARIED_NEW_IMAGE,
+  IMAGE_A,
+  IMAGE_B,
+  IMAGE_C,
+  fixtureLocationOf,
+  type FixtureUpload,
+  SIGNATURE_TIMESTAMPS,
+  uploadRequests,
+  fixtureBlockAt,
+  runDiskRequests,
+  recoveryRequests,
 } from "./uploads.ts";
 
 /**
  * A scenario's expectations: the image at the path `before` and `after` it, and the neighbouring image (`beside`). Null
  * means no image.
  */
-export type Plot = {
-  readonly beside: Sealed | null;
-  readonly before: Sealed | null;
-  readonly after: Sealed | null;
+export type SweepExpectations = {
+  readonly beside: FixtureImage | null;
+  readonly before: FixtureImage | null;
+  readonly after: FixtureImage | null;
   /** True if the upload record was acknowledged before the scenario starts. */
   readonly promised: boolean;
   /** The earlier pending upload that this scenario replaces, or null if there is none. */
-  readonly displaced: Sealed | null;
+  readonly displaced: FixtureImage | null;
   /** The wall-clock time at which the previous process stopped, or null if it is unknown. */
   readonly ranUntil: UnixMs | null;
   /** The contents of the state files at the previous clean shutdown, or null if the shutdown was not clean. */
@@ -66,155 +71,167 @@ export type Plot = {
   readonly isDamaged: boolean;
   /** The minimum signature timestamp that the image must have once the scenario completes. */
   readonly signed: number;
-  /** The image that a client downloads into `HOME`. */
-  readonly copied: Sealed | null;
+  /** The image that a client downloads into `CLIENT_ROOT`. */
+  readonly copied: FixtureImage | null;
   /** A retained version. If recovery finds its record, its tree must be complete. */
-  readonly kept: Sealed | null;
+  readonly kept: FixtureImage | null;
   /**
    * A tree at the path that has no state file. It must never be lost, and is moved aside when the image is committed.
    */
-  readonly foreign: Sealed | null;
+  readonly foreign: FixtureImage | null;
 };
 
-export type Story = {
+export type SweepScenario = {
   readonly name: string;
   /** True if the scenario has too many files to try every crash state. It then runs only with `--full` or by name. */
   readonly isLarge?: boolean;
   /** Creates a new disk with the scenario's initial contents. */
-  begin(how: CrashModel): {
+  begin(crashModel: CrashModel): {
     readonly disk: SimDisk;
-    readonly plot: Plot;
-    readonly requests: () => Requests;
+    readonly plot: SweepExpectations;
+    readonly requests: () => DiskRequestSequence;
   };
 };
 
-const FIRST: Upload = { path: PATH, sealed: OLD, stage: "s1", mode: "append", sources: [] };
-const SIDE: Upload = { path: BESIDE, sealed: OTHER, stage: "s0", mode: "append", sources: [] };
-const NEXT: Upload = {
-  path: PATH,
-  sealed: NEW,
+const FIRST_UPLOAD: FixtureUpload = {
+  path: TARGET_PATH,
+  sealed: OLD_IMAGE,
+  stage: "s1",
+  mode: "append",
+  sources: [],
+};
+const NEIGHBOUR_UPLOAD: FixtureUpload = {
+  path: NEIGHBOUR_PATH,
+  sealed: NEIGHBOUR_IMAGE,
+  stage: "s0",
+  mode: "append",
+  sources: [],
+};
+const NEXT_UPLOAD: FixtureUpload = {
+  path: TARGET_PATH,
+  sealed: NEW_IMAGE,
   stage: "s2",
   mode: "replace",
   sources: [
-    { path: PATH, image: OLD.index.image },
-    { path: BESIDE, image: OTHER.index.image },
+    { path: TARGET_PATH, image: OLD_IMAGE.index.image },
+    { path: NEIGHBOUR_PATH, image: NEIGHBOUR_IMAGE.index.image },
   ],
 };
 
 /** Performs the given uploads, then makes the whole disk durable, as if a long time had passed. */
-function settle(disk: SimDisk, ...uploads: readonly Upload[]): void {
-  for (const each of uploads) runAll(disk, upload(each));
+function makeDurable(disk: SimDisk, ...uploads: readonly FixtureUpload[]): void {
+  for (const each of uploads) runDiskRequests(disk, uploadRequests(each));
   disk.restore(disk.snapshot());
 }
 
-function* replace(more: Partial<Upload> = {}): Requests {
-  yield* upload({ ...NEXT, ...more });
-  yield { kind: "delete_old", place: placeOf(PATH), stage: NEXT.stage };
+function* replaceRequests(overrides: Partial<FixtureUpload> = {}): DiskRequestSequence {
+  yield* uploadRequests({ ...NEXT_UPLOAD, ...overrides });
+  yield { kind: "delete_old", place: fixtureLocationOf(TARGET_PATH), stage: NEXT_UPLOAD.stage };
 }
 
-function* removal(): Requests {
-  const floor = { timestamp: TIMESTAMPS.append, image: OLD.index.image };
-  yield { kind: "remove", place: placeOf(PATH), floor, stage: "r1" };
-  yield { kind: "delete_old", place: placeOf(PATH), stage: "r1" };
+function* removalRequests(): DiskRequestSequence {
+  const floor = { timestamp: SIGNATURE_TIMESTAMPS.append, image: OLD_IMAGE.index.image };
+  yield { kind: "remove", place: fixtureLocationOf(TARGET_PATH), floor, stage: "r1" };
+  yield { kind: "delete_old", place: fixtureLocationOf(TARGET_PATH), stage: "r1" };
 }
 
-function* collection(): Requests {
-  const { image } = NEW.index;
+function* indexCollectionRequests(): DiskRequestSequence {
+  const { image } = NEW_IMAGE.index;
   yield { kind: "list_index_folders" };
   yield { kind: "list_indexes", folder: image.slice(0, 2) };
   yield { kind: "drop_index", image };
   // Upload the dropped image again. A deletion that becomes durable late must not remove the new index.
-  yield* upload(NEXT);
+  yield* uploadRequests(NEXT_UPLOAD);
 }
 
 /** Simulates a clean shutdown, and makes the whole disk durable. */
-function stopped(disk: SimDisk): Pick<Plot, "ranUntil" | "marked"> {
-  perform(disk, { kind: "save_time", time: STOPPED_AT, listed: [] });
-  perform(disk, { kind: "mark_clean" });
-  settle(disk);
-  return { ranUntil: STOPPED_AT, marked: recordsOf(disk) };
+function shutDownCleanly(disk: SimDisk): Pick<SweepExpectations, "ranUntil" | "marked"> {
+  performDiskRequest(disk, { kind: "save_time", time: STOPPED_AT, listed: [] });
+  performDiskRequest(disk, { kind: "mark_clean" });
+  makeDurable(disk);
+  return { ranUntil: STOPPED_AT, marked: dumpStateFiles(disk) };
 }
 
 /**
  * Yields the end of an upload that is large enough to use a file-system-wide sync. All blocks but the last are already
  * durable.
  */
-function* endOf(disk: SimDisk, asked: Upload): Requests {
-  const requests = upload(asked);
+function* finalUploadRequests(disk: SimDisk, spec: FixtureUpload): DiskRequestSequence {
+  const requests = uploadRequests(spec);
   let next = requests.next();
   for (let written = 0; next.done !== true; ) {
     if (next.value.kind === "write_block") written += 1;
-    if (written === asked.sealed.index.blockCount) break;
-    next = requests.next(perform(disk, next.value));
+    if (written === spec.sealed.index.blockCount) break;
+    next = requests.next(performDiskRequest(disk, next.value));
   }
-  settle(disk);
+  makeDurable(disk);
   while (next.done !== true) next = requests.next(yield next.value);
 }
 
 /** Aborts the pending upload of a newer image. */
-function* giveUp(): Requests {
-  yield { kind: "abort", place: placeOf(PATH), stage: NEXT.stage };
+function* abortRequests(): DiskRequestSequence {
+  yield { kind: "abort", place: fixtureLocationOf(TARGET_PATH), stage: NEXT_UPLOAD.stage };
 }
 
 /** Stores a newer signature for the committed image, which supersedes the pending upload. */
-function* signAgain(): Requests {
-  const signatures = [{ timestamp: SIGNED_AGAIN, bytes: new Uint8Array(64).fill(2) }];
-  const state = { image: OLD.index.image, signatures };
-  yield { kind: "put_state", place: placeOf(PATH), state, supersedes: NEXT.stage };
+function* resignRequests(): DiskRequestSequence {
+  const signatures = [{ timestamp: RESIGNED_TIMESTAMP, bytes: new Uint8Array(64).fill(2) }];
+  const state = { image: OLD_IMAGE.index.image, signatures };
+  yield { kind: "put_state", place: fixtureLocationOf(TARGET_PATH), state, supersedes: NEXT_UPLOAD.stage };
 }
-const SIGNED_AGAIN = 9;
+const RESIGNED_TIMESTAMP = 9;
 
 /** Downloads an image into a client's directory. */
-function* bringHome(): Requests {
-  const { index } = OLD;
-  const copy = { root: HOME, name: "app", stage: "c1" };
+function* clientCopyRequests(): DiskRequestSequence {
+  const { index } = OLD_IMAGE;
+  const copy = { root: CLIENT_ROOT, name: "app", stage: "c1" };
   for (let block = 0; block < index.blockCount; block++) {
-    yield { kind: "copy_block", ...copy, ...blockOf(OLD, block) };
+    yield { kind: "copy_block", ...copy, ...fixtureBlockAt(OLD_IMAGE, block) };
   }
   yield { kind: "finish_copy", ...copy, index };
 }
 
-function* start(): Requests {
-  yield* startOf();
+function* startupRequests(): DiskRequestSequence {
+  yield* recoveryRequests();
 }
 
 /**
  * Runs the requests, and kills the process before a chosen call. Unlike a power cut, this loses no cached data, and it
  * syncs nothing.
- * @param isTime selects the call; `renames` counts the renames of the current request so far
+ * @param shouldKill selects the call; `renames` counts the renames of the current request so far
  * @returns the kinds of the requests that were started, or null if they all finished before that call
  */
-export function killed(
+export function runUntilKilled(
   disk: SimDisk,
-  requests: Requests,
-  isTime: (request: DiskRequest["kind"] | undefined, renames: number, call: FsCall) => boolean,
+  requests: DiskRequestSequence,
+  shouldKill: (request: DiskRequest["kind"] | undefined, renames: number, call: FsCall) => boolean,
 ): readonly DiskRequest["kind"][] | null {
   class Killed extends Error {}
-  const begun: DiskRequest["kind"][] = [];
+  const startedKinds: DiskRequest["kind"][] = [];
   let renames = 0;
   const fs = {
     perform(call: FsCall) {
-      if (isTime(begun.at(-1), renames, call)) throw new Killed();
+      if (shouldKill(startedKinds.at(-1), renames, call)) throw new Killed();
       if (call.call === "rename") renames += 1;
       return disk.perform(call);
     },
   };
   try {
-    runAll(fs, requests, ({ kind }) => {
-      begun.push(kind);
+    runDiskRequests(fs, requests, ({ kind }) => {
+      startedKinds.push(kind);
       renames = 0;
     });
     return null;
   } catch (failure) {
     if (!(failure instanceof Killed)) throw failure;
     disk.kill();
-    return begun;
+    return startedKinds;
   }
 }
 
 /** Returns the contents of all state files, upload records and floors as one string. */
-export function recordsOf(disk: SimDisk): string {
-  const records = [...disk.tree(DB)].filter(([path]) => path.startsWith("signatures/"));
+export function dumpStateFiles(disk: SimDisk): string {
+  const records = [...disk.tree(DB_ROOT)].filter(([path]) => path.startsWith("signatures/"));
   return records
     .map(([path, entry]) => `${path} ${entry.kind === "file" ? byteString(entry.bytes) : ""}`)
     .join("\n");
@@ -223,10 +240,10 @@ export function recordsOf(disk: SimDisk): string {
 const STOPPED_AT = 1_700_000_000_000 as UnixMs;
 
 /** The default expectations: an image and its neighbour, neither of which changes. */
-const AT_REST: Plot = {
-  beside: OTHER,
-  before: OLD,
-  after: OLD,
+const DEFAULT_EXPECTATIONS: SweepExpectations = {
+  beside: NEIGHBOUR_IMAGE,
+  before: OLD_IMAGE,
+  after: OLD_IMAGE,
   promised: false,
   displaced: null,
   ranUntil: null,
@@ -238,218 +255,280 @@ const AT_REST: Plot = {
   foreign: null,
 };
 
-/** The requests of a scenario, and the expectations that differ from `AT_REST`. */
-type Told = Partial<Plot> & { readonly requests: () => Requests };
+/** The requests of a scenario, and the expectations that differ from `DEFAULT_EXPECTATIONS`. */
+type ScenarioSetup = Partial<SweepExpectations> & { readonly requests: () => DiskRequestSequence };
 
-/** @param uploads the uploads that are already durable when `tell` receives the disk */
-function story(
+/** @param uploads the uploads that are already durable when `setUp` receives the disk */
+function defineScenario(
   name: string,
-  tell: (disk: SimDisk) => Told,
-  uploads: readonly Upload[] = [SIDE, FIRST],
-): Story {
+  setUp: (disk: SimDisk) => ScenarioSetup,
+  uploads: readonly FixtureUpload[] = [NEIGHBOUR_UPLOAD, FIRST_UPLOAD],
+): SweepScenario {
   return {
     name,
-    begin(how) {
-      const disk = newDisk(how);
-      settle(disk, ...uploads);
-      const { requests, ...plot } = tell(disk);
-      return { disk, plot: { ...AT_REST, ...plot }, requests };
+    begin(crashModel) {
+      const disk = createSweepDisk(crashModel);
+      makeDurable(disk, ...uploads);
+      const { requests, ...expectations } = setUp(disk);
+      return { disk, plot: { ...DEFAULT_EXPECTATIONS, ...expectations }, requests };
     },
   };
 }
 
-const large = (each: Story): Story => ({ ...each, isLarge: true });
+const asLarge = (each: SweepScenario): SweepScenario => ({ ...each, isLarge: true });
 
 /** Leaves the disk with a durable pending upload of a newer image. */
-function promiseNext(disk: SimDisk): void {
-  killed(disk, upload(NEXT), (kind) => kind === "commit");
-  settle(disk);
+function leavePendingUpload(disk: SimDisk): void {
+  runUntilKilled(disk, uploadRequests(NEXT_UPLOAD), (kind) => kind === "commit");
+  makeDurable(disk);
 }
 
-function halfCommitted(disk: SimDisk): Told {
-  killed(disk, upload(NEXT), (kind, renames) => kind === "commit" && renames === 1);
-  return { promised: true, after: NEW, requests: start };
+function halfCommitted(disk: SimDisk): ScenarioSetup {
+  runUntilKilled(disk, uploadRequests(NEXT_UPLOAD), (kind, renames) => kind === "commit" && renames === 1);
+  return { promised: true, after: NEW_IMAGE, requests: startupRequests };
 }
 
-function halfRemoved(disk: SimDisk): Told {
-  killed(disk, removal(), (kind, renames) => kind === "remove" && renames === 2);
-  return { after: null, requests: start };
+function halfRemoved(disk: SimDisk): ScenarioSetup {
+  runUntilKilled(disk, removalRequests(), (kind, renames) => kind === "remove" && renames === 2);
+  return { after: null, requests: startupRequests };
 }
 
 /** Defines a scenario that starts after image B has replaced A, whose tree is to become the spare tree. */
-function spareStory(name: string, tell: (disk: SimDisk, present: Present, spare: Spare) => Told): Story {
-  const withSpare = (disk: SimDisk): Told => {
-    const descents: Descent[] = [];
-    const descended = (descent: Descent): void => void descents.push(descent);
-    const presentOf = ({ index }: Sealed): Present => ({
+function defineSpareScenario(
+  name: string,
+  setUp: (disk: SimDisk, present: CurrentVersionAges, spare: SpareTree) => ScenarioSetup,
+): SweepScenario {
+  const withSpare = (disk: SimDisk): ScenarioSetup => {
+    const generations: FileGenerations[] = [];
+    const onGenerations = (generation: FileGenerations): void => void generations.push(generation);
+    const presentOf = ({ index }: FixtureImage): CurrentVersionAges => ({
       image: index.image,
-      ages: descents.at(-1)?.ages ?? new Uint8Array(0),
+      ages: generations.at(-1)?.ages ?? new Uint8Array(0),
     });
-    settle(disk, { ...FIRST, sealed: A, descended });
-    const heritage = { present: presentOf(A), spare: null };
-    settle(disk, {
-      ...NEXT,
-      sealed: B,
-      sources: [{ path: PATH, image: A.index.image }],
+    makeDurable(disk, { ...FIRST_UPLOAD, sealed: IMAGE_A, descended: onGenerations });
+    const heritage = { present: presentOf(IMAGE_A), spare: null };
+    makeDurable(disk, {
+      ...NEXT_UPLOAD,
+      sealed: IMAGE_B,
+      sources: [{ path: TARGET_PATH, image: IMAGE_A.index.image }],
       heritage,
-      descended,
+      descended: onGenerations,
     });
-    const spare = { stage: NEXT.stage, behind: 1, stamps: descents[0]?.stamps ?? new Float64Array(0) };
-    return { beside: null, before: B, ...tell(disk, presentOf(B), spare) };
+    const spare = {
+      stage: NEXT_UPLOAD.stage,
+      behind: 1,
+      stamps: generations[0]?.stamps ?? new Float64Array(0),
+    };
+    return { beside: null, before: IMAGE_B, ...setUp(disk, presentOf(IMAGE_B), spare) };
   };
-  return large(story(name, withSpare, []));
+  return asLarge(defineScenario(name, withSpare, []));
 }
 
-function keepA(disk: SimDisk): void {
-  const signatures = [{ timestamp: TIMESTAMPS.append, bytes: new Uint8Array(64) }];
-  const version = { place: placeOf(PATH), state: { image: A.index.image, signatures }, stage: NEXT.stage };
-  valueOf("done", perform(disk, { kind: "keep_version", ...version, isTakenBack: false }));
-  settle(disk);
+function retainVersionA(disk: SimDisk): void {
+  const signatures = [{ timestamp: SIGNATURE_TIMESTAMPS.append, bytes: new Uint8Array(64) }];
+  const version = {
+    place: fixtureLocationOf(TARGET_PATH),
+    state: { image: IMAGE_A.index.image, signatures },
+    stage: NEXT_UPLOAD.stage,
+  };
+  expectDiskValue("done", performDiskRequest(disk, { kind: "keep_version", ...version, isTakenBack: false }));
+  makeDurable(disk);
 }
 
-function* trimming(present: Present, spare: Spare): Requests {
-  yield { kind: "trim_spare", place: placeOf(PATH), spare, present };
+function* trimRequests(present: CurrentVersionAges, spare: SpareTree): DiskRequestSequence {
+  yield { kind: "trim_spare", place: fixtureLocationOf(TARGET_PATH), spare, present };
 }
 
-function* ofSpare(sealed: Sealed, heritage: Heritage, more: Pick<Upload, "kept"> = {}): Requests {
-  const sources = [{ path: PATH, image: B.index.image }];
-  yield* upload({
-    ...NEXT,
-    sealed,
+function* uploadFromSpareRequests(
+  fixture: FixtureImage,
+  heritage: RecyclingInput,
+  overrides: Pick<FixtureUpload, "kept"> = {},
+): DiskRequestSequence {
+  const sources = [{ path: TARGET_PATH, image: IMAGE_B.index.image }];
+  yield* uploadRequests({
+    ...NEXT_UPLOAD,
+    sealed: fixture,
     stage: "s3",
     timestamp: 9,
     sources,
     heritage,
     descended: () => undefined,
-    ...more,
+    ...overrides,
   });
-  yield { kind: "delete_old", place: placeOf(PATH), stage: NEXT.stage };
+  yield { kind: "delete_old", place: fixtureLocationOf(TARGET_PATH), stage: NEXT_UPLOAD.stage };
 }
 
-export const STORIES: readonly Story[] = [
-  story("upload", () => ({ beside: null, before: null, requests: () => upload(FIRST) }), []),
-  story(
+export const SWEEP_SCENARIOS: readonly SweepScenario[] = [
+  defineScenario(
+    "upload",
+    () => ({ beside: null, before: null, requests: () => uploadRequests(FIRST_UPLOAD) }),
+    [],
+  ),
+  defineScenario(
     "append",
     () => ({
       before: null,
-      requests: () => upload({ ...FIRST, sources: [{ path: BESIDE, image: OTHER.index.image }] }),
+      requests: () =>
+        uploadRequests({
+          ...FIRST_UPLOAD,
+          sources: [{ path: NEIGHBOUR_PATH, image: NEIGHBOUR_IMAGE.index.image }],
+        }),
     }),
-    [SIDE],
+    [NEIGHBOUR_UPLOAD],
   ),
-  story("replace", () => ({ after: NEW, requests: replace })),
-  story("equal files", () => ({ after: EQUAL, requests: () => upload({ ...NEXT, sealed: EQUAL }) })),
-  story("removal", () => ({ after: null, requests: removal })),
-  story("collection", (disk) => {
-    perform(disk, { kind: "store_index", image: NEW.index.image, text: NEW.text });
-    settle(disk);
-    return { after: NEW, requests: collection };
-  }),
-  large(story("many files", () => ({ after: MANY, requests: () => upload({ ...NEXT, sealed: MANY }) }))),
-  story("synced at once", (disk) => ({
-    promised: true,
-    after: CROWD,
-    requests: () => endOf(disk, { ...NEXT, sealed: CROWD }),
+  defineScenario("replace", () => ({ after: NEW_IMAGE, requests: replaceRequests })),
+  defineScenario("equal files", () => ({
+    after: DUPLICATE_FILES_IMAGE,
+    requests: () => uploadRequests({ ...NEXT_UPLOAD, sealed: DUPLICATE_FILES_IMAGE }),
   })),
-  story("promise taken back", (disk) => {
-    promiseNext(disk);
-    return { requests: giveUp };
+  defineScenario("removal", () => ({ after: null, requests: removalRequests })),
+  defineScenario("collection", (disk) => {
+    performDiskRequest(disk, { kind: "store_index", image: NEW_IMAGE.index.image, text: NEW_IMAGE.text });
+    makeDurable(disk);
+    return { after: NEW_IMAGE, requests: indexCollectionRequests };
   }),
-  story("another promise", (disk) => {
-    killed(disk, upload({ ...NEXT, sealed: MANY, stage: "s3" }), (kind) => kind === "store_index");
-    settle(disk);
-    return { displaced: MANY, after: NEW, requests: () => upload(NEXT) };
+  asLarge(
+    defineScenario("many files", () => ({
+      after: MANY_FILES_IMAGE,
+      requests: () => uploadRequests({ ...NEXT_UPLOAD, sealed: MANY_FILES_IMAGE }),
+    })),
+  ),
+  defineScenario("synced at once", (disk) => ({
+    promised: true,
+    after: BULK_SYNC_IMAGE,
+    requests: () => finalUploadRequests(disk, { ...NEXT_UPLOAD, sealed: BULK_SYNC_IMAGE }),
+  })),
+  defineScenario("promise taken back", (disk) => {
+    leavePendingUpload(disk);
+    return { requests: abortRequests };
   }),
-  story("signed again", (disk) => {
-    promiseNext(disk);
-    return { signed: SIGNED_AGAIN, requests: signAgain };
+  defineScenario("another promise", (disk) => {
+    runUntilKilled(
+      disk,
+      uploadRequests({ ...NEXT_UPLOAD, sealed: MANY_FILES_IMAGE, stage: "s3" }),
+      (kind) => kind === "store_index",
+    );
+    makeDurable(disk);
+    return { displaced: MANY_FILES_IMAGE, after: NEW_IMAGE, requests: () => uploadRequests(NEXT_UPLOAD) };
   }),
-  story("copy of a client", () => ({ copied: OLD, requests: bringHome })),
-  story("start with a damaged file", (disk) => {
-    perform(disk, { kind: "save_transfer", transfer: NO_TRANSFER });
-    disk.damage(DB, 0, () => 0, "rot", "transfer");
-    settle(disk);
-    return { isDamaged: true, requests: start };
+  defineScenario("signed again", (disk) => {
+    leavePendingUpload(disk);
+    return { signed: RESIGNED_TIMESTAMP, requests: resignRequests };
   }),
-  story("start after a stop", (disk) => ({ ...stopped(disk), requests: start })),
-  story("start in a promise", (disk) => {
-    killed(disk, upload(NEXT), (kind, renames) => kind === "put_promise" && renames === 1);
-    return { after: NEW, requests: start };
+  defineScenario("copy of a client", () => ({ copied: OLD_IMAGE, requests: clientCopyRequests })),
+  defineScenario("start with a damaged file", (disk) => {
+    performDiskRequest(disk, { kind: "save_transfer", transfer: NO_TRANSFER });
+    disk.damage(DB_ROOT, 0, () => 0, "rot", "transfer");
+    makeDurable(disk);
+    return { isDamaged: true, requests: startupRequests };
   }),
-  story("start in a download", (disk) => {
-    killed(disk, upload(NEXT), (kind) => kind === "commit");
-    return { promised: true, after: NEW, requests: start };
+  defineScenario("start after a stop", (disk) => ({ ...shutDownCleanly(disk), requests: startupRequests })),
+  defineScenario("start in a promise", (disk) => {
+    runUntilKilled(
+      disk,
+      uploadRequests(NEXT_UPLOAD),
+      (kind, renames) => kind === "put_promise" && renames === 1,
+    );
+    return { after: NEW_IMAGE, requests: startupRequests };
   }),
-  story("start in a commit", halfCommitted),
-  story("start in a removal", halfRemoved),
+  defineScenario("start in a download", (disk) => {
+    runUntilKilled(disk, uploadRequests(NEXT_UPLOAD), (kind) => kind === "commit");
+    return { promised: true, after: NEW_IMAGE, requests: startupRequests };
+  }),
+  defineScenario("start in a commit", halfCommitted),
+  defineScenario("start in a removal", halfRemoved),
   // A disk error can leave a commit or a removal half done, after which the server may still shut down cleanly.
-  story("start after a stop in a commit", (disk) => ({ ...halfCommitted(disk), ...stopped(disk) })),
-  story("start after a stop in a removal", (disk) => ({ ...halfRemoved(disk), ...stopped(disk) })),
-  spareStory("kept version trimmed", (disk, present, spare) => {
-    keepA(disk);
-    return { kept: A, after: B, requests: () => trimming(present, spare) };
+  defineScenario("start after a stop in a commit", (disk) => ({
+    ...halfCommitted(disk),
+    ...shutDownCleanly(disk),
+  })),
+  defineScenario("start after a stop in a removal", (disk) => ({
+    ...halfRemoved(disk),
+    ...shutDownCleanly(disk),
+  })),
+  defineSpareScenario("kept version trimmed", (disk, present, spare) => {
+    retainVersionA(disk);
+    return { kept: IMAGE_A, after: IMAGE_B, requests: () => trimRequests(present, spare) };
   }),
-  spareStory("made of a spare", (disk, present, spare) => {
-    const trim = { kind: "trim_spare", place: placeOf(PATH), spare, present } as const;
-    const { stamps } = valueOf("trimmed", perform(disk, trim));
-    settle(disk);
-    return { after: C, requests: () => ofSpare(C, { present, spare: { ...spare, stamps } }) };
+  defineSpareScenario("made of a spare", (disk, present, spare) => {
+    const trim = { kind: "trim_spare", place: fixtureLocationOf(TARGET_PATH), spare, present } as const;
+    const { stamps } = expectDiskValue("trimmed", performDiskRequest(disk, trim));
+    makeDurable(disk);
+    return {
+      after: IMAGE_C,
+      requests: () => uploadFromSpareRequests(IMAGE_C, { present, spare: { ...spare, stamps } }),
+    };
   }),
   // An application has added a file to the spare tree's unchanged directory, and the spare's copy of the changed file
   // is corrupted.
-  spareStory("made of a spoilt spare", (disk, present, spare) => {
-    putLitter(disk, IMAGES, DB, 1);
-    disk.damage(IMAGES, 0, () => 0, "rot", `group/.tmp.app.${spare.stage}/new/file`);
-    settle(disk);
-    return { after: C, requests: () => ofSpare(C, { present, spare }) };
+  defineSpareScenario("made of a spoilt spare", (disk, present, spare) => {
+    createStrayFile(disk, IMAGES_ROOT, DB_ROOT, 1);
+    disk.damage(IMAGES_ROOT, 0, () => 0, "rot", `group/.tmp.app.${spare.stage}/new/file`);
+    makeDurable(disk);
+    return { after: IMAGE_C, requests: () => uploadFromSpareRequests(IMAGE_C, { present, spare }) };
   }),
-  spareStory("rollback", (disk, present) => {
-    keepA(disk);
-    return { kept: A, after: A, requests: () => ofSpare(A, { present, spare: null }, { kept: NEXT.stage }) };
+  defineSpareScenario("rollback", (disk, present) => {
+    retainVersionA(disk);
+    return {
+      kept: IMAGE_A,
+      after: IMAGE_A,
+      requests: () => uploadFromSpareRequests(IMAGE_A, { present, spare: null }, { kept: NEXT_UPLOAD.stage }),
+    };
   }),
   // The spare tree has not been trimmed, and its record as a retained version still exists.
-  spareStory("from A to B to A", (disk, present, spare) => {
-    keepA(disk);
-    return { kept: A, after: A, requests: () => ofSpare(A, { present, spare }) };
+  defineSpareScenario("from A to B to A", (disk, present, spare) => {
+    retainVersionA(disk);
+    return {
+      kept: IMAGE_A,
+      after: IMAGE_A,
+      requests: () => uploadFromSpareRequests(IMAGE_A, { present, spare }),
+    };
   }),
   ...[
-    story(
+    defineScenario(
       "varied upload",
       () => ({
         beside: null,
         before: null,
-        after: VARIED_NEW,
-        requests: () => upload({ ...FIRST, sealed: VARIED_NEW }),
+        after: VARIED_NEW_IMAGE,
+        requests: () => uploadRequests({ ...FIRST_UPLOAD, sealed: VARIED_NEW_IMAGE }),
       }),
       [],
     ),
-    story(
+    defineScenario(
       "varied replace",
       (disk) => {
-        settle(disk, { ...FIRST, sealed: VARIED });
-        const sources = [{ path: PATH, image: VARIED.index.image }];
+        makeDurable(disk, { ...FIRST_UPLOAD, sealed: VARIED_IMAGE });
+        const sources = [{ path: TARGET_PATH, image: VARIED_IMAGE.index.image }];
         return {
           beside: null,
-          before: VARIED,
-          after: VARIED_NEW,
-          requests: () => replace({ sealed: VARIED_NEW, sources }),
+          before: VARIED_IMAGE,
+          after: VARIED_NEW_IMAGE,
+          requests: () => replaceRequests({ sealed: VARIED_NEW_IMAGE, sources }),
         };
       },
       [],
     ),
-    story(
+    defineScenario(
       "foreign tree",
       (disk) => {
-        const theirs = [...VARIED.content].map(([name, entry]) => [`group/app/${name}`, entry] as const);
-        const folders = ["group", "group/app"].map((name) => [name, { kind: "directory" }] as const);
-        plantTree(disk, IMAGES, new Map<string, ContentEntry>([...folders, ...theirs]));
+        const foreignEntries = [...VARIED_IMAGE.content].map(
+          ([name, entry]) => [`group/app/${name}`, entry] as const,
+        );
+        const directories = ["group", "group/app"].map((name) => [name, { kind: "directory" }] as const);
+        writeGeneratedTree(
+          disk,
+          IMAGES_ROOT,
+          new Map<string, ContentEntry>([...directories, ...foreignEntries]),
+        );
         return {
           beside: null,
           before: null,
-          foreign: VARIED,
-          requests: () => replace({ sealed: OLD, sources: [] }),
+          foreign: VARIED_IMAGE,
+          requests: () => replaceRequests({ sealed: OLD_IMAGE, sources: [] }),
         };
       },
       [],
     ),
-  ].map(large),
+  ].map(asLarge),
 ];

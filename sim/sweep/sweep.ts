@@ -8,12 +8,25 @@
 import type { FileSystem, FsCall, FsValue } from "../../kernel/storage/call.ts";
 import type { DiskRequest, FoundImage } from "../../kernel/storage/request.ts";
 import type { CrashModel, DiskImage, SimDisk } from "../disk/disk.ts";
-import { everyCut, EXHAUSTIVE_MAX, keyOf } from "./cuts.ts";
-import { type Answered, judgeLeft, judgeStarts, keepPromise, shows, started } from "./judge.ts";
-import { killed, type Plot, type Story } from "./stories.ts";
-import { newDisk, PATH, perform, startOf, valueOf } from "./uploads.ts";
+import { enumerateCrashStates, EXHAUSTIVE_CHANGES_MAX, hashDiskImage } from "./cuts.ts";
+import {
+  type AcknowledgedResults,
+  checkCrashState,
+  checkRecovery,
+  completePendingUpload,
+  hasImageAt,
+  runRecovery,
+} from "./judge.ts";
+import { runUntilKilled, type SweepExpectations, type SweepScenario } from "./stories.ts";
+import {
+  createSweepDisk,
+  TARGET_PATH,
+  performDiskRequest,
+  recoveryRequests,
+  expectDiskValue,
+} from "./uploads.ts";
 
-export type Swept = {
+export type SweepResult = {
   readonly story: string;
   readonly how: CrashModel;
   /** Number of crash points, two per modifying call or sync. `covered` counts those that were actually tested. */
@@ -39,16 +52,16 @@ export type SweepOptions = {
   /**
    * A mutant that intercepts the scenario's file-system calls. If it is set, the sweep stops at the first violation.
    */
-  readonly fault?: Fault;
+  readonly fault?: FileSystemMutant;
   /** Index of the first modifying call at which to cut the power. Earlier calls are skipped. */
   readonly from?: number;
   /** If set, checks only this many random crash states at each point, instead of all of them. */
   readonly draws?: number;
 };
 
-export type Fault = (disk: FileSystem) => FileSystem;
+export type FileSystemMutant = (disk: FileSystem) => FileSystem;
 
-const CHANGES: ReadonlySet<FsCall["call"]> = new Set([
+const MODIFYING_CALLS: ReadonlySet<FsCall["call"]> = new Set([
   "create_file",
   "write",
   "truncate",
@@ -63,13 +76,13 @@ const CHANGES: ReadonlySet<FsCall["call"]> = new Set([
   "unlink",
   "remove_directory",
 ]);
-const WRONG_MAX = 5;
+const VIOLATIONS_MAX = 5;
 /** When crash states are sampled, recovery is swept for only one in this many. */
-const AGAIN_EACH = 64;
-const AGAIN_EACH_OF_FEW = 8;
+const RECOVERY_SWEEP_INTERVAL = 64;
+const QUICK_RECOVERY_SWEEP_INTERVAL = 8;
 
 /** The requests whose response acknowledges a scenario's operation as complete. */
-const LAST_STEPS: ReadonlySet<DiskRequest["kind"]> = new Set([
+const COMPLETING_REQUESTS: ReadonlySet<DiskRequest["kind"]> = new Set([
   "commit",
   "remove",
   "abort",
@@ -77,168 +90,205 @@ const LAST_STEPS: ReadonlySet<DiskRequest["kind"]> = new Set([
   "finish_copy",
 ]);
 
-class Enough extends Error {}
+class StopSweep extends Error {}
 
-export function changes({ call }: FsCall): boolean {
-  return CHANGES.has(call);
+export function isModifyingCall({ call }: FsCall): boolean {
+  return MODIFYING_CALLS.has(call);
 }
 
-export function sweepStory(
-  story: Story,
-  how: CrashModel,
-  { fault, from = 0, draws }: SweepOptions = {},
-): Swept {
-  const { disk, plot, requests } = story.begin(how);
+export function sweepScenario(
+  scenario: SweepScenario,
+  crashModel: CrashModel,
+  { fault, from = 0, draws: sampleCount }: SweepOptions = {},
+): SweepResult {
+  const { disk, plot: expected, requests } = scenario.begin(crashModel);
   const seen = new Set<string>();
-  const seenAgain = new Set<string>();
-  const wrong: string[] = [];
+  const seenDuringRecovery = new Set<string>();
+  const violations: string[] = [];
   const count = { points: 0, covered: 0, subsets: 0, states: 0, unanswered: 0 };
   const again = { points: 0, subsets: 0, states: 0 };
-  let answered: Answered = { promised: plot.promised, done: false, started: false };
+  let acknowledged: AcknowledgedResults = { promised: expected.promised, done: false, started: false };
   let where = "the beginning";
   let changed = 0;
 
-  function fail(what: string | null): void {
-    if (what === null) return;
-    wrong.push(`${where}: ${what}`);
-    if (fault !== undefined || wrong.length >= WRONG_MAX) throw new Enough();
+  function fail(violation: string | null): void {
+    if (violation === null) return;
+    violations.push(`${where}: ${violation}`);
+    if (fault !== undefined || violations.length >= VIOLATIONS_MAX) throw new StopSweep();
   }
 
-  function judge(image: DiskImage, key: string): void {
+  function checkState(image: DiskImage, key: string): void {
     if (seen.has(key)) return;
     seen.add(key);
     count.states += 1;
-    const left = diskOf(image, how);
-    if (!answered.done && shows(left, PATH, plot.after)) count.unanswered += 1;
-    fail(judged(left, plot, answered));
+    const crashedDisk = restoreDisk(image, crashModel);
+    if (!acknowledged.done && hasImageAt(crashedDisk, TARGET_PATH, expected.after)) count.unanswered += 1;
+    fail(findViolation(crashedDisk, expected, acknowledged));
     if (fault !== undefined) return;
-    const each = draws !== undefined ? AGAIN_EACH_OF_FEW : disk.unsynced() > EXHAUSTIVE_MAX ? AGAIN_EACH : 1;
-    if (count.states % each === 0) cutAgain(image);
+    const each =
+      sampleCount !== undefined
+        ? QUICK_RECOVERY_SWEEP_INTERVAL
+        : disk.unsynced() > EXHAUSTIVE_CHANGES_MAX
+          ? RECOVERY_SWEEP_INTERVAL
+          : 1;
+    if (count.states % each === 0) sweepRecovery(image);
   }
 
-  function cutAgain(image: DiskImage): void {
-    const left = diskOf(image, how);
-    const fs = cutting(left, (_, after) => {
+  function sweepRecovery(image: DiskImage): void {
+    const crashedDisk = restoreDisk(image, crashModel);
+    const fs = withCrashPoints(crashedDisk, (_, after) => {
       again.points += 1;
       if (!after) return; // the previous call already covered this state
-      for (const each of everyCut(left, how, `again ${again.points}`, draws)) {
+      for (const each of enumerateCrashStates(
+        crashedDisk,
+        crashModel,
+        `again ${again.points}`,
+        sampleCount,
+      )) {
         again.subsets += 1;
-        const key = keyWith(each, answered);
-        if (seen.has(key) || seenAgain.has(key)) continue;
-        seenAgain.add(key);
+        const key = crashStateKey(each, acknowledged);
+        if (seen.has(key) || seenDuringRecovery.has(key)) continue;
+        seenDuringRecovery.add(key);
         again.states += 1;
-        const what = judged(diskOf(each, how), plot, answered);
-        fail(what === null ? null : `and cut again in the start: ${what}`);
+        const violation = findViolation(restoreDisk(each, crashModel), expected, acknowledged);
+        fail(violation === null ? null : `and cut again in the start: ${violation}`);
       }
     });
-    for (const request of startOf()) perform(fs, request);
+    for (const request of recoveryRequests()) performDiskRequest(fs, request);
   }
 
-  function cutHere(): void {
-    for (const image of everyCut(disk, how, `${story.name} ${how} ${count.points}`, draws)) {
+  function checkCrashStates(): void {
+    for (const image of enumerateCrashStates(
+      disk,
+      crashModel,
+      `${scenario.name} ${crashModel} ${count.points}`,
+      sampleCount,
+    )) {
       count.subsets += 1;
-      judge(image, keyWith(image, answered));
+      checkState(image, crashStateKey(image, acknowledged));
     }
   }
 
-  const inner = cutting(disk, (call, after) => {
+  const inner = withCrashPoints(disk, (call, after) => {
     count.points += 1;
     if (!after) changed += 1;
     if (changed <= from) return;
-    where = `${after ? "after" : "before"} call ${Math.ceil(count.points / 2)}, ${printCall(call)}`;
-    cutHere();
+    where = `${after ? "after" : "before"} call ${Math.ceil(count.points / 2)}, ${formatFsCall(call)}`;
+    checkCrashStates();
     count.covered += 1;
   });
   const fs = fault === undefined ? inner : fault(inner);
   try {
-    const asked = requests();
-    let next = asked.next();
+    const requestSequence = requests();
+    let next = requestSequence.next();
     while (next.done !== true) {
       const { kind } = next.value;
-      const result = perform(fs, next.value);
+      const result = performDiskRequest(fs, next.value);
       if (!result.ok) fail(`${kind} fails: ${result.code} ${result.detail}`);
-      if (kind === "put_promise") answered = { ...answered, promised: true };
-      if (LAST_STEPS.has(kind)) answered = { ...answered, done: true };
-      if (kind === "adopt") answered = heard(answered, plot, valueOf("adopted", result).found);
+      if (kind === "put_promise") acknowledged = { ...acknowledged, promised: true };
+      if (COMPLETING_REQUESTS.has(kind)) acknowledged = { ...acknowledged, done: true };
+      if (kind === "adopt")
+        acknowledged = acknowledgeRecovery(acknowledged, expected, expectDiskValue("adopted", result).found);
       where = `the answer to ${kind}`;
-      cutHere();
-      next = asked.next(result);
+      checkCrashStates();
+      next = requestSequence.next(result);
     }
   } catch (failure) {
-    if (failure instanceof Enough) return { story: story.name, how, ...count, again, wrong };
+    if (failure instanceof StopSweep)
+      return { story: scenario.name, how: crashModel, ...count, again, wrong: violations };
     if (fault === undefined || !(failure instanceof Error)) throw failure;
-    wrong.push(`${where}: the story ends: ${failure.message}`);
+    violations.push(`${where}: the story ends: ${failure.message}`);
   }
-  return { story: story.name, how, ...count, again, wrong };
+  return { story: scenario.name, how: crashModel, ...count, again, wrong: violations };
 }
 
 /**
  * Kills the process before each modifying call of an upload. A new process recovers and completes any pending upload,
  * and then the power is cut. That cut can still lose data that the first process never synced.
  */
-export function sweepKills(story: Story, how: CrashModel): Pick<Swept, "points" | "wrong"> {
-  const wrong: string[] = [];
+export function sweepKills(
+  scenario: SweepScenario,
+  crashModel: CrashModel,
+): Pick<SweepResult, "points" | "wrong"> {
+  const violations: string[] = [];
   for (let points = 0; ; points++) {
-    const { disk, plot, requests } = story.begin(how);
+    const { disk, plot: expected, requests } = scenario.begin(crashModel);
     let changed = 0;
-    const begun = killed(disk, requests(), (_kind, _renames, call) => changes(call) && changed++ === points);
-    if (begun === null) return { points, wrong };
-    const own = started(disk, "t0").found.find(({ path }) => path === PATH);
-    const broken = keepPromise(disk, own);
-    const isFound = own?.promised != null || own?.committed?.image === plot.after?.index.image;
-    const done = isFound || begun.slice(0, -1).includes("put_promise");
-    for (const image of everyCut(disk, how, `kill ${points}`, 1)) {
-      const what = broken ?? judged(diskOf(image, how), plot, { promised: done, done, started: true });
-      if (what !== null) wrong.push(`killed before change ${points + 1}: ${what}`);
+    const startedKinds = runUntilKilled(
+      disk,
+      requests(),
+      (_kind, _renames, call) => isModifyingCall(call) && changed++ === points,
+    );
+    if (startedKinds === null) return { points, wrong: violations };
+    const target = runRecovery(disk, "t0").found.find(({ path }) => path === TARGET_PATH);
+    const completionError = completePendingUpload(disk, target);
+    const isFound = target?.promised != null || target?.committed?.image === expected.after?.index.image;
+    const done = isFound || startedKinds.slice(0, -1).includes("put_promise");
+    for (const image of enumerateCrashStates(disk, crashModel, `kill ${points}`, 1)) {
+      const violation =
+        completionError ??
+        findViolation(restoreDisk(image, crashModel), expected, { promised: done, done, started: true });
+      if (violation !== null) violations.push(`killed before change ${points + 1}: ${violation}`);
     }
   }
 }
 
-function diskOf(image: DiskImage, how: CrashModel): SimDisk {
-  const disk = newDisk(how);
+function restoreDisk(image: DiskImage, crashModel: CrashModel): SimDisk {
+  const disk = createSweepDisk(crashModel);
   disk.restore(image);
   return disk;
 }
 
 /** Counts the results of a recovery as acknowledged, because the server reports them to clients and peers. */
-function heard(answered: Answered, { before, after }: Plot, found: readonly FoundImage[]): Answered {
-  const own = found.find(({ path }) => path === PATH);
-  const [committed, promised] = [own?.committed?.image ?? null, own?.promised?.state.image ?? null];
+function acknowledgeRecovery(
+  acknowledged: AcknowledgedResults,
+  { before, after }: SweepExpectations,
+  found: readonly FoundImage[],
+): AcknowledgedResults {
+  const target = found.find(({ path }) => path === TARGET_PATH);
+  const [committed, pending] = [target?.committed?.image ?? null, target?.promised?.state.image ?? null];
   const isDone = after === null ? committed === null && before !== null : committed === after.index.image;
   return {
-    promised: answered.promised || (promised !== null && promised === after?.index.image),
-    done: answered.done || (isDone && promised === null),
+    promised: acknowledged.promised || (pending !== null && pending === after?.index.image),
+    done: acknowledged.done || (isDone && pending === null),
     started: true,
   };
 }
 
-function judged(disk: SimDisk, plot: Plot, answered: Answered): string | null {
+function findViolation(
+  disk: SimDisk,
+  expected: SweepExpectations,
+  acknowledged: AcknowledgedResults,
+): string | null {
   try {
-    return judgeLeft(disk, plot, answered) ?? judgeStarts(disk, plot, answered);
+    return checkCrashState(disk, expected, acknowledged) ?? checkRecovery(disk, expected, acknowledged);
   } catch (failure) {
     if (failure instanceof Error) return `a start throws: ${failure.message}`;
     throw failure;
   }
 }
 
-function keyWith(image: DiskImage, { promised, done, started: isUp }: Answered): string {
-  return `${keyOf(image)} ${promised ? "promised" : ""} ${done ? "done" : ""} ${isUp ? "started" : ""}`;
+function crashStateKey(
+  image: DiskImage,
+  { promised: pending, done, started: isUp }: AcknowledgedResults,
+): string {
+  return `${hashDiskImage(image)} ${pending ? "promised" : ""} ${done ? "done" : ""} ${isUp ? "started" : ""}`;
 }
 
-/** Wraps a file system so that `cut` is called before and after each modifying call. */
-function cutting(disk: FileSystem, cut: (call: FsCall, after: boolean) => void): FileSystem {
+/** Wraps a file system so that `onCrashPoint` is called before and after each modifying call. */
+function withCrashPoints(disk: FileSystem, onCrashPoint: (call: FsCall, after: boolean) => void): FileSystem {
   return {
     perform(call): FsValue {
-      if (!changes(call)) return disk.perform(call);
-      cut(call, false);
+      if (!isModifyingCall(call)) return disk.perform(call);
+      onCrashPoint(call, false);
       const value = disk.perform(call);
-      cut(call, true);
+      onCrashPoint(call, true);
       return value;
     },
   };
 }
 
-export function printCall(call: FsCall): string {
+export function formatFsCall(call: FsCall): string {
   const name = "name" in call ? call.name : "to" in call ? `${call.from} to ${call.to}` : "";
   return name === "" ? call.call : `${call.call} ${name}`;
 }

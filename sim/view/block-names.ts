@@ -6,7 +6,7 @@ import { contentOf } from "../disk/content.ts";
 import type { Script } from "../script/script.ts";
 
 export type BlockName = { readonly image: string; readonly block: string };
-export type BlockNames = {
+export type BlockIdentifier = {
   /**
    * Splits consecutive blocks and identifies each one. From the first unrecognised byte, the remainder is one piece
    * with a null name.
@@ -18,7 +18,7 @@ const BLOCK_BYTES = 32_768;
 const FNV_OFFSET = 0x811c9dc5;
 const FNV_PRIME = 0x01000193;
 
-export function blockNamesOf({ lines }: Pick<Script, "lines">): BlockNames {
+export function createBlockIdentifier({ lines }: Pick<Script, "lines">): BlockIdentifier {
   const names = new Map<string, { readonly images: Set<string>; readonly block: string }>();
   const lengths = new Set<number>();
   for (const { verb } of lines) {
@@ -26,10 +26,13 @@ export function blockNamesOf({ lines }: Pick<Script, "lines">): BlockNames {
     for (const [path, entry] of contentOf(verb.content, verb.files, verb.bytes)) {
       if (entry.kind !== "file") continue;
       for (let at = 0; at < entry.bytes.length; at += BLOCK_BYTES) {
-        const print = fingerprint(entry.bytes.subarray(at, at + BLOCK_BYTES));
-        const known = names.get(print) ?? { images: new Set<string>(), block: `${path} ${at / BLOCK_BYTES}` };
-        known.images.add(`${verb.path} #${verb.content}`);
-        names.set(print, known);
+        const key = fingerprint(entry.bytes.subarray(at, at + BLOCK_BYTES));
+        const entryForKey = names.get(key) ?? {
+          images: new Set<string>(),
+          block: `${path} ${at / BLOCK_BYTES}`,
+        };
+        entryForKey.images.add(`${verb.path} #${verb.content}`);
+        names.set(key, entryForKey);
         lengths.add(Math.min(BLOCK_BYTES, entry.bytes.length - at));
       }
     }
@@ -38,7 +41,7 @@ export function blockNamesOf({ lines }: Pick<Script, "lines">): BlockNames {
     of(bytes) {
       const blocks: { readonly name: BlockName | null; readonly length: number }[] = [];
       for (let at = 0; at < bytes.length; ) {
-        const block = longestAt(bytes.subarray(at, at + BLOCK_BYTES)) ?? {
+        const block = longestPrefixBlock(bytes.subarray(at, at + BLOCK_BYTES)) ?? {
           name: null,
           length: bytes.length - at,
         };
@@ -50,12 +53,14 @@ export function blockNamesOf({ lines }: Pick<Script, "lines">): BlockNames {
   };
 
   /** Returns the longest known block that is a prefix of `bytes`, or null. */
-  function longestAt(bytes: Uint8Array): { readonly name: BlockName; readonly length: number } | null {
+  function longestPrefixBlock(
+    bytes: Uint8Array,
+  ): { readonly name: BlockName; readonly length: number } | null {
     let hash = FNV_OFFSET;
     let longest: { readonly name: BlockName; readonly length: number } | null = null;
     for (let at = 0; at < bytes.length; at++) {
-      hash = mixed(hash, bytes[at] as number);
-      const found = lengths.has(at + 1) ? names.get(printed(at + 1, hash)) : undefined;
+      hash = fnvStep(hash, bytes[at] as number);
+      const found = lengths.has(at + 1) ? names.get(fingerprintKey(at + 1, hash)) : undefined;
       if (found === undefined) continue;
       longest = { name: { image: [...found.images].join(", "), block: found.block }, length: at + 1 };
     }
@@ -69,14 +74,14 @@ export function blockNamesOf({ lines }: Pick<Script, "lines">): BlockNames {
  */
 function fingerprint(bytes: Uint8Array): string {
   let hash = FNV_OFFSET;
-  for (const byte of bytes) hash = mixed(hash, byte);
-  return printed(bytes.length, hash);
+  for (const byte of bytes) hash = fnvStep(hash, byte);
+  return fingerprintKey(bytes.length, hash);
 }
 
-function mixed(hash: number, byte: number): number {
+function fnvStep(hash: number, byte: number): number {
   return Math.imul(hash ^ byte, FNV_PRIME);
 }
 
-function printed(length: number, hash: number): string {
+function fingerprintKey(length: number, hash: number): string {
   return `${length} ${hash >>> 0}`;
 }

@@ -1,9 +1,9 @@
 /** The data that is embedded in an HTML report, and the messages between the report and its embedded simulator. */
-import type { States } from "./record.ts";
-import type { Recording } from "./recording.ts";
+import type { HostSelection } from "./record.ts";
+import type { RunRecording } from "./recording.ts";
 
-export type Embedded = {
-  readonly recording: Recording;
+export type ReportPayload = {
+  readonly recording: RunRecording;
   /** The name of the run: a seed such as `seed 7`, or the name of a script. */
   readonly name: string;
   /** The digest that Node.js computed for this script in a separate run. */
@@ -18,10 +18,10 @@ export type Embedded = {
 };
 
 /** A request from the report to its embedded simulator to run a script. */
-export type Asked = { readonly script: string; readonly states: States };
-export type Heard =
+export type BrowserRunRequest = { readonly script: string; readonly states: HostSelection };
+export type BrowserRunMessage =
   | { readonly kind: "progress"; readonly steps: number }
-  | { readonly kind: "done"; readonly recording: Recording }
+  | { readonly kind: "done"; readonly recording: RunRecording }
   /** The script is invalid. `line` counts from 1, and `what` describes the error. */
   | { readonly kind: "refused"; readonly line: number; readonly what: string }
   /** The simulator itself threw an error. */

@@ -2,20 +2,20 @@
  * Computes when each kind of fault was active, for the timeline: one lane per kind, with spans between entries of the
  * recording.
  */
-import type { Entry } from "./recording.ts";
+import type { RecordingEntry } from "./recording.ts";
 
-export type Span = {
+export type FaultSpan = {
   /** Indices of the first and last entry of the span. They are equal for an instantaneous fault. */
   readonly from: number;
   readonly to: number;
   readonly text: string;
 };
-export type FaultLane = { readonly name: string; readonly spans: readonly Span[] };
+export type FaultLane = { readonly name: string; readonly spans: readonly FaultSpan[] };
 
-type Open = { readonly lane: string; readonly from: number; readonly text: string };
+type OpenSpan = { readonly lane: string; readonly from: number; readonly text: string };
 
 /** Display order of the lanes. Lanes that are not listed come last. */
-const ORDER = [
+const LANE_ORDER = [
   "uploads",
   "readers",
   "partitions",
@@ -30,7 +30,7 @@ const ORDER = [
 ];
 
 /** Maps each verb with a lasting effect to its lane. All of them except `betray` end at `heal all`. */
-const LASTING: Readonly<Record<string, string>> = {
+const LASTING_FAULT_LANES: Readonly<Record<string, string>> = {
   link: "links",
   flap: "partitions",
   split: "partitions",
@@ -38,7 +38,7 @@ const LASTING: Readonly<Record<string, string>> = {
   slow: "disks",
   betray: "lies",
 };
-const AT_ONCE: Readonly<Record<string, string>> = {
+const INSTANT_FAULT_LANES: Readonly<Record<string, string>> = {
   upload: "uploads",
   read: "readers",
   reset: "links",
@@ -60,11 +60,11 @@ const AT_ONCE: Readonly<Record<string, string>> = {
   peers: "members",
 };
 
-export function faultLanesOf(entries: readonly Entry[]): readonly FaultLane[] {
-  const lanes = new Map<string, Span[]>();
-  const open = new Map<string, Open>();
+export function computeFaultLanes(entries: readonly RecordingEntry[]): readonly FaultLane[] {
+  const lanes = new Map<string, FaultSpan[]>();
+  const open = new Map<string, OpenSpan>();
   const last = Math.max(0, entries.length - 1);
-  const add = (lane: string, span: Span): void => {
+  const add = (lane: string, span: FaultSpan): void => {
     const spans = lanes.get(lane) ?? [];
     lanes.set(lane, spans);
     spans.push(span);
@@ -78,8 +78,8 @@ export function faultLanesOf(entries: readonly Entry[]): readonly FaultLane[] {
     open.delete(key);
     add(found.lane, { from: found.from, to, text: found.text });
   };
-  const endAll = (to: number, which: (key: string) => boolean): void => {
-    for (const key of open.keys()) if (which(key)) end(key, to);
+  const endAll = (to: number, matches: (key: string) => boolean): void => {
+    for (const key of open.keys()) if (matches(key)) end(key, to);
   };
 
   for (const [at, entry] of entries.entries()) {
@@ -92,16 +92,17 @@ export function faultLanesOf(entries: readonly Entry[]): readonly FaultLane[] {
     const pair = first.includes(">") ? first : `${first} ${second}`;
     if (verb === "cut") begin(`cut ${pair}`, "partitions", at, text);
     else if (verb === "heal") {
-      endAll(at, (key) => (first === "" || first === "all" ? isHealed(key) : key === `cut ${pair}`));
+      endAll(at, (key) => (first === "" || first === "all" ? isEndedByHealAll(key) : key === `cut ${pair}`));
     } else if (verb === "crash") begin(`down ${first}`, "down", at, text);
     else if (verb === "start") end(`down ${first}`, at);
     else if (verb === "pause") begin(`paused ${first}`, "paused", at, text);
     else if (verb === "resume") end(`paused ${first}`, at);
-    else if (LASTING[verb] !== undefined) begin(text, LASTING[verb], at, text);
-    else add(AT_ONCE[verb] ?? verb, { from: at, to: at, text });
+    else if (LASTING_FAULT_LANES[verb] !== undefined) begin(text, LASTING_FAULT_LANES[verb], at, text);
+    else add(INSTANT_FAULT_LANES[verb] ?? verb, { from: at, to: at, text });
   }
   endAll(last, () => true);
-  const rank = (name: string): number => (ORDER.includes(name) ? ORDER.indexOf(name) : ORDER.length);
+  const rank = (name: string): number =>
+    LANE_ORDER.includes(name) ? LANE_ORDER.indexOf(name) : LANE_ORDER.length;
   return Array.from(lanes, ([name, spans]) => ({
     name,
     spans: spans.toSorted((a, b) => a.from - b.from),
@@ -112,6 +113,6 @@ export function faultLanesOf(entries: readonly Entry[]): readonly FaultLane[] {
  * Returns true if `heal all` ends this fault. Crashes and pauses end with their own line, and Byzantine behaviour never
  * ends.
  */
-function isHealed(key: string): boolean {
+function isEndedByHealAll(key: string): boolean {
   return !/^(down|paused|betray) /.test(key);
 }

@@ -1,7 +1,7 @@
 /** Sums the blocks of each image that each pair of hosts has transferred, up to a given entry of the recording. */
-import type { BlockFlow } from "./recording.ts";
+import type { BlockArrival } from "./recording.ts";
 
-export type Flow = {
+export type TransferTotal = {
   readonly image: string;
   readonly from: string;
   readonly to: string;
@@ -15,9 +15,12 @@ export type Flow = {
 export const UNKNOWN_IMAGE = "bytes that belong to no upload";
 
 /** Returns the totals up to and including `entry`, sorted by image and then by decreasing bytes. */
-export function flowsUntil(flows: readonly BlockFlow[], entry: number): readonly Flow[] {
-  const sums = new Map<string, Flow>();
-  for (const { entry: at, from, to, image, block, bytes } of flows) {
+export function sumTransfersUntil(
+  transfers: readonly BlockArrival[],
+  entry: number,
+): readonly TransferTotal[] {
+  const sums = new Map<string, TransferTotal>();
+  for (const { entry: at, from, to, image, block, bytes } of transfers) {
     if (at > entry) break;
     const name = image ?? UNKNOWN_IMAGE;
     const key = `${name}\n${from}\n${to}`;

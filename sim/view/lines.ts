@@ -10,19 +10,23 @@
 import type { Crypto } from "../digest/crypto.ts";
 import { runScript } from "../run/run.ts";
 import type { Script } from "../script/script.ts";
-import type { Cast } from "../run/participants.ts";
+import type { ProtocolUnderTest } from "../run/participants.ts";
 
-export function linesOf(script: Script, cast: Cast, crypto: Crypto): readonly string[] {
+export function traceAsJsonLines(
+  script: Script,
+  protocol: ProtocolUnderTest,
+  crypto: Crypto,
+): readonly string[] {
   const lines: string[] = [];
-  const { failure, digest } = runScript(script, cast, {
+  const { failure, digest } = runScript(script, protocol, {
     crypto,
     reader: {
-      moment: (moment) => void lines.push(JSON.stringify({ type: "event", ...moment }, plain)),
-      note: (note) => void lines.push(JSON.stringify({ type: "fault", ...note }, plain)),
+      moment: (moment) => void lines.push(JSON.stringify({ type: "event", ...moment }, jsonReplacer)),
+      note: (note) => void lines.push(JSON.stringify({ type: "fault", ...note }, jsonReplacer)),
     },
     mishap({ kind, what, from, to, bytes }, cause) {
-      const ends = { from: from.name, to: to.name };
-      lines.push(JSON.stringify({ type: "mishap", kind, what, ...ends, bytes, cause }, plain));
+      const endpoints = { from: from.name, to: to.name };
+      lines.push(JSON.stringify({ type: "mishap", kind, what, ...endpoints, bytes, cause }, jsonReplacer));
     },
   });
   lines.push(JSON.stringify({ type: "end", failure, digest }));
@@ -30,7 +34,7 @@ export function linesOf(script: Script, cast: Cast, crypto: Crypto): readonly st
 }
 
 /** A JSON replacer that encodes bytes as hex, and maps and sets as arrays. */
-function plain(_key: string, value: unknown): unknown {
+function jsonReplacer(_key: string, value: unknown): unknown {
   if (value instanceof Uint8Array)
     return Array.from(value, (byte) => byte.toString(16).padStart(2, "0")).join("");
   if (value instanceof Map || value instanceof Set) return [...(value as Iterable<unknown>)];

@@ -3,9 +3,9 @@
  * overlap.
  */
 import { unreachable } from "../../kernel/assert.ts";
-import type { Entry, Fate, Recording } from "./recording.ts";
+import type { RecordingEntry, MessageFaultKind, RunRecording } from "./recording.ts";
 
-export type Row = {
+export type DiagramRow = {
   readonly entry: number;
   /** Simulated time, in microseconds. */
   readonly time: number;
@@ -14,18 +14,18 @@ export type Row = {
   readonly host: string | null;
   readonly peer: string | null;
   readonly text: string;
-  readonly fate: Fate | null;
+  readonly fate: MessageFaultKind | null;
 };
 
 /**
  * Levels of detail: `story` shows only the causes of the failure, `messages` omits timers and disk responses, and `all`
  * shows everything.
  */
-export const LEVELS = ["story", "messages", "all"] as const;
-export type Level = (typeof LEVELS)[number];
+export const DETAIL_LEVELS = ["story", "messages", "all"] as const;
+export type DetailLevel = (typeof DETAIL_LEVELS)[number];
 
 /** The label for each kind of network fault, which is appended to the name of the message. */
-export const FATES: Readonly<Record<Fate, string>> = {
+export const MESSAGE_FAULT_LABELS: Readonly<Record<MessageFaultKind, string>> = {
   cut: "partitioned",
   off: "host is down",
   loss: "lost",
@@ -43,16 +43,19 @@ export const FATES: Readonly<Record<Fate, string>> = {
 };
 
 /** Returns the default level of detail: the causal trace for a failed run, and the messages otherwise. */
-export function levelOf({ failure }: Recording): Level {
+export function defaultDetailLevel({ failure }: RunRecording): DetailLevel {
   return failure === null ? "messages" : "story";
 }
 
-export function rowsOf({ entries, story }: Recording, level: Level): readonly Row[] {
-  const told = level === "story" ? new Set(story.map(({ entry }) => entry)) : null;
-  const rows: Row[] = [];
-  for (const [place, entry] of entries.entries()) {
-    if (told !== null && !told.has(place) && entry.kind !== "end") continue;
-    const first = rowOf(place, entry);
+export function buildDiagramRows(
+  { entries, story }: RunRecording,
+  level: DetailLevel,
+): readonly DiagramRow[] {
+  const causalEntries = level === "story" ? new Set(story.map(({ entry }) => entry)) : null;
+  const rows: DiagramRow[] = [];
+  for (const [entryIndex, entry] of entries.entries()) {
+    if (causalEntries !== null && !causalEntries.has(entryIndex) && entry.kind !== "end") continue;
+    const first = toDiagramRow(entryIndex, entry);
     if (level === "all" || entry.kind !== "local") rows.push(first);
     if (entry.kind !== "message" && entry.kind !== "local") continue;
     for (const text of entry.marks) rows.push({ ...first, kind: "mark", peer: null, fate: null, text });
@@ -60,19 +63,19 @@ export function rowsOf({ entries, story }: Recording, level: Level): readonly Ro
   return rows;
 }
 
-function rowOf(entry: number, each: Entry): Row {
+function toDiagramRow(entry: number, each: RecordingEntry): DiagramRow {
   const { time, host } = each;
   switch (each.kind) {
     case "fault":
     case "end":
       return { entry, time, host, kind: each.kind, peer: null, fate: null, text: each.text };
     case "mishap": {
-      const text = `${each.word}: ${FATES[each.fate]}`;
+      const text = `${each.word}: ${MESSAGE_FAULT_LABELS[each.fate]}`;
       return { entry, time, host, kind: "lost", peer: each.to, fate: each.fate, text };
     }
     case "message": {
       const { from, fate, word } = each;
-      const text = fate === null ? word : `${word}: ${FATES[fate]}`;
+      const text = fate === null ? word : `${word}: ${MESSAGE_FAULT_LABELS[fate]}`;
       return { entry, time, host, kind: "message", peer: from, fate, text };
     }
     case "local":
@@ -83,27 +86,27 @@ function rowOf(entry: number, each: Entry): Row {
 }
 
 /**
- * Chooses at most `most` hosts to get a lane, in the order of `hosts`. If `wanted` is empty, it prefers the hosts whose
+ * Chooses at most `maxLanes` hosts to get a lane, in the order of `hosts`. If `patterns` is empty, it prefers the hosts whose
  * rows are closest to the failure.
  *
- * @param wanted host names, or prefixes followed by `*`
+ * @param patterns host names, or prefixes followed by `*`
  */
-export function lanesOf(
-  { hosts, failure }: Pick<Recording, "hosts" | "failure">,
-  rows: readonly Row[],
-  most: number,
-  wanted: readonly string[] = [],
+export function chooseLanes(
+  { hosts, failure }: Pick<RunRecording, "hosts" | "failure">,
+  rows: readonly DiagramRow[],
+  maxLanes: number,
+  patterns: readonly string[] = [],
 ): readonly string[] {
-  if (wanted.length > 0)
-    return hosts.filter((host) => wanted.some((each) => isNamed(host, each))).slice(0, most);
-  if (hosts.length <= most) return hosts;
+  if (patterns.length > 0)
+    return hosts.filter((host) => patterns.some((each) => matchesHostPattern(host, each))).slice(0, maxLanes);
+  if (hosts.length <= maxLanes) return hosts;
   const chosen = new Set<string>(failure?.host == null ? [] : [failure.host]);
   for (const { host, peer } of rows.toReversed()) {
-    for (const each of [host, peer]) if (each !== null && chosen.size < most) chosen.add(each);
+    for (const each of [host, peer]) if (each !== null && chosen.size < maxLanes) chosen.add(each);
   }
   return hosts.filter((host) => chosen.has(host));
 }
 
-function isNamed(host: string, pattern: string): boolean {
+function matchesHostPattern(host: string, pattern: string): boolean {
   return pattern.endsWith("*") ? host.startsWith(pattern.slice(0, -1)) : host === pattern;
 }

@@ -7,21 +7,21 @@
  */
 import type { Effect } from "../../kernel/effect.ts";
 import type { Crypto } from "../digest/crypto.ts";
-import type { Mishap } from "../network/network.ts";
-import { PROMISES } from "../oracle/violation.ts";
-import { type Failure, runScript } from "../run/run.ts";
-import { printAt, type Script } from "../script/script.ts";
-import type { Cast } from "../run/participants.ts";
-import type { Moment, Note, TraceReader } from "../digest/trace.ts";
-import { shortened } from "./flatten.ts";
-import { titleOf } from "./message-kind.ts";
+import type { NetworkFault } from "../network/network.ts";
+import { INVARIANTS } from "../oracle/violation.ts";
+import { type RunFailure, runScript } from "../run/run.ts";
+import { printRoundedTime, type Script } from "../script/script.ts";
+import type { ProtocolUnderTest } from "../run/participants.ts";
+import type { TraceStep, TraceNote, TraceListener } from "../digest/trace.ts";
+import { abbreviateIds } from "./flatten.ts";
+import { messageLabelOf } from "./message-kind.ts";
 
-type Happening =
-  | { readonly kind: "moment"; readonly moment: Moment }
-  | { readonly kind: "note"; readonly note: Note };
+type TraceItem =
+  | { readonly kind: "moment"; readonly moment: TraceStep }
+  | { readonly kind: "note"; readonly note: TraceNote };
 
 /** One line of a causal trace. */
-export type Sentence = {
+export type CausalTraceLine = {
   /** Simulated time, in microseconds. */
   readonly time: number;
   /**
@@ -33,9 +33,9 @@ export type Sentence = {
   readonly text: string;
 };
 
-export type Story = {
+export type CausalTrace = {
   /** The lines of the trace, in chronological order. */
-  readonly sentences: readonly Sentence[];
+  readonly sentences: readonly CausalTraceLine[];
   /** The code and description of the violated invariant. */
   readonly verdict: string;
   /** IDs of all events and faults that causally precede the failure, including those that have no line. */
@@ -43,15 +43,15 @@ export type Story = {
 };
 
 /** Observes a run, and afterwards explains its failure. */
-export type Teller = {
-  readonly reader: TraceReader;
-  readonly mishap: (mishap: Mishap, cause: number) => void;
-  explain(failure: Failure): Story;
+export type CausalTracer = {
+  readonly reader: TraceListener;
+  readonly mishap: (mishap: NetworkFault, cause: number) => void;
+  explain(failure: RunFailure): CausalTrace;
 };
 
-const OWN_MARKS_MAX = 4;
+const CUSTOM_EVENTS_MAX = 4;
 
-const SAID: Readonly<Record<string, string>> = {
+const TRACE_EVENT_PHRASES: Readonly<Record<string, string>> = {
   upload_accepted: "accepts",
   upload_refused: "rejects",
   download_started: "starts downloading",
@@ -80,29 +80,37 @@ const SAID: Readonly<Record<string, string>> = {
 };
 
 /** Runs a script and returns the lines of its causal trace, or an empty list if it passes. */
-export function storyOf(script: Script, cast: Cast, crypto: Crypto): readonly string[] {
-  const teller = createTeller(cast.speaks);
-  const { failure } = runScript(script, cast, { crypto, reader: teller.reader, mishap: teller.mishap });
-  return failure === null ? [] : printStory(teller.explain(failure), failure);
+export function explainFailure(
+  script: Script,
+  protocol: ProtocolUnderTest,
+  crypto: Crypto,
+): readonly string[] {
+  const tracer = createCausalTracer(protocol.speaks);
+  const { failure } = runScript(script, protocol, { crypto, reader: tracer.reader, mishap: tracer.mishap });
+  return failure === null ? [] : formatCausalTrace(tracer.explain(failure), failure);
 }
 
 /** Formats a causal trace, collapsing consecutive identical lines into one. */
-export function printStory({ sentences, verdict }: Story, { time }: Failure): readonly string[] {
-  return [...merged(sentences), `${printAt(time).padStart(8)}  ${verdict}`];
+export function formatCausalTrace(
+  { sentences, verdict }: CausalTrace,
+  { time }: RunFailure,
+): readonly string[] {
+  return [...collapseRepeats(sentences), `${printRoundedTime(time).padStart(8)}  ${verdict}`];
 }
 
-/** @param speaks true if the trace events come from Ciruela's kernel, and false for a custom protocol */
-export function createTeller(speaks = true): Teller {
-  const happened = new Map<number, Happening>();
-  const before = new Map<number, number>(); // maps an event to the previous one at its host
+/** @param isKernelProtocol true if the trace events come from Ciruela's kernel, and false for a custom protocol */
+export function createCausalTracer(isKernelProtocol = true): CausalTracer {
+  const itemsById = new Map<number, TraceItem>();
+  const previousAtHost = new Map<number, number>(); // maps an event to the previous one at its host
   const lastAt = new Map<string, number>();
-  const mishaps: { readonly mishap: Mishap; readonly time: number; readonly cause: number }[] = [];
+  const networkFaults: { readonly mishap: NetworkFault; readonly time: number; readonly cause: number }[] =
+    [];
   let now = 0;
-  const add = (id: number, host: string | null, each: Happening): void => {
-    happened.set(id, each);
+  const add = (id: number, host: string | null, each: TraceItem): void => {
+    itemsById.set(id, each);
     if (host === null) return;
     const last = lastAt.get(host);
-    if (last !== undefined) before.set(id, last);
+    if (last !== undefined) previousAtHost.set(id, last);
     lastAt.set(host, id);
   };
   return {
@@ -116,38 +124,42 @@ export function createTeller(speaks = true): Teller {
         add(note.id, note.host, { kind: "note", note });
       },
     },
-    mishap: (mishap, cause) => void mishaps.push({ mishap, time: now, cause }),
+    mishap: (mishap, cause) => void networkFaults.push({ mishap, time: now, cause }),
     explain(failure) {
-      const past = pastOf(failure.host, lastAt, happened, before);
-      const images = imagesOf(happened);
-      const said = speaks ? (host: string, effect: Effect) => saidOf(host, effect, images) : ownMarkOf;
+      const past = causalPastOf(failure.host, lastAt, itemsById, previousAtHost);
+      const images = nameImages(itemsById);
+      const describeEffect = isKernelProtocol
+        ? (host: string, effect: Effect) => describeKernelEffect(host, effect, images)
+        : describeCustomEvent;
       const all = [...past]
-        .filter((id) => !isEcho(happened.get(id), happened.get(id - 1)))
+        .filter((id) => !repeatsScriptLine(itemsById.get(id), itemsById.get(id - 1)))
         .toSorted((a, b) => a - b)
-        .flatMap((id) => sentencesOf(id, happened.get(id), said));
-      const done = speaks ? all : lastOfEach(all);
-      const talk = talkOf(past, happened, !speaks);
-      const damage = damageOf(mishaps, failure.host);
-      const sentences = speaks ? [...done, ...talk, ...damage] : [...talk, ...done, ...damage];
+        .flatMap((id) => describeItem(id, itemsById.get(id), describeEffect));
+      const eventLines = isKernelProtocol ? all : limitRepeats(all);
+      const messageLines = summariseMessages(past, itemsById, !isKernelProtocol);
+      const faultLines = summariseNetworkFaults(networkFaults, failure.host);
+      const sentences = isKernelProtocol
+        ? [...eventLines, ...messageLines, ...faultLines]
+        : [...messageLines, ...eventLines, ...faultLines];
       const inOrder = sentences.toSorted((a, b) => a.time - b.time || a.id - b.id);
-      return { sentences: inOrder, verdict: verdictOf(failure), past };
+      return { sentences: inOrder, verdict: formatVerdict(failure), past };
     },
   };
 }
 
 /** Returns true if a host's note of its own crash, start, pause or resume merely repeats the preceding script line. */
-function isEcho(each: Happening | undefined, before: Happening | undefined): boolean {
+function repeatsScriptLine(each: TraceItem | undefined, before: TraceItem | undefined): boolean {
   if (each?.kind !== "note" || before?.kind !== "note" || each.note.time !== before.note.time) return false;
-  const [, deed] = /^((?:crash|start|pause|resume) \w+)(?: \w+)?$/.exec(each.note.text) ?? [];
-  return deed !== undefined && `${before.note.text} `.startsWith(`${deed} `);
+  const [, action] = /^((?:crash|start|pause|resume) \w+)(?: \w+)?$/.exec(each.note.text) ?? [];
+  return action !== undefined && `${before.note.text} `.startsWith(`${action} `);
 }
 
 /** Returns the causal past of the host's last event, or of all hosts' last events if `host` is null. */
-function pastOf(
+function causalPastOf(
   host: string | null,
   lastAt: ReadonlyMap<string, number>,
-  happened: ReadonlyMap<number, Happening>,
-  before: ReadonlyMap<number, number>,
+  itemsById: ReadonlyMap<number, TraceItem>,
+  previousAtHost: ReadonlyMap<number, number>,
 ): ReadonlySet<number> {
   const end = host === null ? undefined : lastAt.get(host);
   const open = end === undefined ? [...lastAt.values()] : [end];
@@ -155,19 +167,19 @@ function pastOf(
   for (let id = open.pop(); id !== undefined; id = open.pop()) {
     if (past.has(id)) continue;
     past.add(id);
-    const each = happened.get(id);
+    const each = itemsById.get(id);
     const cause = each?.kind === "note" ? each.note.cause : (each?.moment.cause ?? 0);
-    const own = before.get(id);
+    const previous = previousAtHost.get(id);
     if (cause > 0) open.push(cause);
-    if (own !== undefined) open.push(own);
+    if (previous !== undefined) open.push(previous);
   }
   return past;
 }
 
 /** Maps each image ID to a readable name, such as "the image of c1", after the client that first signed it. */
-function imagesOf(happened: ReadonlyMap<number, Happening>): ReadonlyMap<string, string> {
+function nameImages(itemsById: ReadonlyMap<number, TraceItem>): ReadonlyMap<string, string> {
   const images = new Map<string, string>();
-  for (const each of happened.values()) {
+  for (const each of itemsById.values()) {
     if (each.kind !== "moment") continue;
     for (const effect of each.moment.effects) {
       if (effect.kind !== "trace" || effect.mark !== "signing") continue;
@@ -178,22 +190,24 @@ function imagesOf(happened: ReadonlyMap<number, Happening>): ReadonlyMap<string,
   return images;
 }
 
-function sentencesOf(
+function describeItem(
   id: number,
-  each: Happening | undefined,
-  said: (host: string, effect: Effect) => readonly string[],
-): readonly Sentence[] {
+  each: TraceItem | undefined,
+  describeEffect: (host: string, effect: Effect) => readonly string[],
+): readonly CausalTraceLine[] {
   if (each === undefined) return [];
   if (each.kind === "note") return [{ id, time: each.note.time, hit: false, text: `* ${each.note.text}` }];
   const { host, effects, time } = each.moment;
-  return effects.flatMap((effect) => said(host, effect)).map((text) => ({ id, time, hit: false, text }));
+  return effects
+    .flatMap((effect) => describeEffect(host, effect))
+    .map((text) => ({ id, time, hit: false, text }));
 }
 
-function ownMarkOf(host: string, effect: Effect): readonly string[] {
+function describeCustomEvent(host: string, effect: Effect): readonly string[] {
   if (effect.kind !== "trace") return [];
   const fields = Object.entries(effect.fields).map(
     ([name, value]) =>
-      `${name}=${shortened(typeof value === "string" ? value : (JSON.stringify(value) ?? ""))}`,
+      `${name}=${abbreviateIds(typeof value === "string" ? value : (JSON.stringify(value) ?? ""))}`,
   );
   return [[`${host} ${effect.mark}`, ...fields].join(" ")];
 }
@@ -202,35 +216,39 @@ function ownMarkOf(host: string, effect: Effect): readonly string[] {
  * Keeps only the last few occurrences of each trace event per host, because a custom protocol may emit one in every
  * round.
  */
-function lastOfEach(sentences: readonly Sentence[]): readonly Sentence[] {
-  const keyOf = ({ text }: Sentence): string => text.split(" ", 2).join(" ");
+function limitRepeats(sentences: readonly CausalTraceLine[]): readonly CausalTraceLine[] {
+  const keyOf = ({ text }: CausalTraceLine): string => text.split(" ", 2).join(" ");
   const left = new Map<string, number>();
   for (const each of sentences) left.set(keyOf(each), (left.get(keyOf(each)) ?? 0) + 1);
   const all = new Map(left);
   return sentences.flatMap((each) => {
     const [count = 0, rest = 0] = [all.get(keyOf(each)), left.get(keyOf(each))];
     left.set(keyOf(each), rest - 1);
-    if (each.text.startsWith("* ") || rest < OWN_MARKS_MAX || count <= OWN_MARKS_MAX) return [each];
-    return rest === OWN_MARKS_MAX
+    if (each.text.startsWith("* ") || rest < CUSTOM_EVENTS_MAX || count <= CUSTOM_EVENTS_MAX) return [each];
+    return rest === CUSTOM_EVENTS_MAX
       ? [{ ...each, text: `${each.text} (after ${count - rest} such marks)` }]
       : [];
   });
 }
 
-function saidOf(host: string, effect: Effect, images: ReadonlyMap<string, string>): readonly string[] {
+function describeKernelEffect(
+  host: string,
+  effect: Effect,
+  images: ReadonlyMap<string, string>,
+): readonly string[] {
   if (effect.kind === "report") {
     const { report } = effect;
     if (report.type === "received") return [`${host} receives a confirmation from ${report.host}`];
     return report.type === "rejected" ? [`${host} is rejected by ${report.host}: ${report.reason}`] : [];
   }
   if (effect.kind !== "trace") return [];
-  const said = SAID[effect.mark];
-  if (said === undefined) return [];
+  const phrase = TRACE_EVENT_PHRASES[effect.mark];
+  if (phrase === undefined) return [];
   const { path, image, reason, base, code } = effect.fields;
   const about = images.get(String(image)) ?? path ?? image ?? base ?? "";
   const why = reason ?? code;
   return [
-    `${host} ${said} ${String(about)}${why === undefined ? "" : ` (${String(why)})`}`.replace(/ +$/, ""),
+    `${host} ${phrase} ${String(about)}${why === undefined ? "" : ` (${String(why)})`}`.replace(/ +$/, ""),
   ];
 }
 
@@ -238,37 +256,40 @@ function saidOf(host: string, effect: Effect, images: ReadonlyMap<string, string
  * Summarises the messages that led to the failure: one line per type and pair of hosts, with a count and optionally the
  * last arrival.
  */
-function talkOf(
+function summariseMessages(
   past: ReadonlySet<number>,
-  happened: ReadonlyMap<number, Happening>,
+  itemsById: ReadonlyMap<number, TraceItem>,
   withLast: boolean,
-): readonly Sentence[] {
-  const talks = new Map<string, { time: number; last: number; id: number; count: number }>();
+): readonly CausalTraceLine[] {
+  const groups = new Map<string, { time: number; last: number; id: number; count: number }>();
   for (const id of past) {
-    const each = happened.get(id);
+    const each = itemsById.get(id);
     if (each?.kind !== "moment") continue;
     const { event, host, cause, time } = each.moment;
     if (event.kind !== "datagram" && event.kind !== "frame") continue;
-    const sender = happened.get(cause);
+    const sender = itemsById.get(cause);
     if (sender?.kind !== "moment" || sender.moment.host === host) continue;
-    const name = `${sender.moment.host} sends ${titleOf(event.kind, event.bytes)} to ${host}`;
-    const known = talks.get(name);
-    if (known === undefined) talks.set(name, { time, last: time, id, count: 1 });
+    const name = `${sender.moment.host} sends ${messageLabelOf(event.kind, event.bytes)} to ${host}`;
+    const known = groups.get(name);
+    if (known === undefined) groups.set(name, { time, last: time, id, count: 1 });
     else {
       known.count += 1;
       known.last = Math.max(known.last, time);
       if (id < known.id) Object.assign(known, { time, id });
     }
   }
-  return Array.from(talks, ([name, { time, last, id, count }]) => ({
-    text: count === 1 ? name : `${name}, ${count} times${withLast ? ` until ${printAt(last)}` : " in total"}`,
+  return Array.from(groups, ([name, { time, last, id, count }]) => ({
+    text:
+      count === 1
+        ? name
+        : `${name}, ${count} times${withLast ? ` until ${printRoundedTime(last)}` : " in total"}`,
     time,
     id,
     hit: false,
   }));
 }
 
-const MISHAPS: Readonly<Record<Mishap["kind"], string>> = {
+const NETWORK_FAULT_PHRASES: Readonly<Record<NetworkFault["kind"], string>> = {
   cut: "is blocked by the partition",
   off: "is sent to a host that is down",
   loss: "is lost",
@@ -286,15 +307,15 @@ const MISHAPS: Readonly<Record<Mishap["kind"], string>> = {
 };
 
 /** Summarises the network faults that hit messages to or from the failed host. */
-function damageOf(
-  mishaps: readonly { readonly mishap: Mishap; readonly time: number; readonly cause: number }[],
+function summariseNetworkFaults(
+  networkFaults: readonly { readonly mishap: NetworkFault; readonly time: number; readonly cause: number }[],
   host: string | null,
-): readonly Sentence[] {
+): readonly CausalTraceLine[] {
   const found = new Map<string, { time: number; id: number; count: number }>();
-  for (const { mishap, time, cause } of mishaps) {
+  for (const { mishap, time, cause } of networkFaults) {
     const { kind, what, from, to, bytes } = mishap;
     if (host !== null && from.name !== host && to.name !== host) continue;
-    const name = `${titleOf(what, bytes)} from ${from.name} to ${to.name} ${MISHAPS[kind]}`;
+    const name = `${messageLabelOf(what, bytes)} from ${from.name} to ${to.name} ${NETWORK_FAULT_PHRASES[kind]}`;
     const known = found.get(name);
     if (known === undefined) found.set(name, { time, id: cause, count: 1 });
     else known.count += 1;
@@ -307,21 +328,21 @@ function damageOf(
   }));
 }
 
-function merged(sentences: readonly Sentence[]): readonly string[] {
+function collapseRepeats(sentences: readonly CausalTraceLine[]): readonly string[] {
   const out: string[] = [];
   let count = 1;
-  for (const [place, { time, text }] of sentences.entries()) {
-    if (sentences[place - 1]?.text === text) {
+  for (const [position, { time, text }] of sentences.entries()) {
+    if (sentences[position - 1]?.text === text) {
       count += 1;
       out[out.length - 1] = `${(out.at(-1) ?? "").replace(/ \(\d+ times\)$/, "")} (${count} times)`;
       continue;
     }
     count = 1;
-    out.push(`${printAt(time).padStart(8)}  ${text}`);
+    out.push(`${printRoundedTime(time).padStart(8)}  ${text}`);
   }
   return out;
 }
 
-function verdictOf({ code, detail }: Failure): string {
-  return `Invariant violated: ${code} (${PROMISES[code]}): ${detail.replace(/^\w+: /, "")}`;
+function formatVerdict({ code, detail }: RunFailure): string {
+  return `Invariant violated: ${code} (${INVARIANTS[code]}): ${detail.replace(/^\w+: /, "")}`;
 }

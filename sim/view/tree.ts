@@ -1,8 +1,8 @@
 /** Converts a disk snapshot into the lines of a directory tree, and marks the changes since an earlier snapshot. */
 import type { Durability } from "../disk/layers.ts";
-import type { Table } from "./moment.ts";
+import type { HostSnapshot } from "./moment.ts";
 
-export type TreeLine = {
+export type DiskTreeLine = {
   readonly path: string;
   readonly depth: number;
   readonly name: string;
@@ -14,11 +14,11 @@ export type TreeLine = {
 };
 
 /** Returns the lines of the tree, sorted so that each directory is followed by its contents. */
-export function treeOf(before: Table, now: Table): readonly TreeLine[] {
-  const paths = [...new Set([...before.keys(), ...now.keys()])].toSorted((a, b) => compare(a, b));
+export function buildDiskTree(before: HostSnapshot, now: HostSnapshot): readonly DiskTreeLine[] {
+  const paths = [...new Set([...before.keys(), ...now.keys()])].toSorted((a, b) => comparePaths(a, b));
   return paths.map((path) => {
-    const [old, young] = [before.get(path), now.get(path)];
-    const [durability = "", kind = "", bytes] = (young ?? old ?? "").split(" ");
+    const [old, current] = [before.get(path), now.get(path)];
+    const [durability = "", kind = "", bytes] = (current ?? old ?? "").split(" ");
     const parent = parentOf(path, paths);
     return {
       path,
@@ -27,18 +27,18 @@ export function treeOf(before: Table, now: Table): readonly TreeLine[] {
       kind,
       bytes: bytes === undefined ? null : Number(bytes),
       durability: durability as Durability,
-      change: young === undefined ? "gone" : old === undefined ? "new" : old === young ? null : "changed",
+      change: current === undefined ? "gone" : old === undefined ? "new" : old === current ? null : "changed",
     };
   });
 }
 
 function parentOf(path: string, paths: readonly string[]): string | null {
-  const above = paths.filter((each) => path.startsWith(`${each}/`));
-  return above.length === 0 ? null : above.reduce((a, b) => (a.length > b.length ? a : b));
+  const ancestors = paths.filter((each) => path.startsWith(`${each}/`));
+  return ancestors.length === 0 ? null : ancestors.reduce((a, b) => (a.length > b.length ? a : b));
 }
 
 /** Compares paths component by component, so that `a/x` sorts before `a.y`. */
-function compare(a: string, b: string): number {
+function comparePaths(a: string, b: string): number {
   const [left, right] = [a.split("/"), b.split("/")];
   for (let at = 0; at < Math.min(left.length, right.length); at++) {
     const [mine = "", theirs = ""] = [left[at], right[at]];

@@ -1,23 +1,23 @@
 /** Formats recording entries, times and byte counts for display. */
-import type { Entry } from "./recording.ts";
-import { FATES } from "./rows.ts";
+import type { RecordingEntry } from "./recording.ts";
+import { MESSAGE_FAULT_LABELS } from "./rows.ts";
 
 const SECOND = 1_000_000;
 
 /** Formats a time as `554.2 ms`, or as `12.345 s` from one second upwards. */
-export function printClock(micros: number): string {
+export function formatSimTime(micros: number): string {
   return micros < SECOND ? `${(micros / 1000).toFixed(1)} ms` : `${(micros / SECOND).toFixed(3)} s`;
 }
 
 /** Describes an entry in one sentence, such as which message a host received. */
-export function sentenceOf(entry: Entry): string {
+export function describeRecordingEntry(entry: RecordingEntry): string {
   switch (entry.kind) {
     case "message": {
-      const met = entry.fate === null ? "" : `, ${FATES[entry.fate]}`;
-      return `${entry.host} receives ${entry.word} from ${entry.from ?? "an unknown host"}, ${entry.bytes} bytes${met}`;
+      const faultSuffix = entry.fate === null ? "" : `, ${MESSAGE_FAULT_LABELS[entry.fate]}`;
+      return `${entry.host} receives ${entry.word} from ${entry.from ?? "an unknown host"}, ${entry.bytes} bytes${faultSuffix}`;
     }
     case "mishap":
-      return `${entry.word} from ${entry.host} to ${entry.to}, ${entry.bytes} bytes: ${FATES[entry.fate]}`;
+      return `${entry.word} from ${entry.host} to ${entry.to}, ${entry.bytes} bytes: ${MESSAGE_FAULT_LABELS[entry.fate]}`;
     case "local":
       return `${entry.host}: ${entry.word}`;
     default:
@@ -25,7 +25,7 @@ export function sentenceOf(entry: Entry): string {
   }
 }
 
-export function printBytes(bytes: number): string {
+export function formatByteCount(bytes: number): string {
   if (bytes < 10_000) return `${bytes} B`;
   return bytes < 10_000_000 ? `${(bytes / 1000).toFixed(1)} kB` : `${(bytes / 1e6).toFixed(1)} MB`;
 }

@@ -3,28 +3,28 @@
  * must report it once the cause has persisted, and must clear it after the cause is gone.
  */
 import type { NodeState } from "../../kernel/node.ts";
-import { NOT_TEXT } from "../disk/content.ts";
+import { NON_UTF8_CONTENT_MIN } from "../disk/content.ts";
 import { Violation } from "../oracle/oracle.ts";
-import { imageAt } from "../run/histories.ts";
+import { committedImageAt } from "../run/histories.ts";
 import type { NodeSpec } from "../run/participants.ts";
 import { deedOf } from "../script/script.ts";
 import type { Host } from "../world/host-types.ts";
 import { SECOND } from "../world/timeline.ts";
 import {
-  type Cause,
-  failsAfter,
-  type Has,
-  hasOnly,
-  OF_DAMAGE,
-  OF_DISK,
-  OF_LIES,
+  type FaultCause,
+  afterHookFails,
+  type HasFault,
+  usesOnlyVerbs,
+  DISK_DAMAGE_CAUSES,
+  DISK_FAULT_CAUSES,
+  FALSE_MESSAGE_CAUSES,
   signersOf,
-  type Watched,
-  type Watcher,
+  type InspectedCluster,
+  type WhiteBoxChecker,
 } from "./watcher.ts";
 
 /** State tracked for one server process. */
-type Life = {
+type ProcessState = {
   /** The server's clock error at the first poll, in milliseconds. */
   errorMs: number | null;
   /** Images detected as damaged or missing and not yet downloaded again, keyed by trace event and path. */
@@ -36,9 +36,9 @@ type Life = {
   /** By problem kind: the time since which its cause has certainly been present. */
   readonly since: Map<string, number>;
 };
-type Server = { readonly host: Host; readonly spec: NodeSpec; readonly life: Life };
+type Server = { readonly host: Host; readonly spec: NodeSpec; readonly life: ProcessState };
 
-type Row = {
+type ProblemRule = {
   /** Returns true if the script gives this host a cause for the problem. If absent, the problem is always allowed. */
   readonly isAllowed?: (host: string) => boolean;
   /** A deadline and a condition: once the condition has held for that long, the problem must be reported. */
@@ -48,10 +48,10 @@ type Row = {
 };
 
 /** Clock errors safely above and safely below one minute, which is the threshold for reporting a problem. */
-const [FAR_MS, NEAR_MS] = [70_000, 50_000];
+const [LARGE_SKEW_MS, SMALL_SKEW_MS] = [70_000, 50_000];
 const RESERVE_BYTES = 256 * 2 ** 20;
 /** Verbs that leave all servers reachable and their disks responsive. */
-const GENTLE = [
+const BENIGN_VERBS = [
   "upload",
   "read",
   "look",
@@ -65,65 +65,76 @@ const GENTLE = [
   "clock",
 ] as const;
 /** Verbs after which a server may never obtain the same images as its peers. */
-const APART: readonly Cause[] = ["config", "reload", "keys", "put"];
+const DIVERGENCE_CAUSES: readonly FaultCause[] = ["config", "reload", "keys", "put"];
 /** Verbs after which a listed peer may stay silent for ever. */
-const UNLISTED: readonly Cause[] = ["peers", "names", "speak", "leave", "join", "secure", "clone"];
+const SILENT_PEER_CAUSES: readonly FaultCause[] = [
+  "peers",
+  "names",
+  "speak",
+  "leave",
+  "join",
+  "secure",
+  "clone",
+];
 
 /** Returns the rules for each kind of problem, keyed by the prefix of the problem's subject. */
-function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
+function problemRulesOf(cluster: InspectedCluster, has: HasFault): Readonly<Record<string, ProblemRule>> {
   const { script, nodes, clients, signedBy } = cluster;
-  const isGentle = hasOnly(script, [...GENTLE, "join", "secure"]);
-  const isRough = (): boolean => !hasOnly(script, GENTLE);
-  const hasBytes = script.lines.some(({ verb }) => {
-    const deed = deedOf(verb);
-    return deed.kind === "upload" && deed.content >= NOT_TEXT;
+  const isBenign = usesOnlyVerbs(script, [...BENIGN_VERBS, "join", "secure"]);
+  const hasDisruptiveFaults = (): boolean => !usesOnlyVerbs(script, BENIGN_VERBS);
+  const hasNonUtf8Names = script.lines.some(({ verb }) => {
+    const action = deedOf(verb);
+    return action.kind === "upload" && action.content >= NON_UTF8_CONTENT_MIN;
   });
-  const of =
-    (...causes: readonly Cause[]) =>
+  const causedBy =
+    (...causes: readonly FaultCause[]) =>
     (host: string): boolean =>
       has(host, ...causes);
   const always = (): boolean => true;
   /** Returns the peers that this server lists and that also list it. */
-  const beside = ({ spec }: Server): readonly NodeSpec[] =>
+  const mutualPeers = ({ spec }: Server): readonly NodeSpec[] =>
     spec.peers
       .flatMap(({ name }) => nodes.get(name) ?? [])
       .filter(({ peers }) => peers.some(({ name }) => name === spec.name));
   const isOnlyClock = ({ name }: Host): boolean =>
     [...nodes.keys()].every((each) => each === name || !has(each, "clock"));
-  const hasFound = ({ detected: found }: Life, mark: string): boolean =>
-    [...found].some((each) => each.startsWith(mark));
+  const hasFound = ({ detected }: ProcessState, mark: string): boolean =>
+    [...detected].some((each) => each.startsWith(mark));
   const hasFailed = ({ name }: Host, path: string): boolean =>
-    failsAfter(cluster, path, imageAt(cluster, name, path));
+    afterHookFails(cluster, path, committedImageAt(cluster, name, path));
   /** Returns true if the server's image was signed later than every other image for the path. */
   const hasNewest = ({ name }: Host, path: string): boolean => {
-    const own = signersOf(cluster, path, imageAt(cluster, name, path) ?? "");
+    const own = signersOf(cluster, path, committedImageAt(cluster, name, path) ?? "");
     const first = Math.min(...own.map((each) => signedBy(each.name)?.timestamp ?? 0));
     const others = [...clients.values()].filter((each) => each.upload.path === path && !own.includes(each));
     return own.length > 0 && others.every((each) => (signedBy(each.name)?.timestamp ?? 0) < first);
   };
-  const ofNetwork: Row = { isAllowed: isRough, mayPersist: () => has("*", ...UNLISTED) };
+  const networkRule: ProblemRule = {
+    isAllowed: hasDisruptiveFaults,
+    mayPersist: () => has("*", ...SILENT_PEER_CAUSES),
+  };
   return {
     "clocks of peers": {
       isAllowed: () => has("*", "clock"),
       required: [
         15 * SECOND,
         (server) =>
-          isGentle &&
+          isBenign &&
           !has("*", "secure", "join") &&
           isOnlyClock(server.host) &&
-          beside(server).length >= 2 &&
-          Math.abs(server.host.clock.errorMs()) > FAR_MS,
+          mutualPeers(server).length >= 2 &&
+          Math.abs(server.host.clock.errorMs()) > LARGE_SKEW_MS,
       ],
-      mayPersist: ({ host }) => !isOnlyClock(host) || Math.abs(host.clock.errorMs()) > NEAR_MS,
+      mayPersist: ({ host }) => !isOnlyClock(host) || Math.abs(host.clock.errorMs()) > SMALL_SKEW_MS,
     },
     clock: {
-      isAllowed: of("clock", ...OF_DISK),
+      isAllowed: causedBy("clock", ...DISK_FAULT_CAUSES),
       required: [
         15 * SECOND,
-        ({ host, spec, life }) =>
+        ({ host, spec, life: process }) =>
           spec.clean !== null &&
           !has(host.name, "reload") &&
-          Math.abs(host.clock.errorMs() - (life.errorMs ?? 0)) > FAR_MS,
+          Math.abs(host.clock.errorMs() - (process.errorMs ?? 0)) > LARGE_SKEW_MS,
       ],
       mayPersist: always,
     },
@@ -132,9 +143,9 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
       required: [
         30 * SECOND,
         (server) =>
-          isGentle &&
+          isBenign &&
           !has("*", "secure") &&
-          beside(server).some(({ machine }) => machine === server.spec.machine),
+          mutualPeers(server).some(({ machine }) => machine === server.spec.machine),
       ],
     },
     "key of ": {
@@ -145,17 +156,18 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
           const { mode, keys = [] } = server.spec.security ?? {};
           const isForeign = ({ security }: NodeSpec): boolean =>
             security?.mode === "closed" && !security.keys.some((key) => keys.includes(key));
-          return isGentle && mode === "closed" && beside(server).some(isForeign);
+          return isBenign && mode === "closed" && mutualPeers(server).some(isForeign);
         },
       ],
-      mayPersist: () => new Set(Array.from(nodes.values(), ({ security }) => JSON.stringify(security))).size > 1,
+      mayPersist: () =>
+        new Set(Array.from(nodes.values(), ({ security }) => JSON.stringify(security))).size > 1,
     },
-    network: ofNetwork,
-    "peer ": ofNetwork,
-    "connections of ": ofNetwork,
-    "frozen disk ": { isAllowed: of("freeze", "hang", "slow", "pause") },
+    network: networkRule,
+    "peer ": networkRule,
+    "connections of ": networkRule,
+    "frozen disk ": { isAllowed: causedBy("freeze", "hang", "slow", "pause") },
     "space in ": {
-      isAllowed: of("space"),
+      isAllowed: causedBy("space"),
       required: [30 * SECOND, ({ spec }) => spec.space.some(({ freeBytes }) => freeBytes < RESERVE_BYTES)],
     },
     "keep list of ": {
@@ -166,14 +178,14 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
       mayPersist: always,
     },
     "damage of ": {
-      isAllowed: of(...OF_DAMAGE),
-      required: [2 * SECOND, ({ life }) => hasFound(life, "image_damaged")],
+      isAllowed: causedBy(...DISK_DAMAGE_CAUSES),
+      required: [2 * SECOND, ({ life: process }) => hasFound(process, "image_damaged")],
       // The problem may persist after a read error, because the server retries the read only after an hour.
-      mayPersist: ({ host, life }) => has(host.name, "fail") || hasFound(life, "image_damaged"),
+      mayPersist: ({ host, life: process }) => has(host.name, "fail") || hasFound(process, "image_damaged"),
     },
     "images of ": {
-      isAllowed: of(...OF_DAMAGE),
-      required: [2 * SECOND, ({ life }) => hasFound(life, "image_missing")],
+      isAllowed: causedBy(...DISK_DAMAGE_CAUSES),
+      required: [2 * SECOND, ({ life: process }) => hasFound(process, "image_missing")],
     },
     "hooks of ": {
       isAllowed: () => script.cluster.hooks !== undefined,
@@ -181,7 +193,7 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
         5 * SECOND,
         ({ host, spec }) =>
           spec.hooks != null &&
-          !has(host.name, ...OF_DISK, "reload", "slow", "hang", "freeze") &&
+          !has(host.name, ...DISK_FAULT_CAUSES, "reload", "slow", "hang", "freeze") &&
           !host.isHooking() &&
           [...clients.values()].some(({ upload }) => hasFailed(host, upload.path)),
       ],
@@ -190,13 +202,13 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
         return script.cluster.hooks?.timeout != null || hasFailed(host, path) || !hasNewest(host, path);
       },
     },
-    "download ": { mayPersist: () => hasBytes || has("*", ...APART) },
-    "mount in ": { isAllowed: of("mount") },
-    "cleanup of ": { isAllowed: of(...OF_DISK, "reload") },
-    "removal of ": { isAllowed: of(...OF_DISK, "reload") },
+    "download ": { mayPersist: () => hasNonUtf8Names || has("*", ...DIVERGENCE_CAUSES) },
+    "mount in ": { isAllowed: causedBy("mount") },
+    "cleanup of ": { isAllowed: causedBy(...DISK_FAULT_CAUSES, "reload") },
+    "removal of ": { isAllowed: causedBy(...DISK_FAULT_CAUSES, "reload") },
     "start: ": {
-      isAllowed: of(...OF_DISK, "reload", "keep"),
-      mayPersist: ({ host }) => has(host.name, ...OF_DAMAGE, "reload", "keep"),
+      isAllowed: causedBy(...DISK_FAULT_CAUSES, "reload", "keep"),
+      mayPersist: ({ host }) => has(host.name, ...DISK_DAMAGE_CAUSES, "reload", "keep"),
     },
     "upload-keys of ": { isAllowed: () => has("*", "keys", "config"), mayPersist: always },
     "num-levels of ": { isAllowed: () => has("*", "reload", "config"), mayPersist: always },
@@ -206,24 +218,24 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
 }
 
 /** Trace events after which a path no longer has a damaged or missing image. */
-const MENDED = ["download_done", "image_removed"];
+const REPAIR_EVENTS = ["download_done", "image_removed"];
 
-export function watchCauses(cluster: Watched, has: Has): Watcher {
-  if (has("*", ...OF_LIES)) return {};
+export function createProblemCauseChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
+  if (has("*", ...FALSE_MESSAGE_CAUSES)) return {};
   const { nodes, world } = cluster;
-  const rows = Object.entries(rowsOf(cluster, has));
-  const lives = new Map<string, Life>();
-  const rowOf = (about: string): Row => rows.find(([kind]) => about.startsWith(kind))?.[1] ?? {};
+  const rules = Object.entries(problemRulesOf(cluster, has));
+  const processes = new Map<string, ProcessState>();
+  const ruleFor = (about: string): ProblemRule => rules.find(([kind]) => about.startsWith(kind))?.[1] ?? {};
   const problemsOf = ({ problems }: NodeState): readonly string[] => [...problems.list.keys()];
 
   function serverOf(host: Host): Server | null {
-    const [spec, life] = [nodes.get(host.name), lives.get(host.name)];
-    return spec === undefined || life === undefined ? null : { host, spec, life };
+    const [spec, process] = [nodes.get(host.name), processes.get(host.name)];
+    return spec === undefined || process === undefined ? null : { host, spec, life: process };
   }
 
   return {
     started: ({ name }) =>
-      void lives.set(name, {
+      void processes.set(name, {
         errorMs: null,
         isUp: false,
         detected: new Set(),
@@ -231,32 +243,32 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
         since: new Map(),
       }),
     said({ name }, { mark, fields, path, image }) {
-      const life = lives.get(name);
-      const found = life?.detected;
-      if (mark === "recovered" && life !== undefined) life.isUp = true;
-      const isRepair = mark === "download_started" && imageAt(cluster, name, path) === image;
-      const isTold = ["image_damaged", "image_missing"].some((each) => found?.has(`${each} ${path}`));
+      const process = processes.get(name);
+      const detected = process?.detected;
+      if (mark === "recovered" && process !== undefined) process.isUp = true;
+      const isRepair = mark === "download_started" && committedImageAt(cluster, name, path) === image;
+      const isLogged = ["image_damaged", "image_missing"].some((each) => detected?.has(`${each} ${path}`));
       // A commit that fails because of lost writes may have displaced the current image, so a rollback downloads that
       // image again.
-      const mayBeDisplaced = has(name, "lose") && life?.failing.has(path) === true;
+      const mayBeDisplaced = has(name, "lose") && process?.failing.has(path) === true;
       if (
         isRepair &&
-        life?.isUp === true &&
-        !isTold &&
+        process?.isUp === true &&
+        !isLogged &&
         !mayBeDisplaced &&
         !has(name, "reload", "fail", "mount")
       )
         throw new Violation("problem_untold", `${name} downloads ${path} again without logging a reason`);
-      if (mark === "image_damaged" || mark === "image_missing") found?.add(`${mark} ${path}`);
-      if (mark === "download_resting" && fields["code"] === "io") life?.failing.add(path);
+      if (mark === "image_damaged" || mark === "image_missing") detected?.add(`${mark} ${path}`);
+      if (mark === "download_resting" && fields["code"] === "io") process?.failing.add(path);
       if (["download_started", "download_done", "download_aborted"].includes(mark))
-        life?.failing.delete(path);
-      if (MENDED.includes(mark)) found?.delete(`image_damaged ${path}`);
-      if ([...MENDED, "download_aborted", "disk_failed"].includes(mark))
-        found?.delete(`image_missing ${path}`);
-      if (mark === "config_changed" && fields["removed"] !== 0) found?.clear();
+        process?.failing.delete(path);
+      if (REPAIR_EVENTS.includes(mark)) detected?.delete(`image_damaged ${path}`);
+      if ([...REPAIR_EVENTS, "download_aborted", "disk_failed"].includes(mark))
+        detected?.delete(`image_missing ${path}`);
+      if (mark === "config_changed" && fields["removed"] !== 0) detected?.clear();
       const about = String(fields["about"]);
-      if (mark === "problem" && rowOf(about).isAllowed?.(name) === false)
+      if (mark === "problem" && ruleFor(about).isAllowed?.(name) === false)
         throw new Violation(
           "problem_unfounded",
           `${name} reports a problem that has no cause, ${about}: ${fields["what"]}`,
@@ -265,14 +277,14 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
     polled(host, state) {
       const server = serverOf(host);
       if (server === null) return;
-      const { life } = server;
+      const { life: process } = server;
       const now = world.timeline.now();
-      life.errorMs ??= host.clock.errorMs();
-      for (const [kind, { required: sure }] of rows) {
-        if (sure === undefined) continue;
-        if (!sure[1](server) || has(host.name, "pause")) life.since.delete(kind);
-        else if (!life.since.has(kind)) life.since.set(kind, now);
-        const isDue = now - (life.since.get(kind) ?? now) > sure[0];
+      process.errorMs ??= host.clock.errorMs();
+      for (const [kind, { required }] of rules) {
+        if (required === undefined) continue;
+        if (!required[1](server) || has(host.name, "pause")) process.since.delete(kind);
+        else if (!process.since.has(kind)) process.since.set(kind, now);
+        const isDue = now - (process.since.get(kind) ?? now) > required[0];
         if (isDue && !problemsOf(state).some((about) => about.startsWith(kind)))
           throw new Violation(
             "problem_untold",
@@ -282,14 +294,14 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
     },
     healed(host, state) {
       const server = serverOf(host);
-      const over = problemsOf(state).find(
-        (about) => server !== null && rowOf(about).mayPersist?.(server, about) !== true,
+      const staleProblem = problemsOf(state).find(
+        (about) => server !== null && ruleFor(about).mayPersist?.(server, about) !== true,
       );
-      return over === undefined
+      return staleProblem === undefined
         ? null
         : new Violation(
             "problem_unfounded",
-            `${host.name} still reports the problem ${over}, although its cause is gone`,
+            `${host.name} still reports the problem ${staleProblem}, although its cause is gone`,
           );
     },
   };

@@ -7,31 +7,37 @@
 import { versionOf } from "../../kernel/catalog/version.ts";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import { nameOf, type VPath } from "../../kernel/ids.ts";
-import { recordFile, stageName } from "../../kernel/storage/names.ts";
+import { retainedRecordFile, stageName } from "../../kernel/storage/names.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
-import { DB } from "../network/addresses.ts";
-import { isLess, type Signed } from "../oracle/ledger.ts";
+import { DB_ROOT } from "../network/addresses.ts";
+import { isOlderVersion, type LedgerVersion } from "../oracle/ledger.ts";
 import { Violation } from "../oracle/oracle.ts";
-import { siteAt } from "../oracle/trees.ts";
-import { imageAt } from "../run/histories.ts";
+import { serverDirectoryAt } from "../oracle/trees.ts";
+import { committedImageAt } from "../run/histories.ts";
 import type { Host } from "../world/host-types.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
-import { type Has, OF_DISK, signersOf, type Watched, type Watcher } from "./watcher.ts";
+import {
+  type HasFault,
+  DISK_FAULT_CAUSES,
+  signersOf,
+  type InspectedCluster,
+  type WhiteBoxChecker,
+} from "./watcher.ts";
 
 /**
  * A retained version. Its `record` is `pendingRequests` while it may or may not be on disk, and `dropped` while it is being
  * deleted.
  */
-type Kept = Signed & {
+type TrackedVersion = LedgerVersion & {
   readonly path: VPath;
   readonly isRolledBack: boolean;
   record: "asked" | "written" | "dropped";
 };
 
-type Server = {
+type ServerRetention = {
   /** The retained versions, by stage name. */
-  readonly retained: Map<string, Kept>;
+  readonly retained: Map<string, TrackedVersion>;
   /** This process's pending disk requests that change the retained versions. */
   readonly pendingRequests: Map<number, DiskRequest>;
   /** By stage name: the time at which this process committed an image, replacing the previous tree. */
@@ -44,52 +50,56 @@ type Server = {
 };
 
 /** After `keep-versions` is lowered, a server deletes nothing for a minute unless a new version arrives. */
-const LOWERED = 55 * SECOND;
+const LOWERED_LIMIT_GRACE_MICROS = 55 * SECOND;
 /** If a path has more replaced trees than this, the oldest are deleted without a grace period. */
 const OLD_TREES_MAX = 8;
 
-export function watchKept(cluster: Watched, has: Has): Watcher {
-  const { script, world, nodes, checkedServers: sites } = cluster;
-  const servers = new Map<string, Server>();
+export function createRetentionChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
+  const { script, world, nodes, checkedServers } = cluster;
+  const servers = new Map<string, ServerRetention>();
   const graceMs = script.cluster.limits?.oldTreeGraceMs ?? DEFAULT_LIMITS.oldTreeGraceMs;
   // The server's clock may run fast, and it counts whole milliseconds, so a timer can fire up to one millisecond early.
   const grace = 0.95 * (graceMs - 1) * MILLISECOND;
-  const isCleaned = script.cluster.clean !== undefined || has("*", "config");
+  const mayAutoClean = script.cluster.clean !== undefined || has("*", "config");
 
   /** Returns true if this server is a canary for the image and has just committed it. */
-  function isTriedAt(name: string, path: string, image: string): boolean {
+  function isCanaryFor(name: string, path: string, image: string): boolean {
     const [only, other] = signersOf(cluster, path, image);
-    const isBack = [...cluster.clients.values()].some(({ canary }) => canary?.before === image);
-    const isAwaited = only?.upload.canary?.flat().includes(name) === true && other === undefined && !isBack;
-    return isAwaited && imageAt(cluster, name, path) === image && !has(name, ...OF_DISK);
+    const isRollbackTarget = [...cluster.clients.values()].some(({ canary }) => canary?.before === image);
+    const isAwaited =
+      only?.upload.canary?.flat().includes(name) === true && other === undefined && !isRollbackTarget;
+    return isAwaited && committedImageAt(cluster, name, path) === image && !has(name, ...DISK_FAULT_CAUSES);
   }
 
-  function judgeIndex({ name }: Host, { retained: kept }: Server, image: string): void {
-    const needing = [...kept.values()].find((each) => each.image === image && each.record === "written");
-    if (needing !== undefined && !isCleaned && !has(name, "reload", "fail"))
+  function checkIndexDeletion({ name }: Host, { retained }: ServerRetention, image: string): void {
+    const needing = [...retained.values()].find((each) => each.image === image && each.record === "written");
+    if (needing !== undefined && !mayAutoClean && !has(name, "reload", "fail"))
       throw new Violation("index_lost", `${name} deleted the index of a retained version of ${needing.path}`);
   }
 
-  function judgeDrop({ name }: Host, server: Server, kept: Kept): void {
-    const { ended, limit: most, before } = server;
-    if (kept.isRolledBack || isCleaned || ended === null || ended.includes(kept.image)) return;
+  function checkVersionDrop({ name }: Host, server: ServerRetention, version: TrackedVersion): void {
+    const { ended, limit, before } = server;
+    if (version.isRolledBack || mayAutoClean || ended === null || ended.includes(version.image)) return;
     if (has(name, "space", "full") || nodes.get(name)?.clean !== null) return;
     const newer = [...server.retained.values()].filter(
       (each) =>
-        each.path === kept.path && each.record !== "dropped" && !each.isRolledBack && isLess(kept, each),
+        each.path === version.path &&
+        each.record !== "dropped" &&
+        !each.isRolledBack &&
+        isOlderVersion(version, each),
     );
     const isSoon = ended.length === 0 && world.timeline.now() < before.until;
     // A version under canary test must not evict a retained version, because it may be rolled back.
-    const tried = most > 0 && ended.some((image) => isTriedAt(name, kept.path, image)) ? 1 : 0;
-    const least = isSoon ? Math.max(most, before.limit) : most + tried;
-    if (newer.length < least)
+    const canaryExtra = limit > 0 && ended.some((image) => isCanaryFor(name, version.path, image)) ? 1 : 0;
+    const required = isSoon ? Math.max(limit, before.limit) : limit + canaryExtra;
+    if (newer.length < required)
       throw new Violation(
         "version_lost",
-        `${name} dropped ${kept.image.slice(0, 8)} of ${kept.path} while it retains only ${newer.length} of ${least} newer versions`,
+        `${name} dropped ${version.image.slice(0, 8)} of ${version.path} while it retains only ${newer.length} of ${required} newer versions`,
       );
   }
 
-  function judgeDeletion({ name }: Host, { replaced }: Server, stage: string): void {
+  function checkTreeDeletion({ name }: Host, { replaced }: ServerRetention, stage: string): void {
     const since = world.timeline.now() - grace;
     const { path = "", at = -Infinity } = replaced.get(stage) ?? {};
     const recent = [...replaced.values()].filter((each) => each.path === path && each.at > since);
@@ -100,36 +110,45 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
       );
   }
 
-  function answered(server: Server, request: DiskRequest, isDone: boolean): void {
+  function onDiskDone(server: ServerRetention, request: DiskRequest, isDone: boolean): void {
     const { kind } = request;
     if (kind === "commit" && isDone)
       server.replaced.set(request.stage, { path: request.place.path, at: world.timeline.now() });
     if (kind === "forget_version" && isDone) server.retained.delete(request.stage);
-    const kept = kind === "keep_version" ? server.retained.get(request.stage) : undefined;
-    if (isDone && kept?.record === "asked") kept.record = "written";
+    const retained = kind === "keep_version" ? server.retained.get(request.stage) : undefined;
+    if (isDone && retained?.record === "asked") retained.record = "written";
   }
 
   /** Returns the first retained version that was recorded but is missing from the disk. */
-  function missingAt({ name, disk }: Host): Kept | undefined {
-    const site = sites.get(name);
-    if (site === undefined) return undefined;
-    return [...(servers.get(name)?.retained ?? [])].find(([stage, { path, record, isRolledBack: isTakenBack }]) => {
-      if (record !== "written" || isTakenBack) return false;
-      const { key, root } = siteAt(site, path);
-      const folder = byteStringOfText(path.slice(key.length + 2, path.lastIndexOf("/") + 1));
-      const tree = disk.subtree(root, `${folder}${stageName(nameOf(path), stage)}`);
-      return tree === null || !disk.names(DB, `history/${key}`).includes(recordFile(path, stage));
+  function findMissingVersion({ name, disk }: Host): TrackedVersion | undefined {
+    const checkedServer = checkedServers.get(name);
+    if (checkedServer === undefined) return undefined;
+    return [...(servers.get(name)?.retained ?? [])].find(([stage, { path, record, isRolledBack }]) => {
+      if (record !== "written" || isRolledBack) return false;
+      const { key, root } = serverDirectoryAt(checkedServer, path);
+      const directory = byteStringOfText(path.slice(key.length + 2, path.lastIndexOf("/") + 1));
+      const tree = disk.subtree(root, `${directory}${stageName(nameOf(path), stage)}`);
+      return (
+        tree === null || !disk.names(DB_ROOT, `history/${key}`).includes(retainedRecordFile(path, stage))
+      );
     })?.[1];
   }
 
   return {
     started({ name }) {
-      const kept = servers.get(name)?.retained ?? new Map<string, Kept>();
-      for (const each of kept.values()) if (each.record === "dropped") each.record = "asked";
-      const most = nodes.get(name)?.settings?.everywhere.keepVersions ?? 0;
-      const before = { limit: most, until: 0 };
+      const retained = servers.get(name)?.retained ?? new Map<string, TrackedVersion>();
+      for (const each of retained.values()) if (each.record === "dropped") each.record = "asked";
+      const limit = nodes.get(name)?.settings?.everywhere.keepVersions ?? 0;
+      const before = { limit, until: 0 };
       if (nodes.has(name) && !has(name, "swap", "remove", "lose"))
-        servers.set(name, { retained: kept, pendingRequests: new Map(), replaced: new Map(), limit: most, before, ended: [] });
+        servers.set(name, {
+          retained,
+          pendingRequests: new Map(),
+          replaced: new Map(),
+          limit,
+          before,
+          ended: [],
+        });
     },
     said({ name }, { mark, image }) {
       const server = servers.get(name);
@@ -141,20 +160,20 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
       const server = servers.get(host.name);
       if (server === undefined) return;
       if (event.kind === "config_changed" && event.settings !== undefined) {
-        server.before = { limit: server.limit, until: world.timeline.now() + LOWERED };
+        server.before = { limit: server.limit, until: world.timeline.now() + LOWERED_LIMIT_GRACE_MICROS };
         server.limit = event.settings.everywhere.keepVersions;
       }
       const request = event.kind === "disk_done" ? server.pendingRequests.get(event.op) : undefined;
       if (event.kind === "disk_done" && request !== undefined) {
         server.pendingRequests.delete(event.op);
-        answered(server, request, event.result.ok);
+        onDiskDone(server, request, event.result.ok);
       }
-      const dropped: Kept[] = [];
+      const dropped: TrackedVersion[] = [];
       for (const effect of effects) {
         if (effect.kind !== "disk") continue;
         const { op, request: next } = effect;
-        if (next.kind === "drop_index") judgeIndex(host, server, next.image);
-        if (next.kind === "delete_old") judgeDeletion(host, server, next.stage);
+        if (next.kind === "drop_index") checkIndexDeletion(host, server, next.image);
+        if (next.kind === "delete_old") checkTreeDeletion(host, server, next.stage);
         if (next.kind !== "commit" && next.kind !== "keep_version" && next.kind !== "forget_version")
           continue;
         server.pendingRequests.set(op, next);
@@ -166,15 +185,15 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
             isRolledBack: next.isTakenBack,
             record: "asked",
           });
-        const kept = next.kind === "forget_version" ? server.retained.get(next.stage) : undefined;
-        if (kept?.record === "written") dropped.push(kept);
-        if (kept !== undefined) kept.record = "dropped";
+        const retained = next.kind === "forget_version" ? server.retained.get(next.stage) : undefined;
+        if (retained?.record === "written") dropped.push(retained);
+        if (retained !== undefined) retained.record = "dropped";
       }
-      for (const kept of dropped) judgeDrop(host, server, kept);
+      for (const retained of dropped) checkVersionDrop(host, server, retained);
       if (server.ended?.length !== 0) server.ended = [];
     },
     polled(host) {
-      const lost = isCleaned ? undefined : missingAt(host);
+      const lost = mayAutoClean ? undefined : findMissingVersion(host);
       if (lost !== undefined)
         throw new Violation(
           "version_lost",

@@ -9,64 +9,68 @@ import { Violation } from "../oracle/oracle.ts";
 import { contentBytes } from "../disk/content.ts";
 import { deedOf, type Verb } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
-import { contentAt, hasOnly, type Watched, type Watcher } from "./watcher.ts";
+import { contentAt, usesOnlyVerbs, type InspectedCluster, type WhiteBoxChecker } from "./watcher.ts";
 
 /**
  * Time allowed per fault: the reconnect delay for `reset`, a request timeout as well for `halve`, and the supervisor
  * delay and a gossip round for `restart`.
  */
-const BREAKS: Readonly<Partial<Record<Verb["kind"], number>>> = {
+const FAULT_ALLOWANCE_MICROS: Readonly<Partial<Record<Verb["kind"], number>>> = {
   reset: 2 * DEFAULT_LIMITS.retryMs * MILLISECOND,
   halve: (DEFAULT_LIMITS.requestMs + 2 * DEFAULT_LIMITS.retryMs) * MILLISECOND,
   restart: 5 * SECOND,
 };
 /** Fixed allowance for fetching the index, creating the stage and committing. */
-const BEGIN_AND_END = 1.5 * SECOND;
+const FIXED_COST_MICROS = 1.5 * SECOND;
 /** Factor for framing, retransmissions, and blocks that were in flight when a connection broke. */
-const OVERHEAD = 1.3;
+const OVERHEAD_FACTOR = 1.3;
 
-export function watchLostTime(cluster: Watched): Watcher {
+export function createDownloadTimeChecker(cluster: InspectedCluster): WhiteBoxChecker {
   const { script, world, nodes } = cluster;
   const { hooks, clean, limits = {}, uploadRate = Infinity, downloadRate = Infinity } = script.cluster;
-  const deeds = script.lines.map(({ verb }) => deedOf(verb));
-  const uploads = deeds.filter((deed) => deed.kind === "upload");
-  const isPlain =
-    hasOnly(script, ["upload", "rate", "run", "look", "disable", "reset", "halve", "restart", "cut"]) &&
+  const actions = script.lines.map(({ verb }) => deedOf(verb));
+  const uploads = actions.filter((action) => action.kind === "upload");
+  const isApplicable =
+    usesOnlyVerbs(script, ["upload", "rate", "run", "look", "disable", "reset", "halve", "restart", "cut"]) &&
     // Allow cuts only between the client and servers that are not its entry points.
-    deeds.every(
-      (deed) =>
-        deed.kind !== "cut" ||
-        (deed.from === uploads[0]?.client && !["*", ...uploads[0].to].includes(deed.to)),
+    actions.every(
+      (action) =>
+        action.kind !== "cut" ||
+        (action.from === uploads[0]?.client && !["*", ...uploads[0].to].includes(action.to)),
     ) &&
     [hooks, clean].every((each) => each === undefined) &&
     Object.keys(limits).every((name) => name === "followBlocksMin") &&
     uploads.length === 1 &&
     uploads[0]?.canary === undefined;
-  if (!isPlain) return {};
-  const lost = deeds.reduce((sum, { kind }) => sum + (BREAKS[kind] ?? 0), 0);
+  if (!isApplicable) return {};
+  const faultAllowance = actions.reduce((sum, { kind }) => sum + (FAULT_ALLOWANCE_MICROS[kind] ?? 0), 0);
   /** The download in progress on each server. */
   const running = new Map<string, { readonly bytes: number; readonly since: number }>();
   /** The lowest upload and download bandwidth of any link so far, in bytes per second. */
   let [up, down] = [uploadRate, downloadRate];
 
   /** Returns the time limit for a download, assuming that the slowest uplink must send the image to every server. */
-  function boundOf(bytes: number): number {
-    for (const { station } of world.hosts()) {
-      up = Math.min(up, station.up.bitsPerSecond / 8);
-      down = Math.min(down, station.down.bitsPerSecond / 8);
+  function timeLimitOf(bytes: number): number {
+    for (const { station: endpoint } of world.hosts()) {
+      up = Math.min(up, endpoint.up.bitsPerSecond / 8);
+      down = Math.min(down, endpoint.down.bitsPerSecond / 8);
     }
-    return BEGIN_AND_END + lost + OVERHEAD * SECOND * bytes * Math.max(nodes.size / up, 1 / down);
+    return (
+      FIXED_COST_MICROS +
+      faultAllowance +
+      OVERHEAD_FACTOR * SECOND * bytes * Math.max(nodes.size / up, 1 / down)
+    );
   }
 
-  function judge(name: string): void {
+  function checkDuration(name: string): void {
     const download = running.get(name);
     if (download === undefined) return;
-    const [took, bound] = [world.timeline.now() - download.since, boundOf(download.bytes)];
-    if (took <= bound) return;
+    const [took, limit] = [world.timeline.now() - download.since, timeLimitOf(download.bytes)];
+    if (took <= limit) return;
     const seconds = (micros: number): string => (micros / SECOND).toFixed(1);
     throw new Violation(
       "time_lost",
-      `${name} took ${seconds(took)} s for a download that should take at most ${seconds(bound)} s`,
+      `${name} took ${seconds(took)} s for a download that should take at most ${seconds(limit)} s`,
     );
   }
 
@@ -79,9 +83,9 @@ export function watchLostTime(cluster: Watched): Watcher {
           since: world.timeline.now(),
         });
       if (mark !== "download_done") return;
-      judge(name);
+      checkDuration(name);
       running.delete(name);
     },
-    polled: ({ name }) => judge(name),
+    polled: ({ name }) => checkDuration(name),
   };
 }

@@ -4,26 +4,32 @@
  */
 import { keyOf, type VPath } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
-import type { Report } from "../../kernel/report.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
 import { Violation } from "../oracle/oracle.ts";
 import type { ClientSpec, NodeSpec } from "../run/participants.ts";
 import { SECOND } from "../world/timeline.ts";
-import { type Has, hasOnly, OF_LIES, type Watched, type Watcher } from "./watcher.ts";
+import {
+  type HasFault,
+  usesOnlyVerbs,
+  FALSE_MESSAGE_CAUSES,
+  type InspectedCluster,
+  type WhiteBoxChecker,
+} from "./watcher.ts";
 
 /**
  * Time allowed to notice a departure: two surveys of a small cluster, with their timeouts and the pause between them.
  */
-const DEPARTURE_NOTICED = 40 * SECOND;
+const DEPARTURE_LIMIT_MICROS = 40 * SECOND;
 /** Time allowed to notice that a server is down: one poll and its timeout. */
-const OUTAGE_NOTICED = 10 * SECOND;
+const OUTAGE_LIMIT_MICROS = 10 * SECOND;
 
-type Progress = Extract<Report, { type: "progress" }>;
+type Progress = Extract<UploaderReport, { type: "progress" }>;
 
-export function watchMembership(cluster: Watched, has: Has): Watcher {
+export function createMembershipChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
   // Skip scripts in which an address or a machine ID may not identify a single server.
-  if (has("*", ...OF_LIES, "clone", "names", "speak")) return {};
+  if (has("*", ...FALSE_MESSAGE_CAUSES, "clone", "names", "speak")) return {};
   const { script, world, nodes } = cluster;
-  const isNetworkHealthy = hasOnly(script, [
+  const isNetworkHealthy = usesOnlyVerbs(script, [
     "upload",
     "crash",
     "start",
@@ -76,17 +82,18 @@ export function watchMembership(cluster: Watched, has: Has): Watcher {
     const all = [...nodes.values()];
     const stopped = all.filter((server) => !isRunning(server.name));
     // A server that is down or runs 0.6.12 cannot report that it has removed a peer.
-    const canTell = stopped.length === 1 && all.every(({ isOld }) => isOld !== true);
+    const canReportRemoval = stopped.length === 1 && all.every(({ isOld: isLegacy }) => isLegacy !== true);
     const isConnected = all.some((each) => isRunning(each.name) && accepting.get(name)?.has(each.address));
     for (const server of stopped) {
       const row = missing.find(({ machine }) => machine === server.machine);
-      if (row?.cause === "fetching" && lasts(`${server.name} fetching`, OUTAGE_NOTICED))
+      if (row?.cause === "fetching" && lasts(`${server.name} fetching`, OUTAGE_LIMIT_MICROS))
         throw new Violation(
           "falsely_blamed",
           `${name} reports that ${server.name} is fetching, but that server is down`,
         );
-      const isStale = canTell && isConnected && waitingFor.includes(server.name) && !isListed(server);
-      if (isStale && lasts(`${server.name} awaited`, DEPARTURE_NOTICED))
+      const isStale =
+        canReportRemoval && isConnected && waitingFor.includes(server.name) && !isListed(server);
+      if (isStale && lasts(`${server.name} awaited`, DEPARTURE_LIMIT_MICROS))
         throw new Violation(
           "client_forgotten",
           `${name} is still waiting for ${server.name}, which no server lists`,

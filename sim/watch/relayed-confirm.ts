@@ -3,31 +3,31 @@
  * its entry point must stop waiting.
  */
 import { Violation } from "../oracle/oracle.ts";
-import { imageAt } from "../run/histories.ts";
+import { committedImageAt } from "../run/histories.ts";
 import { deedOf } from "../script/script.ts";
 import { SECOND } from "../world/timeline.ts";
-import type { Watched, Watcher } from "./watcher.ts";
+import type { InspectedCluster, WhiteBoxChecker } from "./watcher.ts";
 
 /**
  * Time allowed for confirmation: a survey with its direct timeout, then the longest backoff between two relayed polls.
  */
-const CONFIRM_TIME = 25 * SECOND;
+const CONFIRM_LIMIT_MICROS = 25 * SECOND;
 /** The verbs that this check supports. Other verbs inject faults that may legitimately delay a confirmation. */
-const VERBS: readonly string[] = ["upload", "read", "cut", "secure", "run"];
+const SUPPORTED_VERBS: readonly string[] = ["upload", "read", "cut", "secure", "run"];
 
-export function watchRelayedConfirm(cluster: Watched): Watcher {
+export function createRelayedConfirmChecker(cluster: InspectedCluster): WhiteBoxChecker {
   const { script, world, nodes, clients } = cluster;
-  if (!script.lines.every(({ verb }) => VERBS.includes(deedOf(verb).kind))) return {};
+  if (!script.lines.every(({ verb }) => SUPPORTED_VERBS.includes(deedOf(verb).kind))) return {};
   const confirmableSince = new Map<string, number>();
 
   function areConnected(a: string, b: string): boolean {
     const [one, other] = [world.host(a)?.station, world.host(b)?.station];
     if (one === undefined || other === undefined) return false;
-    const ways = [
+    const directions = [
       [one, other],
       [other, one],
     ] as const;
-    return ways.every(
+    return directions.every(
       ([from, to]) =>
         world.network.reaches(from, to, "large") && world.network.reaches(from, to, "datagrams"),
     );
@@ -43,11 +43,13 @@ export function watchRelayedConfirm(cluster: Watched): Watcher {
           upload.to.some((entry) => areConnected(name, entry)) &&
           new Set([...nodes.values()].map(({ security }) => JSON.stringify(security))).size === 1 &&
           servers.every((each) => servers.every((other) => areConnected(each, other))) &&
-          servers.every((each) => imageAt(cluster, each, upload.path) === cluster.signedBy(name)?.image);
+          servers.every(
+            (each) => committedImageAt(cluster, each, upload.path) === cluster.signedBy(name)?.image,
+          );
         const since = isConfirmable ? (confirmableSince.get(name) ?? world.timeline.now()) : null;
         if (since === null) confirmableSince.delete(name);
         else confirmableSince.set(name, since);
-        if (since !== null && world.timeline.now() - since > CONFIRM_TIME)
+        if (since !== null && world.timeline.now() - since > CONFIRM_LIMIT_MICROS)
           throw new Violation(
             "client_forgotten",
             `${name} is still waiting, although a reachable server can relay all confirmations`,

@@ -6,20 +6,28 @@
  */
 import type { HookRun } from "../../kernel/effect.ts";
 import { utf8Decode } from "../../kernel/text.ts";
-import { type Content, newIn } from "../disk/content.ts";
+import { type Content, changedEntries } from "../disk/content.ts";
 import { Violation } from "../oracle/oracle.ts";
-import { imageAt } from "../run/histories.ts";
+import { committedImageAt } from "../run/histories.ts";
 import type { Host } from "../world/host-types.ts";
-import { contentAt, type Has, OF_DISK, OF_LIES, signersOf, type Watched, type Watcher } from "./watcher.ts";
+import {
+  contentAt,
+  type HasFault,
+  DISK_FAULT_CAUSES,
+  FALSE_MESSAGE_CAUSES,
+  signersOf,
+  type InspectedCluster,
+  type WhiteBoxChecker,
+} from "./watcher.ts";
 
-const TROUBLES = ["hook_failed", "download_aborted", "upload_refused"];
-const CHANGES = ["added", "removed", "changed"];
+const FAILURE_EVENTS = ["hook_failed", "download_aborted", "upload_refused"];
+const CHANGE_KINDS = ["added", "removed", "changed"];
 
-/** Returns the numbers of added, removed and changed files and links, in the order of `CHANGES`. */
+/** Returns the numbers of added, removed and changed files and links, in the order of `CHANGE_KINDS`. */
 function changesBetween(old: Content, content: Content): readonly number[] {
   const isLeaf = (tree: Content, path: string): boolean =>
     (tree.get(path)?.kind ?? "directory") !== "directory";
-  const other = [...newIn(content, old).keys()].filter((path) => isLeaf(content, path));
+  const other = [...changedEntries(content, old).keys()].filter((path) => isLeaf(content, path));
   const added = other.filter((path) => !isLeaf(old, path)).length;
   return [
     added,
@@ -28,12 +36,12 @@ function changesBetween(old: Content, content: Content): readonly number[] {
   ];
 }
 
-export function watchReleases(cluster: Watched, has: Has): Watcher {
-  if (has("*", ...OF_LIES, "clone", "swap")) return {};
+export function createReleaseChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
+  if (has("*", ...FALSE_MESSAGE_CAUSES, "clone", "swap")) return {};
   const { nodes, script } = cluster;
-  const hasAfter = script.cluster.hooks?.after != null && !has("*", ...OF_DISK, "config", "reload");
+  const hasAfter = script.cluster.hooks?.after != null && !has("*", ...DISK_FAULT_CAUSES, "config", "reload");
   /** Versions that had a failure, and versions whose `after` hook passed, keyed by server, path and image. */
-  const [troubled, content] = [new Set<string>(), new Set<string>()];
+  const [failed, passed] = [new Set<string>(), new Set<string>()];
   /** The running hooks, by server and operation ID. */
   const running = new Map<string, HookRun>();
   /**
@@ -42,7 +50,7 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
    */
   const replaced = new Map<string, string | null>();
   /** Versions whose `after` hook has started in this process and has not failed, by server, path and image. */
-  const begun = new Set<string>();
+  const startedHooks = new Set<string>();
   /** By server and path: the image that was in place when the last download started. */
   const before = new Map<string, string | null>();
   /**
@@ -51,37 +59,40 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
    */
   let blamed: { readonly server: string; readonly path: string; readonly image: string }[] = [];
 
-  function judgeTurn({ name }: Host, path: string, image: string): void {
+  function checkCanaryOrder({ name }: Host, path: string, image: string): void {
     const [only, other] = signersOf(cluster, path, image);
     const steps = only?.upload.canary ?? [];
     // Skip images that are uploaded twice or are the rollback target of a later release, because a rollback has no
     // canary plan.
-    const isOnce =
+    const hasSingleUpload =
       other === undefined && [...cluster.clients.values()].every((each) => each.canary?.before !== image);
-    if (!hasAfter || !isOnce) return;
+    if (!hasAfter || !hasSingleUpload) return;
     const own = steps.findIndex((hosts) => hosts.includes(name));
     const awaited = (own < 0 ? steps : steps.slice(0, own)).flat();
-    const open = awaited.find((each) => !content.has(`${each} ${path} ${image}`));
-    if (open !== undefined)
-      throw new Violation("taken_early", `${name} serves ${path} before the hooks of ${open} have passed`);
+    const unpassed = awaited.find((each) => !passed.has(`${each} ${path} ${image}`));
+    if (unpassed !== undefined)
+      throw new Violation(
+        "taken_early",
+        `${name} serves ${path} before the hooks of ${unpassed} have passed`,
+      );
   }
 
-  function replace(place: string, image: string, old: string | null): void {
-    const skipped = replaced.get(`${place} ${old}`);
-    replaced.delete(`${place} ${old}`);
+  function recordReplacement(location: string, image: string, old: string | null): void {
+    const skipped = replaced.get(`${location} ${old}`);
+    replaced.delete(`${location} ${old}`);
     // The previous version's hook may still be pending from before a restart or for a new signature, so the expected
     // value is unknown.
-    if (skipped === undefined && !begun.has(`${place} ${old}`) && old !== null)
-      replaced.delete(`${place} ${image}`);
-    else replaced.set(`${place} ${image}`, skipped === undefined || skipped === image ? old : skipped);
+    if (skipped === undefined && !startedHooks.has(`${location} ${old}`) && old !== null)
+      replaced.delete(`${location} ${image}`);
+    else replaced.set(`${location} ${image}`, skipped === undefined || skipped === image ? old : skipped);
   }
 
-  function judgeOld({ name }: Host, { event, place: { path }, image, old }: HookRun): void {
+  function checkPreviousVersion({ name }: Host, { event, place: { path }, image, old }: HookRun): void {
     const key = `${name} ${path} ${image}`;
-    const wanted = event === "check" ? imageAt(cluster, name, path) : replaced.get(key);
+    const expected = event === "check" ? committedImageAt(cluster, name, path) : replaced.get(key);
     if (event === "after") replaced.delete(key);
-    if (event === "after") begun.add(key);
-    if (wanted !== undefined && wanted !== old && !has(name, ...OF_DISK, "reload"))
+    if (event === "after") startedHooks.add(key);
+    if (expected !== undefined && expected !== old && !has(name, ...DISK_FAULT_CAUSES, "reload"))
       throw new Violation(
         "hook_blind",
         `${name} passed the wrong previous version of ${path} to its ${event} hook`,
@@ -92,13 +103,14 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
    * Checks the list of changes that a hook receives. After a restart, the old index may be gone, and every file then
    * counts as added.
    */
-  function judgeChanges({ name }: Host, { event, place: { path }, image, old, changes }: HookRun): void {
+  function checkChangeList({ name }: Host, { event, place: { path }, image, old, changes }: HookRun): void {
     const words = (utf8Decode(changes) ?? "").match(/^\w+/gm) ?? [];
-    const told = CHANGES.map((word) => words.filter((each) => each === word).length).join();
+    const reportedCounts = CHANGE_KINDS.map((word) => words.filter((each) => each === word).length).join();
     const olds = event === "after" && has(name, "crash", "restart") ? [old, null] : [old];
-    const isTrue = (each: string | null): boolean =>
-      changesBetween(contentAt(cluster, path, each), contentAt(cluster, path, image)).join() === told;
-    if (!olds.some(isTrue) && !has(name, ...OF_DISK, "reload"))
+    const matchesReport = (each: string | null): boolean =>
+      changesBetween(contentAt(cluster, path, each), contentAt(cluster, path, image)).join() ===
+      reportedCounts;
+    if (!olds.some(matchesReport) && !has(name, ...DISK_FAULT_CAUSES, "reload"))
       throw new Violation(
         "hook_blind",
         `${name} passed the wrong list of changes of ${path} to its ${event} hook`,
@@ -108,16 +120,16 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
   return {
     started({ name }) {
       for (const key of replaced.keys()) if (key.startsWith(`${name} `)) replaced.delete(key);
-      for (const key of begun) if (key.startsWith(`${name} `)) begun.delete(key);
+      for (const key of startedHooks) if (key.startsWith(`${name} `)) startedHooks.delete(key);
     },
     said(host, { mark, fields, path, image }) {
-      const place = `${host.name} ${path}`;
-      if (TROUBLES.includes(mark)) troubled.add(`${place} ${image}`);
-      if (mark === "hook_failed") begun.delete(`${place} ${image}`);
-      if (mark === "download_started") before.set(place, imageAt(cluster, host.name, path));
+      const location = `${host.name} ${path}`;
+      if (FAILURE_EVENTS.includes(mark)) failed.add(`${location} ${image}`);
+      if (mark === "hook_failed") startedHooks.delete(`${location} ${image}`);
+      if (mark === "download_started") before.set(location, committedImageAt(cluster, host.name, path));
       if (mark === "download_done") {
-        if (before.get(place) !== image) replace(place, image, before.get(place) ?? null);
-        judgeTurn(host, path, image);
+        if (before.get(location) !== image) recordReplacement(location, image, before.get(location) ?? null);
+        checkCanaryOrder(host, path, image);
       }
       if (mark !== "canary_failed") return;
       const server = [...nodes.values()].find(({ machine }) => machine === fields["machine"])?.name ?? "";
@@ -126,15 +138,15 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
     stepped(host, event, effects) {
       const ended = event.kind === "hook_done" ? running.get(`${host.name} ${event.op}`) : undefined;
       if (event.kind === "hook_done" && ended?.event === "after" && event.end.kind === "ok")
-        content.add(`${host.name} ${ended.place.path} ${ended.image}`);
+        passed.add(`${host.name} ${ended.place.path} ${ended.image}`);
       for (const effect of effects) {
         if (effect.kind !== "run_hook") continue;
         running.set(`${host.name} ${effect.op}`, effect);
-        judgeOld(host, effect);
-        judgeChanges(host, effect);
+        checkPreviousVersion(host, effect);
+        checkChangeList(host, effect);
       }
       if (blamed.length === 0) return;
-      const wrong = blamed.find(({ server, path, image }) => !troubled.has(`${server} ${path} ${image}`));
+      const wrong = blamed.find(({ server, path, image }) => !failed.has(`${server} ${path} ${image}`));
       blamed = [];
       if (wrong !== undefined)
         throw new Violation(

@@ -6,16 +6,22 @@
  * includes copies that the server does not report.
  */
 import { type Content, contentBytes } from "../disk/content.ts";
-import { IMAGES } from "../network/addresses.ts";
+import { IMAGES_ROOT } from "../network/addresses.ts";
 import { Violation } from "../oracle/oracle.ts";
-import { imageAt } from "../run/histories.ts";
+import { committedImageAt } from "../run/histories.ts";
 import type { Host } from "../world/host-types.ts";
-import { contentAt, type Has, OF_DISK, type Watched, type Watcher } from "./watcher.ts";
+import {
+  contentAt,
+  type HasFault,
+  DISK_FAULT_CAUSES,
+  type InspectedCluster,
+  type WhiteBoxChecker,
+} from "./watcher.ts";
 
 const RESERVE_BYTES = 256 * 2 ** 20;
 const PAGE_BYTES = 4_096;
 
-type Download = {
+type TrackedDownload = {
   /**
    * True if the download may use the reserve, because it is a repair or is smaller than the version that it replaces.
    */
@@ -29,7 +35,7 @@ type Download = {
   freeMin: number;
 };
 
-type Disk = {
+type DiskUsage = {
   looks: number;
   /** Free bytes beyond the reserve. It is negative if the image disk or the database disk is below its reserve. */
   freeBytes: number;
@@ -41,18 +47,22 @@ type Disk = {
   readonly charged: Set<number>;
   /** By path: space that downloads may have reserved, and that the last measurement does not reflect. */
   readonly reserved: Map<string, number>;
-  readonly downloads: Map<string, Download>;
+  readonly downloads: Map<string, TrackedDownload>;
 };
 
 /** Returns the size of each file whose path in the images directory has this prefix, by inode. */
 function filesOf(host: Host, prefix: string): ReadonlyMap<number, number> {
   const sizes = new Map<number, number>();
-  for (const [path, entry] of host.disk.tree(IMAGES))
+  for (const [path, entry] of host.disk.tree(IMAGES_ROOT))
     if (entry.kind === "file" && path.startsWith(prefix)) sizes.set(entry.inode, entry.bytes.length);
   return sizes;
 }
 
-function chargeNewFiles({ charged }: Disk, { inodes }: Download, files: ReadonlyMap<number, number>): number {
+function chargeNewFiles(
+  { charged }: DiskUsage,
+  { inodes }: TrackedDownload,
+  files: ReadonlyMap<number, number>,
+): number {
   let bytes = 0;
   for (const [inode, size] of files) {
     if (!inodes.has(inode) && !charged.has(inode)) bytes += size;
@@ -61,30 +71,35 @@ function chargeNewFiles({ charged }: Disk, { inodes }: Download, files: Readonly
   return bytes;
 }
 
-export function watchRoom(cluster: Watched, has: Has): Watcher {
+export function createDiskReserveChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
   if (!has("*", "space")) return {};
-  const disks = new Map<string, Disk>();
-  const roomFor = (content: Content): number => contentBytes(content) + content.size * PAGE_BYTES;
+  const disks = new Map<string, DiskUsage>();
+  const spaceNeededFor = (content: Content): number => contentBytes(content) + content.size * PAGE_BYTES;
 
-  function judgeRefusal(name: string, disk: Disk, path: string, image: string): void {
+  function checkNoSpaceReport(name: string, disk: DiskUsage, path: string, image: string): void {
     const others = [...disk.reserved].reduce((sum, [at, bytes]) => sum + (at === path ? 0 : bytes), 0);
-    const own = Math.max(disk.reserved.get(path) ?? 0, roomFor(contentAt(cluster, path, image)));
-    const least = Math.min(disk.freeBytes, disk.downloads.get(path)?.freeMin ?? Infinity);
-    if (own + others <= least && !has(name, ...OF_DISK))
+    const own = Math.max(disk.reserved.get(path) ?? 0, spaceNeededFor(contentAt(cluster, path, image)));
+    const freeMin = Math.min(disk.freeBytes, disk.downloads.get(path)?.freeMin ?? Infinity);
+    if (own + others <= freeMin && !has(name, ...DISK_FAULT_CAUSES))
       throw new Violation(
         "wrongly_refused",
-        `${name} reports no space for ${path}, but has ${least} bytes free beyond the reserve`,
+        `${name} reports no space for ${path}, but has ${freeMin} bytes free beyond the reserve`,
       );
   }
 
-  function judgeDone(name: string, disk: Disk, { isExempt, measurement: look, freeMax: most }: Download, bytes: number): void {
+  function checkReserveUntouched(
+    name: string,
+    disk: DiskUsage,
+    { isExempt, measurement, freeMax }: TrackedDownload,
+    bytes: number,
+  ): void {
     if (isExempt) return;
-    if (look === disk.looks) disk.written += bytes;
-    const used = look === disk.looks ? disk.written : bytes;
-    if (used > Math.max(0, most))
+    if (measurement === disk.looks) disk.written += bytes;
+    const used = measurement === disk.looks ? disk.written : bytes;
+    if (used > Math.max(0, freeMax))
       throw new Violation(
         "reserve_used",
-        `${name} wrote ${used} bytes, but had only ${most} free beyond the reserve`,
+        `${name} wrote ${used} bytes, but had only ${freeMax} free beyond the reserve`,
       );
   }
 
@@ -103,11 +118,16 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
     stepped({ name }, event) {
       const disk = disks.get(name);
       if (event.kind !== "space" || disk === undefined) return;
-      const spares = event.places.map(({ root, freeBytes }) =>
+      const freeByVolume = event.places.map(({ root, freeBytes }) =>
         root === null && freeBytes >= RESERVE_BYTES ? Infinity : freeBytes - RESERVE_BYTES,
       );
       const images = (event.places.find(({ root }) => root !== null)?.freeBytes ?? Infinity) - RESERVE_BYTES;
-      Object.assign(disk, { looks: disk.looks + 1, freeBytes: Math.min(...spares), images, written: 0 });
+      Object.assign(disk, {
+        looks: disk.looks + 1,
+        freeBytes: Math.min(...freeByVolume),
+        images,
+        written: 0,
+      });
       for (const path of disk.reserved.keys()) if (!disk.downloads.has(path)) disk.reserved.delete(path);
       for (const download of disk.downloads.values()) {
         download.freeMax = Math.max(download.freeMax, images);
@@ -119,10 +139,12 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
       const disk = disks.get(name);
       if (disk === undefined) return;
       if (mark === "download_started") {
-        const present = imageAt(cluster, name, path);
+        const present = committedImageAt(cluster, name, path);
         const [content, before] = [contentAt(cluster, path, image), contentAt(cluster, path, present)];
         const isExempt =
-          present === image || contentBytes(content) < contentBytes(before) || has(name, ...OF_DISK);
+          present === image ||
+          contentBytes(content) < contentBytes(before) ||
+          has(name, ...DISK_FAULT_CAUSES);
         const inodes = new Set(filesOf(host, "").keys());
         disk.downloads.set(path, {
           isExempt,
@@ -131,15 +153,15 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
           freeMax: disk.images,
           freeMin: disk.freeBytes,
         });
-        disk.reserved.set(path, (disk.reserved.get(path) ?? 0) + roomFor(content));
+        disk.reserved.set(path, (disk.reserved.get(path) ?? 0) + spaceNeededFor(content));
       }
-      if (reason === "no_space") judgeRefusal(name, disk, path, image);
+      if (reason === "no_space") checkNoSpaceReport(name, disk, path, image);
       const download = disk.downloads.get(path);
       if (download === undefined || !/^download_(done|aborted|superseded)$/.test(mark)) return;
       disk.downloads.delete(path);
       if (mark !== "download_done") return;
       const files = filesOf(host, `${path.split("/").slice(2).join("/")}/`);
-      judgeDone(name, disk, download, chargeNewFiles(disk, download, files));
+      checkReserveUntouched(name, disk, download, chargeNewFiles(disk, download, files));
     },
   };
 }

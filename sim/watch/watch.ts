@@ -1,36 +1,36 @@
-/** Creates the white-box checkers of a run and dispatches events to them. To add a checker, append it to `WATCHERS`. */
+/** Creates the white-box checkers of a run and dispatches events to them. To add a checker, append it to `CHECKER_FACTORIES`. */
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { NodeState } from "../../kernel/node.ts";
 import type { Host } from "../world/host-types.ts";
 import { SECOND } from "../world/timeline.ts";
-import { watchAnswers } from "./answers.ts";
-import { watchBooks } from "./books.ts";
-import { watchCauses } from "./causes.ts";
-import { watchEndings } from "./endings.ts";
-import { watchFigures } from "./figures.ts";
-import { watchKept } from "./kept.ts";
-import { watchLostTime } from "./lost-time.ts";
-import { watchMembership } from "./membership.ts";
-import { watchRelayedConfirm } from "./relayed-confirm.ts";
-import { watchReleases } from "./releases.ts";
-import { watchRoom } from "./room.ts";
-import { watchRules } from "./rules.ts";
-import { causesIn, type Has, type Watched, type Watcher } from "./watcher.ts";
+import { createConfirmationChecker } from "./answers.ts";
+import { createAccountingChecker } from "./books.ts";
+import { createProblemCauseChecker } from "./causes.ts";
+import { createFailureCauseChecker } from "./endings.ts";
+import { createMetricsChecker } from "./figures.ts";
+import { createRetentionChecker } from "./kept.ts";
+import { createDownloadTimeChecker } from "./lost-time.ts";
+import { createMembershipChecker } from "./membership.ts";
+import { createRelayedConfirmChecker } from "./relayed-confirm.ts";
+import { createReleaseChecker } from "./releases.ts";
+import { createDiskReserveChecker } from "./room.ts";
+import { createReconfigurationChecker } from "./rules.ts";
+import { indexFaultCauses, type HasFault, type InspectedCluster, type WhiteBoxChecker } from "./watcher.ts";
 
-const WATCHERS: readonly ((cluster: Watched, has: Has) => Watcher)[] = [
-  watchAnswers,
-  watchBooks,
-  watchCauses,
-  watchEndings,
-  watchFigures,
-  watchKept,
-  watchLostTime,
-  watchMembership,
-  watchRelayedConfirm,
-  watchReleases,
-  watchRoom,
-  watchRules,
+const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) => WhiteBoxChecker)[] = [
+  createConfirmationChecker,
+  createAccountingChecker,
+  createProblemCauseChecker,
+  createFailureCauseChecker,
+  createMetricsChecker,
+  createRetentionChecker,
+  createDownloadTimeChecker,
+  createMembershipChecker,
+  createRelayedConfirmChecker,
+  createReleaseChecker,
+  createDiskReserveChecker,
+  createReconfigurationChecker,
 ];
 
 /**
@@ -42,65 +42,77 @@ const SERVERS_MAX = 20;
  * Time allowed for problems to clear. A server retries a failed disk request within one minute, and an aborted image
  * after two.
  */
-const SETTLED = 135 * SECOND;
-const SETTLE_STEP = 3 * SECOND;
+const SETTLE_LIMIT_MICROS = 135 * SECOND;
+const SETTLE_STEP_MICROS = 3 * SECOND;
 
-export type Watch = Required<Pick<Watcher, "started" | "ending" | "stepped" | "reported">> & {
+export type WhiteBoxCheckers = Required<
+  Pick<WhiteBoxChecker, "started" | "ending" | "stepped" | "reported">
+> & {
   /**
    * Continues the run until the checkers find no violation on these servers, and fails if one persists for too long.
    */
   settle(hosts: readonly Host[], when: "healed" | "rests"): void;
 };
 
-/** @param speaks  true if the servers run Ciruela's kernel */
-export function createWatch(cluster: Watched, speaks: boolean): Watch {
+/** @param runsKernel  true if the servers run Ciruela's kernel */
+export function createWhiteBoxCheckers(cluster: InspectedCluster, runsKernel: boolean): WhiteBoxCheckers {
   const { script, world, nodes, hostile } = cluster;
-  const has = causesIn(script);
-  const isOn = speaks && script.cluster.nodes <= SERVERS_MAX;
-  const watchers = isOn ? WATCHERS.map((create) => create(cluster, has)) : [];
-  const lookedAt = new Map<string, number>();
-  const isWatched = ({ name }: Host): boolean => isOn && nodes.has(name) && !hostile.has(name);
+  const has = indexFaultCauses(script);
+  const isOn = runsKernel && script.cluster.nodes <= SERVERS_MAX;
+  const checkers = isOn ? CHECKER_FACTORIES.map((create) => create(cluster, has)) : [];
+  const polledAt = new Map<string, number>();
+  const isChecked = ({ name }: Host): boolean => isOn && nodes.has(name) && !hostile.has(name);
 
   function stepped(host: Host, event: Event, effects: readonly Effect[]): void {
-    if (!isWatched(host) || (event.kind === "datagram" && effects.length === 0)) return;
+    if (!isChecked(host) || (event.kind === "datagram" && effects.length === 0)) return;
     for (const effect of effects) {
       if (effect.kind !== "trace") continue;
       const { mark, fields } = effect;
-      const word = (name: string): string => String(fields[name] ?? "");
-      const said = { mark, fields, path: word("path"), image: word("image"), reason: word("reason") };
-      for (const watcher of watchers) watcher.said?.(host, said);
+      const fieldOf = (name: string): string => String(fields[name] ?? "");
+      const traceEvent = {
+        mark,
+        fields,
+        path: fieldOf("path"),
+        image: fieldOf("image"),
+        reason: fieldOf("reason"),
+      };
+      for (const checker of checkers) checker.said?.(host, traceEvent);
     }
-    for (const watcher of watchers) watcher.stepped?.(host, event, effects);
+    for (const checker of checkers) checker.stepped?.(host, event, effects);
     const now = world.timeline.now();
-    if (event.kind !== "wake" || now - (lookedAt.get(host.name) ?? 0) < 0.9 * SECOND) return;
-    lookedAt.set(host.name, now);
+    if (event.kind !== "wake" || now - (polledAt.get(host.name) ?? 0) < 0.9 * SECOND) return;
+    polledAt.set(host.name, now);
     const state = stateOf(host);
-    if (state !== null) for (const watcher of watchers) watcher.polled?.(host, state);
+    if (state !== null) for (const checker of checkers) checker.polled?.(host, state);
   }
 
-  function wrongAt(hosts: readonly Host[], when: "healed" | "rests"): Error | undefined {
-    return hosts.filter(isWatched).flatMap((host) => {
+  function findViolation(hosts: readonly Host[], when: "healed" | "rests"): Error | undefined {
+    return hosts.filter(isChecked).flatMap((host) => {
       const state = stateOf(host);
-      return state === null ? [] : watchers.flatMap((watcher) => watcher[when]?.(host, state) ?? []);
+      return state === null ? [] : checkers.flatMap((checker) => checker[when]?.(host, state) ?? []);
     })[0];
   }
 
   return {
     stepped,
     started(host) {
-      for (const watcher of watchers) watcher.started?.(host);
+      for (const checker of checkers) checker.started?.(host);
     },
     ending(host) {
-      if (isWatched(host)) for (const watcher of watchers) watcher.ending?.(host);
+      if (isChecked(host)) for (const checker of checkers) checker.ending?.(host);
     },
     reported(client, report) {
-      for (const watcher of watchers) watcher.reported?.(client, report);
+      for (const checker of checkers) checker.reported?.(client, report);
     },
     settle(hosts, when) {
-      const until = world.timeline.now() + SETTLED;
-      for (let wrong = wrongAt(hosts, when); wrong !== undefined; wrong = wrongAt(hosts, when)) {
-        if (world.timeline.now() >= until) throw wrong;
-        world.runUntil(world.timeline.now() + SETTLE_STEP);
+      const until = world.timeline.now() + SETTLE_LIMIT_MICROS;
+      for (
+        let violation = findViolation(hosts, when);
+        violation !== undefined;
+        violation = findViolation(hosts, when)
+      ) {
+        if (world.timeline.now() >= until) throw violation;
+        world.runUntil(world.timeline.now() + SETTLE_STEP_MICROS);
       }
     },
   };

@@ -24,7 +24,7 @@ export type HostClock = {
   setAlarm(at: MonoMs, ring: () => void): void;
 };
 
-export function createClock(timeline: Timeline): HostClock {
+export function createHostClock(timeline: Timeline): HostClock {
   let since = 0;
   let base = 0; // local time in microseconds at the virtual time `since`
   let drift = 0;
@@ -33,13 +33,13 @@ export function createClock(timeline: Timeline): HostClock {
   let alarm: { at: number; ring: () => void } | null = null;
   let armedFor: number | null = null;
 
-  function local(time: number): number {
+  function localMicros(time: number): number {
     const elapsed = time - since;
     return base + elapsed + Math.floor((elapsed * drift) / 1_000_000);
   }
 
   function monoAt(time: number): number {
-    return Math.floor((local(time) - bootAt) / MILLISECOND);
+    return Math.floor((localMicros(time) - bootAt) / MILLISECOND);
   }
 
   /** Returns the earliest virtual time at which the monotonic clock reads `mono`. */
@@ -71,11 +71,11 @@ export function createClock(timeline: Timeline): HostClock {
   return {
     now() {
       const time = timeline.now();
-      const wall = WALL_ZERO_MS + wallOffset + Math.floor(local(time) / MILLISECOND);
+      const wall = WALL_ZERO_MS + wallOffset + Math.floor(localMicros(time) / MILLISECOND);
       return { mono: monoAt(time) as MonoMs, wall: wall as UnixMs };
     },
     boot() {
-      bootAt = local(timeline.now());
+      bootAt = localMicros(timeline.now());
       alarm = null;
       armedFor = null;
     },
@@ -84,13 +84,13 @@ export function createClock(timeline: Timeline): HostClock {
     },
     setDrift(ppm) {
       const time = timeline.now();
-      base = local(time);
+      base = localMicros(time);
       since = time;
       drift = ppm;
       armedFor = null;
       arm();
     },
-    errorMs: () => wallOffset + Math.floor((local(timeline.now()) - timeline.now()) / MILLISECOND),
+    errorMs: () => wallOffset + Math.floor((localMicros(timeline.now()) - timeline.now()) / MILLISECOND),
     setAlarm(at, ring) {
       const isSame = alarm !== null && alarm.at === at && armedFor !== null;
       alarm = { at, ring };

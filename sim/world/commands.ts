@@ -3,16 +3,16 @@
  */
 import type { HookRunner } from "../../adapters/port.ts";
 import type { HookRun } from "../../kernel/effect.ts";
-import type { HookEnd } from "../../kernel/hook-report.ts";
+import type { HookOutcome } from "../../kernel/hook-report.ts";
 import type { OpId } from "../../kernel/ids.ts";
 import type { Prng } from "../../kernel/prng.ts";
 
 /** The behaviour of one hook command: `end` returns its result after `micros`, unless the server cancels it first. */
-export type Command = { readonly micros: number; readonly end: () => HookEnd };
-export type CommandOf = (run: HookRun, draw: Prng) => Command;
+export type SimHookCommand = { readonly micros: number; readonly end: () => HookOutcome };
+export type HookCommandFactory = (run: HookRun, draw: Prng) => SimHookCommand;
 
-export type Surroundings = {
-  readonly commandOf: CommandOf;
+export type HookEnvironment = {
+  readonly commandOf: HookCommandFactory;
   readonly draw: () => Prng;
   /** Schedules a callback, which is dropped if the process exits first. */
   readonly after: (micros: number, run: () => void) => void;
@@ -22,12 +22,18 @@ export type Surroundings = {
   readonly changed: () => void;
 };
 
-export type Commands = HookRunner & { count(): number };
+export type SimHookRunner = HookRunner & { count(): number };
 
-const ENDED_MICROS = 2_000; // time that a cancelled command takes to exit
+const CANCEL_MICROS = 2_000; // time that a cancelled command takes to exit
 
-export function createCommands({ commandOf, draw, after, whenRunning: tell, changed }: Surroundings): Commands {
-  const running = new Map<OpId, (end: HookEnd) => void>();
+export function createSimHookRunner({
+  commandOf,
+  draw,
+  after,
+  whenRunning,
+  changed,
+}: HookEnvironment): SimHookRunner {
+  const running = new Map<OpId, (end: HookOutcome) => void>();
 
   function remove(op: OpId): boolean {
     const isRunning = running.delete(op);
@@ -42,8 +48,8 @@ export function createCommands({ commandOf, draw, after, whenRunning: tell, chan
       changed();
       after(micros, () => {
         if (!remove(op)) return;
-        const ended = end(); // The command finishes now, even if a paused server receives the result later.
-        tell(() => done(ended));
+        const result = end(); // The command finishes now, even if a paused server receives the result later.
+        whenRunning(() => done(result));
       });
     },
     end(op) {
@@ -51,7 +57,7 @@ export function createCommands({ commandOf, draw, after, whenRunning: tell, chan
       if (done === undefined) return;
       remove(op);
       const how = "cancelled by the server";
-      after(ENDED_MICROS, () => tell(() => done({ kind: "failed", how, output: "" })));
+      after(CANCEL_MICROS, () => whenRunning(() => done({ kind: "failed", how, output: "" })));
     },
     count: () => running.size,
   };

@@ -3,26 +3,26 @@
  *
  * Removing one event from a run therefore does not change the random values of unrelated events.
  */
-import { type Key, keyOf, type Prng, streamOf } from "../../kernel/prng.ts";
+import { type PrngKey, prngKeyOf, type Prng, derivePrng } from "../../kernel/prng.ts";
 
-export type Draws = {
+export type RandomStreams = {
   /** Returns the random stream for the next occurrence of this identity. */
   next(...identity: readonly string[]): Prng;
   /**
    * Returns a handle for an identity that is used often. It yields the same streams as `next`, and shares its counter.
    */
-  source(...identity: readonly string[]): Source;
+  source(...identity: readonly string[]): StreamSource;
   /**
    * Returns a compact table of streams for identities that differ only in their last part. No other code may use these
    * identities.
    */
-  row(...identity: readonly string[]): Row;
+  row(...identity: readonly string[]): StreamTable;
 };
 
-export type Source = { next(): Prng };
+export type StreamSource = { next(): Prng };
 
 /** A family of random streams with compactly stored counters, because a thousand hosts form a million pairs. */
-export type Row = {
+export type StreamTable = {
   /**
    * Returns the next stream for `last`. `number` is its zero-based index, which must always be the same for the same
    * `last`.
@@ -30,45 +30,45 @@ export type Row = {
   next(number: number, last: string): Prng;
 };
 
-/** Counts the occurrences of one identity, so that `Draws.next` and `Draws.source` share a counter. */
-class Counted implements Source {
-  readonly #key: Key;
+/** Counts the occurrences of one identity, so that `RandomStreams.next` and `RandomStreams.source` share a counter. */
+class CountingSource implements StreamSource {
+  readonly #key: PrngKey;
   #count = 0;
 
-  constructor(key: Key) {
+  constructor(key: PrngKey) {
     this.#key = key;
   }
 
   next(): Prng {
     this.#count += 1;
-    return streamOf(this.#key, String(this.#count));
+    return derivePrng(this.#key, String(this.#count));
   }
 }
 
-const WORDS = 5; // four words of key and one occurrence counter
-const FIRST_NUMBERS = 16;
+const WORDS_PER_ENTRY = 5; // four words of key and one occurrence counter
+const INITIAL_ENTRIES = 16;
 
-class Counts implements Row {
-  readonly #begin: Key;
+class CountingTable implements StreamTable {
+  readonly #begin: PrngKey;
   readonly #identity: string;
-  #words = new Int32Array(FIRST_NUMBERS * WORDS);
+  #words = new Int32Array(INITIAL_ENTRIES * WORDS_PER_ENTRY);
 
-  constructor(begin: Key, identity: string) {
-    this.#begin = begin;
+  constructor(rootKey: PrngKey, identity: string) {
+    this.#begin = rootKey;
     this.#identity = identity;
   }
 
   next(number: number, last: string): Prng {
-    const at = number * WORDS;
+    const at = number * WORDS_PER_ENTRY;
     if (at >= this.#words.length) {
-      const more = new Int32Array(Math.max(at + WORDS, 2 * this.#words.length));
-      more.set(this.#words);
-      this.#words = more;
+      const grown = new Int32Array(Math.max(at + WORDS_PER_ENTRY, 2 * this.#words.length));
+      grown.set(this.#words);
+      this.#words = grown;
     }
     const words = this.#words;
     const count = (words[at + 4] as number) + 1;
     if (count === 1) {
-      const { a, b, c, d } = streamOf(this.#begin, `${this.#identity}\n${last}`);
+      const { a, b, c, d } = derivePrng(this.#begin, `${this.#identity}\n${last}`);
       words[at] = a;
       words[at + 1] = b;
       words[at + 2] = c;
@@ -81,25 +81,25 @@ class Counts implements Row {
       c: words[at + 2] as number,
       d: words[at + 3] as number,
     };
-    return streamOf(key, String(count));
+    return derivePrng(key, String(count));
   }
 }
 
-export function createDraws(seed: string): Draws {
-  const sources = new Map<string, Counted>();
-  const begin = keyOf(seed);
+export function createRandomStreams(seed: string): RandomStreams {
+  const sources = new Map<string, CountingSource>();
+  const rootKey = prngKeyOf(seed);
 
-  function source(name: string): Counted {
-    const known = sources.get(name);
-    if (known !== undefined) return known;
-    const made = new Counted(streamOf(begin, name));
-    sources.set(name, made);
-    return made;
+  function source(name: string): CountingSource {
+    const existing = sources.get(name);
+    if (existing !== undefined) return existing;
+    const created = new CountingSource(derivePrng(rootKey, name));
+    sources.set(name, created);
+    return created;
   }
 
   return {
     next: (...identity) => source(identity.join("\n")).next(),
     source: (...identity) => source(identity.join("\n")),
-    row: (...identity) => new Counts(begin, identity.join("\n")),
+    row: (...identity) => new CountingTable(rootKey, identity.join("\n")),
   };
 }

@@ -4,7 +4,7 @@
  * Entries are stored in slots of typed arrays, and the binary heap holds slot numbers, so pushing and popping do not
  * allocate.
  */
-export type Heap = {
+export type EventHeap = {
   /** Schedules a callback. `cause` is the trace ID of the event or fault that scheduled it. */
   push(time: number, run: () => void, cause?: number): void;
   /** Removes the earliest entry, which `time`, `cause` and `run` then refer to. Returns false if the queue is empty. */
@@ -17,57 +17,58 @@ export type Heap = {
   size(): number;
 };
 
-const FIRST_CAPACITY = 256;
-const NOTHING = (): void => {};
+const INITIAL_CAPACITY = 256;
+const NO_OP = (): void => {};
 
-export function createHeap(): Heap {
-  let times = new Float64Array(FIRST_CAPACITY);
-  let sequences = new Float64Array(FIRST_CAPACITY);
-  let causes = new Float64Array(FIRST_CAPACITY);
-  let order = new Int32Array(FIRST_CAPACITY); // binary heap of slot numbers
-  let free = new Int32Array(FIRST_CAPACITY); // stack of reusable slot numbers
-  const runs: (() => void)[] = [];
+export function createEventHeap(): EventHeap {
+  let times = new Float64Array(INITIAL_CAPACITY);
+  let sequences = new Float64Array(INITIAL_CAPACITY);
+  let causes = new Float64Array(INITIAL_CAPACITY);
+  let order = new Int32Array(INITIAL_CAPACITY); // binary heap of slot numbers
+  let free = new Int32Array(INITIAL_CAPACITY); // stack of reusable slot numbers
+  const callbacks: (() => void)[] = [];
   let size = 0;
-  let freed = 0;
+  let freeCount = 0;
   let sequence = 0;
-  const popped = { time: 0, cause: 0, run: NOTHING };
+  const popped = { time: 0, cause: 0, run: NO_OP };
 
-  function before(a: number, b: number): boolean {
+  function isEarlier(a: number, b: number): boolean {
     const difference = (times[a] as number) - (times[b] as number);
     return difference < 0 || (difference === 0 && (sequences[a] as number) < (sequences[b] as number));
   }
 
   function grow(): void {
     const capacity = order.length * 2;
-    times = copied(times, new Float64Array(capacity));
-    sequences = copied(sequences, new Float64Array(capacity));
-    causes = copied(causes, new Float64Array(capacity));
-    order = copied(order, new Int32Array(capacity));
-    free = copied(free, new Int32Array(capacity));
+    times = copyInto(times, new Float64Array(capacity));
+    sequences = copyInto(sequences, new Float64Array(capacity));
+    causes = copyInto(causes, new Float64Array(capacity));
+    order = copyInto(order, new Int32Array(capacity));
+    free = copyInto(free, new Int32Array(capacity));
   }
 
-  function rise(slot: number, from: number): void {
+  function siftUp(slot: number, from: number): void {
     let at = from;
     while (at > 0) {
-      const above = (at - 1) >> 1;
-      const parent = order[above] as number;
-      if (!before(slot, parent)) break;
+      const parentIndex = (at - 1) >> 1;
+      const parent = order[parentIndex] as number;
+      if (!isEarlier(slot, parent)) break;
       order[at] = parent;
-      at = above;
+      at = parentIndex;
     }
     order[at] = slot;
   }
 
-  function sink(slot: number): void {
+  function siftDown(slot: number): void {
     let at = 0;
     for (;;) {
-      let below = 2 * at + 1;
-      if (below >= size) break;
-      if (below + 1 < size && before(order[below + 1] as number, order[below] as number)) below += 1;
-      const child = order[below] as number;
-      if (!before(child, slot)) break;
+      let childIndex = 2 * at + 1;
+      if (childIndex >= size) break;
+      if (childIndex + 1 < size && isEarlier(order[childIndex + 1] as number, order[childIndex] as number))
+        childIndex += 1;
+      const child = order[childIndex] as number;
+      if (!isEarlier(child, slot)) break;
       order[at] = child;
-      at = below;
+      at = childIndex;
     }
     order[at] = slot;
   }
@@ -75,13 +76,13 @@ export function createHeap(): Heap {
   return {
     push(time, run, cause = 0) {
       if (size === order.length) grow();
-      const slot = freed > 0 ? (free[--freed] as number) : size;
+      const slot = freeCount > 0 ? (free[--freeCount] as number) : size;
       sequence += 1;
       times[slot] = time;
       sequences[slot] = sequence;
       causes[slot] = cause;
-      runs[slot] = run;
-      rise(slot, size);
+      callbacks[slot] = run;
+      siftUp(slot, size);
       size += 1;
     },
     pop() {
@@ -89,12 +90,12 @@ export function createHeap(): Heap {
       const first = order[0] as number;
       popped.time = times[first] as number;
       popped.cause = causes[first] as number;
-      popped.run = runs[first] as () => void;
-      runs[first] = NOTHING;
-      free[freed] = first;
-      freed += 1;
+      popped.run = callbacks[first] as () => void;
+      callbacks[first] = NO_OP;
+      free[freeCount] = first;
+      freeCount += 1;
       size -= 1;
-      if (size > 0) sink(order[size] as number);
+      if (size > 0) siftDown(order[size] as number);
       return true;
     },
     time: () => popped.time,
@@ -105,7 +106,7 @@ export function createHeap(): Heap {
   };
 }
 
-function copied<T extends Float64Array | Int32Array>(from: T, to: T): T {
+function copyInto<T extends Float64Array | Int32Array>(from: T, to: T): T {
   to.set(from);
   return to;
 }

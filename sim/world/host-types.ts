@@ -9,20 +9,20 @@ import type { Effect } from "../../kernel/effect.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { Address, ConnId, Now, OpId } from "../../kernel/ids.ts";
-import type { Report } from "../../kernel/report.ts";
-import type { KeyedMode, Proof, Security } from "../../kernel/security.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
+import type { KeyedMode, AuthProof, Security } from "../../kernel/security.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { FsCall } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { HttpHandler } from "../network/relay.ts";
 import type { HostClock } from "./clock.ts";
-import type { CommandOf } from "./commands.ts";
-import type { Processor } from "./processor.ts";
+import type { HookCommandFactory } from "./commands.ts";
+import type { CpuModel } from "./processor.ts";
 import type { Crypto } from "../digest/crypto.ts";
 import type { CrashModel, DiskImage, SimDisk } from "../disk/disk.ts";
-import type { Station } from "../network/network.ts";
-import type { Known } from "../digest/state-digest.ts";
-import type { ProgramOf } from "../disk/storage-threads.ts";
+import type { NetworkEndpoint } from "../network/network.ts";
+import type { InspectableState } from "../digest/state-digest.ts";
+import type { RoutineFactory } from "../disk/storage-threads.ts";
 
 /** The arguments that a simulated process receives when it starts. */
 export type Start = {
@@ -36,7 +36,7 @@ export type Start = {
 /** A simulated process: a state machine, its storage routines (`programOf`), and optional capabilities. */
 export type Process = {
   readonly machine: Machine;
-  readonly programOf: ProgramOf;
+  readonly programOf: RoutineFactory;
   /** True if the process defines its own disk requests and storage routines (see `StorageOptions`). */
   readonly hasOwnDisk?: boolean;
   /** Initial events, which are delivered before all others, as the production entry point does. */
@@ -50,12 +50,12 @@ export type Process = {
    * Serves a status page for `http_get`. `proof` is the requester's identity; an operator passes none and sees
    * everything.
    */
-  readonly page?: (path: string, proof?: Proof) => Uint8Array | null;
+  readonly page?: (path: string, proof?: AuthProof) => Uint8Array | null;
   readonly http?: HttpHandler;
   /** Returns the process's state for display and hashing. Callers must not modify it. */
   readonly inspect?: () => object;
   /** Names of the state fields whose maps and sets are unordered ("bags"). The default is none. */
-  readonly bags?: Known["bags"];
+  readonly bags?: InspectableState["bags"];
   /** Starts recording the process's next steps. Returns false if a recording is already in progress. */
   readonly record?: () => boolean;
   /** Signs a payload with each of the user's keys. */
@@ -75,7 +75,7 @@ export type HostSpec = {
   readonly disk: CrashModel;
   readonly boot: (start: Start) => Process;
   /** Simulates the operator's hook commands on this host. If it is absent, processes cannot run hooks. */
-  readonly commandOf?: CommandOf;
+  readonly commandOf?: HookCommandFactory;
 };
 
 /**
@@ -84,10 +84,10 @@ export type HostSpec = {
  * The object form cuts the power and replaces the disk. Its `name` is `empty`, `old` (an earlier snapshot), or the
  * server that the disk was cloned from.
  */
-export type Crash = CrashModel | "kept" | { readonly disk: DiskImage | null; readonly name: string };
+export type CrashKind = CrashModel | "kept" | { readonly disk: DiskImage | null; readonly name: string };
 
 /** Callbacks that observe the activity of hosts. They must not modify anything. */
-export type Observer = {
+export type HostObserver = {
   /** Called when a process starts. */
   readonly started?: (host: Host) => void;
   /** Called just before a process exits or is killed. */
@@ -100,7 +100,7 @@ export type Observer = {
   /** Called when one event makes the host send several consecutive datagrams to the same address. */
   readonly repeated?: (host: Host) => void;
   readonly traced?: (host: Host, mark: string, fields: TraceFields) => void;
-  readonly reported?: (host: Host, report: Report) => void;
+  readonly reported?: (host: Host, report: UploaderReport) => void;
   /** Called when a new server has learnt the cluster's security mode from its peers. */
   readonly settled?: (host: Host, mode: KeyedMode) => void;
   readonly crashed?: (host: Host) => void;
@@ -114,7 +114,7 @@ export type Observer = {
  * Intercepts the traffic of a Byzantine server. The `Out` methods replace the normal send, so they must transmit the
  * data themselves.
  */
-export type Tamper = {
+export type TrafficInterceptor = {
   datagramIn(bytes: Uint8Array): void;
   frameIn(conn: ConnId, bytes: Uint8Array): void;
   datagramOut(bytes: Uint8Array, to: Address, sealed: boolean | undefined): void;
@@ -124,7 +124,7 @@ export type Tamper = {
 /** A simulated computer. `station` is its network endpoint. */
 export type Host = {
   readonly name: string;
-  readonly station: Station;
+  readonly station: NetworkEndpoint;
   readonly disk: SimDisk;
   readonly clock: HostClock;
   state(): "down" | "running" | "paused";
@@ -132,21 +132,21 @@ export type Host = {
   /** Returns the state of the process, or null if no process is running. */
   inspect(): object | null;
   /** Like `inspect`, but also identifies the collections in the state that are unordered. */
-  known(): Known | null;
+  known(): InspectableState | null;
   start(): void;
-  crash(how: Crash): void;
+  crash(how: CrashKind): void;
   pause(): void;
   resume(): void;
   feed(event: Event): void;
-  setTamper(tamper: Tamper): void;
+  setTamper(tamper: TrafficInterceptor): void;
   /** Installs a CPU model, so that the process takes simulated time to handle each input. */
-  setProcessor(processor: Processor): void;
+  setProcessor(processor: CpuModel): void;
   /** Sets the factor by which the latency of disk calls is multiplied. */
   setSlowness(factor: number): void;
-  /** Delays the next disk call of this kind (`*` for any) by `micros`. `met` is called when that call occurs. */
-  hang(call: FsCall["call"] | "*", micros: number, met: () => void): void;
-  /** Blocks all disk writes until the time `until`, in microseconds. `met` is called when a write blocks. */
-  freeze(until: number, met: () => void): void;
+  /** Delays the next disk call of this kind (`*` for any) by `micros`. `onTriggered` is called when that call occurs. */
+  hang(call: FsCall["call"] | "*", micros: number, onTriggered: () => void): void;
+  /** Blocks all disk writes until the time `until`, in microseconds. `onTriggered` is called when a write blocks. */
+  freeze(until: number, onTriggered: () => void): void;
   isFrozen(): boolean;
   /** Cancels all pending `hang` faults and ends a `freeze`. */
   unhang(): void;

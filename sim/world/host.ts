@@ -13,32 +13,32 @@ import { assert } from "../../kernel/assert.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { Address, ConnId } from "../../kernel/ids.ts";
-import { below, keyed } from "../../kernel/prng.ts";
-import { OPEN } from "../../kernel/security.ts";
+import { randomBelow, keyedPrng } from "../../kernel/prng.ts";
+import { OPEN_SECURITY } from "../../kernel/security.ts";
 import type { FsCall } from "../../kernel/storage/call.ts";
-import { createClock } from "./clock.ts";
-import { type Commands, createCommands } from "./commands.ts";
-import type { Crash, Host, HostSpec, Observer, Process, Tamper } from "./host-types.ts";
+import { createHostClock } from "./clock.ts";
+import { type SimHookRunner, createSimHookRunner } from "./commands.ts";
+import type { CrashKind, Host, HostSpec, HostObserver, Process, TrafficInterceptor } from "./host-types.ts";
 import type { Crypto } from "../digest/crypto.ts";
 import { createSimDisk } from "../disk/disk.ts";
-import type { Draws } from "./draw.ts";
+import type { RandomStreams } from "./draw.ts";
 import { MachineFailure } from "./failure.ts";
-import type { Processor } from "./processor.ts";
-import type { LinkTable } from "../network/links.ts";
+import type { CpuModel } from "./processor.ts";
+import type { ConnectionTable } from "../network/links.ts";
 import type { Network } from "../network/network.ts";
 import { Violation } from "../oracle/violation.ts";
-import { disorder, type Known } from "../digest/state-digest.ts";
+import { shuffleUnorderedCollections, type InspectableState } from "../digest/state-digest.ts";
 import { createSimStorage, type SimStorage } from "../disk/storage-threads.ts";
-import { printMoment, type Trace } from "../digest/trace.ts";
+import { formatTraceStep, type Trace } from "../digest/trace.ts";
 
-export type Surroundings = {
+export type HostEnvironment = {
   readonly network: Network;
-  readonly links: LinkTable;
-  readonly draws: Draws;
+  readonly links: ConnectionTable;
+  readonly draws: RandomStreams;
   readonly seed: string;
   readonly crypto: Crypto;
   readonly trace: Trace;
-  readonly observer: Observer;
+  readonly observer: HostObserver;
   /**
    * If positive, seeds a shuffle of the unordered collections in each state before every event. This must not affect
    * behaviour.
@@ -46,26 +46,26 @@ export type Surroundings = {
   readonly shuffle: number;
 };
 
-type Life = {
+type RunningProcess = {
   readonly driver: Driver;
   readonly storage: SimStorage;
   readonly process: Process;
-  readonly commands: Commands | null;
+  readonly commands: SimHookRunner | null;
 };
 
 // Number of events between hashes of a process's state. State grows with the cluster, so large clusters hash it less
 // often.
-const STATE_EACH = 128;
-const STATE_EACH_SERVER = 8;
+const STATE_HASH_INTERVAL_STEPS = 128;
+const STATE_HASH_STEPS_PER_SERVER = 8;
 const DIGEST_MICROS_MIN = 20;
 const VERIFY_MICROS = 150; // cost of one Ed25519 verification
 /** Minimum interval between reports of undecryptable datagrams from one address, as in `udp.ts`. */
-const UNOPENED_EACH = 1_000_000;
+const UNDECRYPTABLE_REPORT_MICROS = 1_000_000;
 const SIGN_MICROS = 60; // cost of one signature
 const AGENT_MICROS_MAX = 5_000; // maximum round trip to an SSH agent
 
 /** The calls that block while the file system is frozen. */
-const WRITES: readonly FsCall["call"][] = [
+const WRITE_CALLS: readonly FsCall["call"][] = [
   "create_file",
   "open_for_write",
   "write",
@@ -80,84 +80,87 @@ const WRITES: readonly FsCall["call"][] = [
   "remove_directory",
 ];
 
-const NO_BAGS: Known["bags"] = new Set();
+const NO_UNORDERED_FIELDS: InspectableState["bags"] = new Set();
 
-function knownOf({ inspect, bags = NO_BAGS }: Process): Known | null {
+function inspectableStateOf({ inspect, bags = NO_UNORDERED_FIELDS }: Process): InspectableState | null {
   return inspect === undefined ? null : { inspect, bags };
 }
 
-export function createHost(spec: HostSpec, around: Surroundings): Host {
-  const { network, links, draws, crypto, trace, observer } = around;
+export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
+  const { network, links, draws, crypto, trace, observer } = environment;
   const { timeline } = network;
   const { name } = spec;
   const disk = createSimDisk(spec.disk, crypto);
-  const clock = createClock(timeline);
-  let life: Life | null = null;
-  let lives = 0;
+  const clock = createHostClock(timeline);
+  let running: RunningProcess | null = null;
+  let incarnation = 0;
   let ready = false;
   let paused = false;
   let slowness = 1;
-  let processor: Processor | null = null;
-  let held: (() => void)[] = [];
+  let processor: CpuModel | null = null;
+  let deferred: (() => void)[] = [];
   let hangs: { readonly call: FsCall["call"] | "*"; readonly micros: number; readonly met: () => void }[] =
     [];
   let frozen = { until: 0, met: () => {} };
   const dialling = new Set<ConnId>();
   /** For each source address, the time at which the process was last notified of an undecryptable datagram. */
-  const unopenedAt = new Map<Address, number>();
-  // `wanted` counts the effects that the state machine has returned, and `performed` those that the driver has
+  const undecryptableReportedAt = new Map<Address, number>();
+  // `effectsRequested` counts the effects that the state machine has returned, and `effectsPerformed` those that the driver has
   // executed.
-  let tamper: Tamper | null = null;
-  let wanted = 0;
-  let performed = 0;
+  let tamper: TrafficInterceptor | null = null;
+  let effectsRequested = 0;
+  let effectsPerformed = 0;
   // Counts of the events that the state machine has handled, and of the alarms that the driver has set.
   let steps = 0;
   let alarms = 0;
 
-  const station = network.attach(name, spec.address, spec.listens, {
+  const endpoint = network.attach(name, spec.address, spec.listens, {
     datagram(from, bytes, seal) {
       tamper?.datagramIn(bytes);
-      hear({ kind: "datagram", from, bytes, ...(seal === undefined ? {} : { seal }) });
+      deliver({ kind: "datagram", from, bytes, ...(seal === undefined ? {} : { seal }) });
     },
     unopened(from) {
       const now = timeline.now();
-      if (now - (unopenedAt.get(from) ?? -Infinity) < UNOPENED_EACH) return;
-      unopenedAt.set(from, now);
-      hear({ kind: "datagram_unopened", from });
+      if (now - (undecryptableReportedAt.get(from) ?? -Infinity) < UNDECRYPTABLE_REPORT_MICROS) return;
+      undecryptableReportedAt.set(from, now);
+      deliver({ kind: "datagram_unopened", from });
     },
     opened(conn, address, side, offer, proof) {
       dialling.delete(conn);
-      const said = { ...(offer === undefined ? {} : { offer }), ...(proof === undefined ? {} : { proof }) };
-      hear({ kind: "conn_open", conn, address, side, ...said });
+      const handshake = {
+        ...(offer === undefined ? {} : { offer }),
+        ...(proof === undefined ? {} : { proof }),
+      };
+      deliver({ kind: "conn_open", conn, address, side, ...handshake });
     },
     frame(conn, bytes) {
       tamper?.frameIn(conn, bytes);
-      hear({ kind: "frame", conn, bytes });
+      deliver({ kind: "frame", conn, bytes });
     },
-    arriving: (conn) => hear({ kind: "arriving", conn }),
+    arriving: (conn) => deliver({ kind: "arriving", conn }),
     closed(conn, why) {
       dialling.delete(conn);
-      hear({ kind: "conn_closed", conn, why });
+      deliver({ kind: "conn_closed", conn, why });
     },
-    page: (path, proof) => life?.process.page?.(path, proof) ?? null,
-    http: (path, proof) => life?.process.http?.(path, proof),
+    page: (path, proof) => running?.process.page?.(path, proof) ?? null,
+    http: (path, proof) => running?.process.http?.(path, proof),
     wall: () => clock.now().wall,
   });
 
-  function hear(event: Event): void {
+  function deliver(event: Event): void {
     const bytes = event.kind === "frame" || event.kind === "datagram" ? event.bytes.length : null;
-    whenFree(bytes, () => life?.driver.feed(event));
+    whenCpuFree(bytes, () => running?.driver.feed(event));
   }
 
   /**
    * Calls `run` once the simulated CPU has processed a message of this size. With null, it only waits for earlier
    * messages.
    */
-  function whenFree(bytes: number | null, run: () => void): void {
+  function whenCpuFree(bytes: number | null, run: () => void): void {
     if (processor === null) return whenRunning(run);
-    const mine = lives;
+    const owner = incarnation;
     const due = (): void => {
-      if (mine === lives) whenRunning(run);
+      if (owner === incarnation) whenRunning(run);
     };
     if (bytes === null) processor.follow(due);
     else processor.take(bytes, due);
@@ -165,10 +168,10 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
 
   /** Calls `run` now, or after the process resumes if it is paused. The call is dropped if the process exits first. */
   function whenRunning(run: () => void): void {
-    if (life === null) return;
-    if (!paused) return atOnce(run);
+    if (running === null) return;
+    if (!paused) return runSynchronously(run);
     const cause = timeline.cause();
-    held.push(() => {
+    deferred.push(() => {
       timeline.setCause(cause);
       run();
     });
@@ -178,44 +181,45 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
    * Calls `run` and checks that the driver is synchronous: it must deliver the event, perform all effects and set the
    * alarm before it returns. Deferred work would make runs diverge.
    */
-  function atOnce(run: () => void): void {
-    const mine = life;
+  function runSynchronously(run: () => void): void {
+    const owner = running;
     const before = steps;
     const alarmsBefore = alarms;
     run();
-    if (wanted !== performed) throw leftForLater(`${wanted - performed} effects were`);
-    if (mine === null || mine !== life) return;
-    if (steps === before) throw leftForLater("an event was");
-    if (alarms === alarmsBefore) throw leftForLater("the alarm was");
+    if (effectsRequested !== effectsPerformed)
+      throw deferredWorkError(`${effectsRequested - effectsPerformed} effects were`);
+    if (owner === null || owner !== running) return;
+    if (steps === before) throw deferredWorkError("an event was");
+    if (alarms === alarmsBefore) throw deferredWorkError("the alarm was");
   }
 
-  function leftForLater(what: string): MachineFailure {
+  function deferredWorkError(what: string): MachineFailure {
     const [last] = trace.recent().slice(-1);
-    const where = last === undefined ? "before the first event of all" : printMoment(last);
+    const where = last === undefined ? "before the first event of all" : formatTraceStep(last);
     return new MachineFailure(name, where, new Error(`invariant broken: ${what} left for later`));
   }
 
-  function counted<A extends readonly unknown[]>(run: (...given: A) => void): (...given: A) => void {
-    return (...given) => {
-      performed += 1;
-      run(...given);
+  function counting<A extends readonly unknown[]>(run: (...args: A) => void): (...args: A) => void {
+    return (...args) => {
+      effectsPerformed += 1;
+      run(...args);
     };
   }
 
   /** Schedules a callback, which is dropped if the current process exits first. */
-  function later(delay: number, run: () => void): void {
-    const mine = lives;
-    station.turns.at(timeline.now() + delay, () => {
-      if (mine === lives) whenRunning(run);
+  function schedule(delay: number, run: () => void): void {
+    const owner = incarnation;
+    endpoint.turns.at(timeline.now() + delay, () => {
+      if (owner === incarnation) whenRunning(run);
     });
   }
 
-  function tried<T>(event: Event, run: () => T): T {
+  function withEventContext<T>(event: Event, run: () => T): T {
     try {
       return run();
     } catch (failure) {
       if (failure instanceof Violation) throw failure;
-      const moment = {
+      const traceStep = {
         step: trace.steps() + 1,
         time: timeline.now(),
         host: name,
@@ -224,28 +228,30 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
         cause: 0,
         id: 0,
       };
-      throw new MachineFailure(name, printMoment(moment), failure);
+      throw new MachineFailure(name, formatTraceStep(traceStep), failure);
     }
   }
 
   /** Wraps a state machine to count and trace its steps, and to add the failing event to any exception. */
-  function watched(process: Process): Machine {
+  function instrument(process: Process): Machine {
     const { machine } = process;
-    const known = knownOf(process);
-    const order = keyed("disorder", String(around.shuffle), name);
-    let untold = 0;
+    const state = inspectableStateOf(process);
+    const order = keyedPrng("disorder", String(environment.shuffle), name);
+    let stepsSinceStateHash = 0;
     return {
       step(event, now) {
-        if (around.shuffle > 0 && known !== null) disorder(known, order);
-        const effects = tried(event, () => machine.step(event, now));
+        if (environment.shuffle > 0 && state !== null) shuffleUnorderedCollections(state, order);
+        const effects = withEventContext(event, () => machine.step(event, now));
         steps += 1;
-        untold += 1;
-        const due = untold >= Math.max(STATE_EACH, STATE_EACH_SERVER * network.size());
-        if (due) untold = 0;
-        trace.record(name, event, effects, known, due);
-        wanted += effects.length;
+        stepsSinceStateHash += 1;
+        const due =
+          stepsSinceStateHash >=
+          Math.max(STATE_HASH_INTERVAL_STEPS, STATE_HASH_STEPS_PER_SERVER * network.size());
+        if (due) stepsSinceStateHash = 0;
+        trace.record(name, event, effects, state, due);
+        effectsRequested += effects.length;
         observer.changed?.(host);
-        if (effects.length > 1 && repeats(effects)) observer.repeated?.(host);
+        if (effects.length > 1 && sendsSeveralPackets(effects)) observer.repeated?.(host);
         observer.stepped?.(host, event, effects);
         return effects;
       },
@@ -253,16 +259,16 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
     };
   }
 
-  function commandsOf(): Commands | null {
+  function createHookRunner(): SimHookRunner | null {
     const { commandOf } = spec;
-    const mine = lives;
+    const owner = incarnation;
     if (commandOf === undefined) return null;
-    return createCommands({
+    return createSimHookRunner({
       commandOf,
       draw: () => draws.next("command", name),
       after(micros, run) {
-        station.turns.at(timeline.now() + micros, () => {
-          if (mine === lives) run();
+        endpoint.turns.at(timeline.now() + micros, () => {
+          if (owner === incarnation) run();
         });
       },
       whenRunning,
@@ -270,110 +276,112 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
     });
   }
 
-  function portsOf(storage: SimStorage, { sign }: Process, commands: Commands | null): Ports {
-    const mine = lives;
+  function createPorts(storage: SimStorage, { sign }: Process, commands: SimHookRunner | null): Ports {
+    const owner = incarnation;
     return {
       clock: {
         now: () => clock.now(),
-        setAlarm(at, ring) {
-          if (mine !== lives) return;
+        setAlarm(at, onAlarm) {
+          if (owner !== incarnation) return;
           alarms += 1;
           clock.setAlarm(at, () => {
-            if (mine === lives) whenRunning(ring);
+            if (owner === incarnation) whenRunning(onAlarm);
           });
         },
       },
       datagrams: {
-        send: counted((to, bytes, sealed) => {
-          if (tamper === null) network.send(station, to, bytes, sealed);
+        send: counting((to, bytes, sealed) => {
+          if (tamper === null) network.send(endpoint, to, bytes, sealed);
           else tamper.datagramOut(bytes, to, sealed);
         }),
       },
       links: {
-        dial: counted((conn, address, tls) => {
+        dial: counting((conn, address, tls) => {
           dialling.add(conn);
-          links.dial(station, conn, address, tls);
+          links.dial(endpoint, conn, address, tls);
           observer.changed?.(host);
         }),
-        send: counted((conn, bytes, sent) => {
-          const told = sent === undefined ? undefined : () => mine === lives && whenRunning(sent);
-          if (tamper === null) links.send(station, conn, bytes, told);
-          else tamper.frameOut(bytes, conn, told);
+        send: counting((conn, bytes, sent) => {
+          const onSent = sent === undefined ? undefined : () => owner === incarnation && whenRunning(sent);
+          if (tamper === null) links.send(endpoint, conn, bytes, onSent);
+          else tamper.frameOut(bytes, conn, onSent);
         }),
-        close: counted((conn) => links.close(station, conn)),
+        close: counting((conn) => links.close(endpoint, conn)),
       },
       storage: {
-        run: counted((request, done, moves) =>
+        run: counting((request, done, onProgress) =>
           storage.run(
             request,
             (result) => {
-              if (mine === lives) whenFree(0, () => done(result));
+              if (owner === incarnation) whenCpuFree(0, () => done(result));
             },
             () => {
-              if (mine === lives && moves !== undefined) whenRunning(moves);
+              if (owner === incarnation && onProgress !== undefined) whenRunning(onProgress);
             },
           ),
         ),
       },
       digester: {
-        digest: counted((bytes, done) =>
-          later(DIGEST_MICROS_MIN + (bytes.length >> 9), () => done(crypto.digest(bytes))),
+        digest: counting((bytes, done) =>
+          schedule(DIGEST_MICROS_MIN + (bytes.length >> 9), () => done(crypto.digest(bytes))),
         ),
       },
       verifier: {
-        verify: counted((checks, done) =>
-          later(VERIFY_MICROS * checks.length, () => done(checks.map((each) => crypto.verify(each)))),
+        verify: counting((checks, done) =>
+          schedule(VERIFY_MICROS * checks.length, () => done(checks.map((each) => crypto.verify(each)))),
         ),
       },
       names: {
-        resolve: counted((host, done) =>
-          network.resolve(station, host, (addresses) => {
-            if (mine === lives) whenRunning(() => done(addresses));
+        resolve: counting((host, done) =>
+          network.resolve(endpoint, host, (addresses) => {
+            if (owner === incarnation) whenRunning(() => done(addresses));
           }),
         ),
       },
       pages: {
-        get: counted((address, path, done, tls) => {
-          const got: typeof done = (body, date, info) => {
-            if (mine === lives) whenRunning(() => done(body, date, info));
+        get: counting((address, path, done, tls) => {
+          const onResponse: typeof done = (body, date, info) => {
+            if (owner === incarnation) whenRunning(() => done(body, date, info));
           };
-          network.getPage(station, address, path, got, tls);
+          network.getPage(endpoint, address, path, onResponse, tls);
         }),
       },
-      taker: { take: counted(() => {}) },
-      tracer: { trace: counted((mark, fields) => observer.traced?.(host, mark, fields)) },
-      ready: counted(listen),
-      settleMode: counted((mode) => later(0, () => observer.settled?.(host, mode))),
-      measureSpace: counted(() => undefined), // Ignored: the process gets the next periodic measurement instead.
-      failed: counted(stop),
+      taker: { take: counting(() => {}) },
+      tracer: { trace: counting((mark, fields) => observer.traced?.(host, mark, fields)) },
+      ready: counting(listen),
+      settleMode: counting((mode) => schedule(0, () => observer.settled?.(host, mode))),
+      measureSpace: counting(() => undefined), // Ignored: the process gets the next periodic measurement instead.
+      failed: counting(stop),
       ...(sign === undefined ? {} : { signer: signerOf(sign) }),
       ...(commands === null
         ? {}
         : {
             hooks: {
-              run: counted((...given) => commands.run(...given)),
-              end: counted((op) => commands.end(op)),
+              run: counting((...args) => commands.run(...args)),
+              end: counting((op) => commands.end(op)),
             },
           }),
-      reporter: { report: counted((report) => observer.reported?.(host, report)) },
-      stopped: counted(stop),
+      reporter: { report: counting((report) => observer.reported?.(host, report)) },
+      stopped: counting(stop),
     };
   }
 
   function signerOf(sign: NonNullable<Process["sign"]>): Signer {
     return {
-      sign: counted((payloads, done) => {
-        const asked = below(draws.next("sign", name), AGENT_MICROS_MAX);
-        later(asked + SIGN_MICROS * payloads.length, () => done(payloads.map((payload) => sign(payload))));
+      sign: counting((payloads, done) => {
+        const agentMicros = randomBelow(draws.next("sign", name), AGENT_MICROS_MAX);
+        schedule(agentMicros + SIGN_MICROS * payloads.length, () =>
+          done(payloads.map((payload) => sign(payload))),
+        );
       }),
     };
   }
 
   function stallOf({ call }: FsCall): number {
-    const left = frozen.until - timeline.now();
-    if (left > 0 && WRITES.includes(call)) {
+    const remaining = frozen.until - timeline.now();
+    if (remaining > 0 && WRITE_CALLS.includes(call)) {
       frozen.met();
-      return left;
+      return remaining;
     }
     const found = hangs.find((each) => each.call === "*" || each.call === call);
     if (found === undefined) return 0;
@@ -384,30 +392,30 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
 
   function listen(): void {
     ready = true;
-    network.setState(station, "up");
+    network.setState(endpoint, "up");
   }
 
   function stop(): void {
-    later(0, () => {
-      end("kept");
+    schedule(0, () => {
+      terminate("kept");
       observer.stopped?.(host);
     });
   }
 
-  function end(how: Crash): void {
-    assert(life !== null, "only a running process can exit");
+  function terminate(how: CrashKind): void {
+    assert(running !== null, "only a running process can exit");
     observer.ending?.(host);
-    life.storage.kill();
-    life = null;
-    lives += 1;
+    running.storage.kill();
+    running = null;
+    incarnation += 1;
     ready = false;
     paused = false;
-    held = [];
+    deferred = [];
     dialling.clear();
     clock.boot();
     // Close the connections before changing the endpoint's state, which then decides whether peers learn of the exit.
-    links.drop(station);
-    network.setState(station, how === "kept" ? "closed" : "off");
+    links.drop(endpoint);
+    network.setState(endpoint, how === "kept" ? "closed" : "off");
     observer.changed?.(host);
     if (how === "kept") return disk.kill();
     if (typeof how === "object") {
@@ -416,34 +424,34 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
       return;
     }
     const stream = draws.next("crash", name);
-    disk.crash((bound) => below(stream, bound), how);
+    disk.crash((bound) => randomBelow(stream, bound), how);
     observer.crashed?.(host);
   }
 
   const host: Host = {
     name,
-    station,
+    station: endpoint,
     disk,
     clock,
-    state: () => (life === null ? "down" : paused ? "paused" : "running"),
-    machine: () => life?.process.machine ?? null,
-    known: () => (life === null ? null : knownOf(life.process)),
-    inspect: () => life?.process.inspect?.() ?? null,
+    state: () => (running === null ? "down" : paused ? "paused" : "running"),
+    machine: () => running?.process.machine ?? null,
+    known: () => (running === null ? null : inspectableStateOf(running.process)),
+    inspect: () => running?.process.inspect?.() ?? null,
     start() {
-      if (life !== null) return;
-      lives += 1;
+      if (running !== null) return;
+      incarnation += 1;
       clock.boot();
       const now = clock.now();
-      const seed = `${around.seed}/${name}/${lives}`;
+      const seed = `${environment.seed}/${name}/${incarnation}`;
       const process = spec.boot({ host: name, seed, now, crypto });
-      station.offer = process.offer ?? "";
-      const { security = OPEN, user = [] } = process;
-      Object.assign(station.secrets, { security, user, run: `${name}/${lives}`, count: 0 });
-      unopenedAt.clear();
+      endpoint.offer = process.offer ?? "";
+      const { security = OPEN_SECURITY, user = [] } = process;
+      Object.assign(endpoint.secrets, { security, user, run: `${name}/${incarnation}`, count: 0 });
+      undecryptableReportedAt.clear();
       const storage = createSimStorage({
         host: name,
         timeline,
-        turns: station.turns,
+        turns: endpoint.turns,
         draws,
         disk,
         programOf: process.programOf,
@@ -453,67 +461,67 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
         changed: () => observer.changed?.(host),
       });
       storage.setSlowness(slowness);
-      const commands = commandsOf();
-      const driver = createDriver(watched(process), portsOf(storage, process, commands));
-      life = { driver, storage, process, commands };
-      wanted = performed;
+      const commands = createHookRunner();
+      const driver = createDriver(instrument(process), createPorts(storage, process, commands));
+      running = { driver, storage, process, commands };
+      effectsRequested = effectsPerformed;
       trace.note(`start ${name}`, name);
       observer.started?.(host);
       if (process.listens === "at_once") listen();
-      else network.setState(station, "closed");
-      for (const event of process.events) atOnce(() => driver.feed(event));
-      atOnce(() => driver.feed({ kind: "wake" }));
+      else network.setState(endpoint, "closed");
+      for (const event of process.events) runSynchronously(() => driver.feed(event));
+      runSynchronously(() => driver.feed({ kind: "wake" }));
     },
     crash(how) {
-      if (life === null) {
+      if (running === null) {
         if (typeof how !== "object") return;
         disk.restore(how.disk);
         return observer.replaced?.(host, how.name);
       }
       trace.note(`crash ${name} ${typeof how === "object" ? how.name : how}`, name);
-      end(how);
+      terminate(how);
     },
     pause() {
-      if (life === null || paused) return;
+      if (running === null || paused) return;
       trace.note(`pause ${name}`, name);
       paused = true;
-      life.storage.setPaused(true);
-      if (ready) network.setState(station, "paused");
+      running.storage.setPaused(true);
+      if (ready) network.setState(endpoint, "paused");
     },
     resume() {
-      if (life === null || !paused) return;
+      if (running === null || !paused) return;
       trace.note(`resume ${name}`, name);
       paused = false;
-      life.storage.setPaused(false);
-      if (ready) network.setState(station, "up");
-      for (const run of held.splice(0)) later(0, run);
+      running.storage.setPaused(false);
+      if (ready) network.setState(endpoint, "up");
+      for (const run of deferred.splice(0)) schedule(0, run);
     },
-    feed: hear,
+    feed: deliver,
     setProcessor(next) {
       processor = next;
     },
     setTamper(next) {
       tamper = next;
     },
-    hang(call, micros, met) {
-      hangs.push({ call, micros, met });
+    hang(call, micros, onTriggered) {
+      hangs.push({ call, micros, met: onTriggered });
     },
-    freeze(until, met) {
-      frozen = { until, met };
+    freeze(until, onTriggered) {
+      frozen = { until, met: onTriggered };
     },
     isFrozen: () => frozen.until > timeline.now(),
     unhang() {
       hangs = [];
       frozen.until = 0;
     },
-    record: () => life?.process.record?.() ?? false,
-    requests: () => life?.storage.kinds() ?? new Set(),
+    record: () => running?.process.record?.() ?? false,
+    requests: () => running?.storage.kinds() ?? new Set(),
     isConnecting: () => dialling.size > 0,
-    isHooking: () => (life?.commands?.count() ?? 0) > 0,
-    isReconciling: () => life?.process.isReconciling?.() ?? false,
+    isHooking: () => (running?.commands?.count() ?? 0) > 0,
+    isReconciling: () => running?.process.isReconciling?.() ?? false,
     setSlowness(factor) {
       slowness = factor;
-      life?.storage.setSlowness(factor);
+      running?.storage.setSlowness(factor);
     },
   };
   return host;
@@ -523,7 +531,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
  * Returns true if two consecutive datagrams go to the same address, which means that one update was split across
  * packets.
  */
-function repeats(effects: readonly Effect[]): boolean {
+function sendsSeveralPackets(effects: readonly Effect[]): boolean {
   let before: Address | null = null;
   for (const each of effects) {
     if (each.kind !== "send_datagram") continue;

@@ -4,13 +4,15 @@
  * Promises are not intercepted here. Instead, the simulated host detects effects that the driver does not perform
  * synchronously.
  */
-type Table = Record<string, unknown>;
+type PropertyTable = Record<string, unknown>;
 /**
  * The Node.js globals that we need. They are declared here because simulator modules are compiled without Node.js
  * types.
  */
-type Globals = Table & {
-  readonly process?: Table & { readonly getBuiltinModule?: (name: string) => Table | undefined };
+type Globals = PropertyTable & {
+  readonly process?: PropertyTable & {
+    readonly getBuiltinModule?: (name: string) => PropertyTable | undefined;
+  };
 };
 
 const GLOBALS = [
@@ -30,7 +32,7 @@ const GLOBALS = [
   "WeakRef",
   "FinalizationRegistry",
 ];
-const MEMBERS: readonly (readonly [owner: string, names: readonly string[]])[] = [
+const STATIC_METHODS: readonly (readonly [owner: string, names: readonly string[]])[] = [
   // These Math functions are random or differ between JavaScript engines. Operators and `sqrt` are exact everywhere.
   ["Math", ["random", "sin", "cos", "tan", "exp", "expm1", "log", "log10", "log1p", "pow", "cbrt"]],
   ["performance", ["now", "mark", "measure", "timerify", "eventLoopUtilization"]],
@@ -38,7 +40,7 @@ const MEMBERS: readonly (readonly [owner: string, names: readonly string[]])[] =
   ["crypto", ["getRandomValues", "randomUUID"]],
 ];
 /** Prototype methods whose results depend on the time zone, the locale or the ICU version. */
-const METHODS: readonly (readonly [owner: string, names: readonly string[]])[] = [
+const PROTOTYPE_METHODS: readonly (readonly [owner: string, names: readonly string[]])[] = [
   ["String", ["localeCompare", "toLocaleLowerCase", "toLocaleUpperCase", "normalize"]],
   ["Number", ["toLocaleString"]],
   ["BigInt", ["toLocaleString"]],
@@ -83,31 +85,31 @@ const MODULES = [
 ];
 const ENTROPY = /^(random|generateKey|generatePrime|getRandomValues)/;
 
-type Place = {
-  readonly owner: Table;
+type Patch = {
+  readonly owner: PropertyTable;
   readonly name: string;
   readonly real: unknown;
   readonly stub: unknown;
 };
 
-let places: readonly Place[] | null = null;
-let inside = false;
+let patches: readonly Patch[] | null = null;
+let isGuarded = false;
 
 /**
  * Calls `run` with all non-deterministic APIs disabled. Calls may be nested; only the outermost one restores the APIs.
  */
-export function withoutChance<T>(run: () => T): T {
-  if (inside) return run();
-  places ??= findPlaces();
-  inside = true;
-  for (const { owner, name, stub: jailed } of places) owner[name] = jailed;
+export function withDeterminismGuard<T>(run: () => T): T {
+  if (isGuarded) return run();
+  patches ??= collectPatches();
+  isGuarded = true;
+  for (const { owner, name, stub } of patches) owner[name] = stub;
   bindImports();
   try {
     return run();
   } finally {
-    for (const { owner, name, real } of places) owner[name] = real;
+    for (const { owner, name, real } of patches) owner[name] = real;
     bindImports();
-    inside = false;
+    isGuarded = false;
   }
 }
 
@@ -118,20 +120,20 @@ function bindImports(): void {
   if (typeof sync === "function") (sync as () => void)();
 }
 
-function findPlaces(): readonly Place[] {
+function collectPatches(): readonly Patch[] {
   const globals = globalThis as unknown as Globals;
-  const found: Place[] = [];
-  const add = (owner: unknown, name: string, shown: string, jailed?: unknown): void => {
+  const found: Patch[] = [];
+  const add = (owner: unknown, name: string, label: string, stub?: unknown): void => {
     if ((typeof owner !== "object" && typeof owner !== "function") || owner === null) return;
-    const table = owner as Table;
+    const table = owner as PropertyTable;
     const real = table[name];
     if (typeof real !== "function" || !isWritable(owner, name)) return;
-    found.push({ owner: table, name, real, stub: jailed ?? jailedFunction(shown) });
+    found.push({ owner: table, name, real, stub: stub ?? throwingStub(label) });
   };
   for (const name of GLOBALS) add(globals, name, name);
-  for (const [owner, names] of MEMBERS)
+  for (const [owner, names] of STATIC_METHODS)
     for (const name of names) add(globals[owner], name, `${owner}.${name}`);
-  for (const [owner, names] of METHODS) {
+  for (const [owner, names] of PROTOTYPE_METHODS) {
     const table = globals[owner] as { readonly prototype?: unknown } | undefined;
     for (const name of names) add(table?.prototype, name, `${owner}.prototype.${name}`);
   }
@@ -142,7 +144,7 @@ function findPlaces(): readonly Place[] {
   }
   const crypto = load?.("crypto");
   for (const name of Object.keys(crypto ?? {})) if (ENTROPY.test(name)) add(crypto, name, `crypto.${name}`);
-  add(globals, "Date", "Date", jailedDate());
+  add(globals, "Date", "Date", guardedDate());
   return found;
 }
 
@@ -158,9 +160,9 @@ function isWritable(owner: object, name: string): boolean {
  * Returns a stub that throws when it is called or constructed. It has none of the original's properties, such as
  * `hrtime.bigint`.
  */
-function jailedFunction(shown: string): unknown {
+function throwingStub(label: string): unknown {
   return function jailed(): never {
-    forbidden(shown);
+    throwForbidden(label);
   };
 }
 
@@ -168,20 +170,20 @@ function jailedFunction(shown: string): unknown {
  * Returns a `Date` that accepts an explicit timestamp, but throws on any use of the current time or the local time
  * zone.
  */
-function jailedDate(): DateConstructor {
+function guardedDate(): DateConstructor {
   return new Proxy(Date, {
-    apply: () => forbidden("Date()"),
-    construct: (real, given: readonly unknown[]) =>
-      given.length === 1 && typeof given[0] === "number"
-        ? (Reflect.construct(real, given) as Date)
-        : forbidden(given.length === 0 ? "new Date()" : "new Date(...) of local time"),
+    apply: () => throwForbidden("Date()"),
+    construct: (real, args: readonly unknown[]) =>
+      args.length === 1 && typeof args[0] === "number"
+        ? (Reflect.construct(real, args) as Date)
+        : throwForbidden(args.length === 0 ? "new Date()" : "new Date(...) of local time"),
     get: (real, name) =>
       name === "now" || name === "parse"
-        ? () => forbidden(`Date.${name}`)
+        ? () => throwForbidden(`Date.${name}`)
         : (Reflect.get(real, name) as unknown),
   });
 }
 
-function forbidden(name: string): never {
+function throwForbidden(name: string): never {
   throw new Error(`invariant broken: ${name} inside a simulated run`);
 }

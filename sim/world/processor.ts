@@ -2,14 +2,14 @@
 import type { Timeline } from "./timeline.ts";
 
 /** CPU costs in microseconds, summed over all threads of a server. */
-export type Prices = {
+export type CpuCosts = {
   /** Cost of each incoming frame, datagram or disk result, including the messages that the server sends in response. */
   readonly message: number;
   /** Additional cost of each megabyte received. */
   readonly megabyte: number;
 };
 
-export type Processor = {
+export type CpuModel = {
   /** Queues a message, and calls `run` when it and all earlier messages have been processed. */
   take(bytes: number, run: () => void): void;
   /** Queues an event that costs no CPU time, but must stay in order with the messages. */
@@ -25,7 +25,7 @@ export type Processor = {
 export const MESSAGE_MICROS = 350;
 export const MEGABYTE_MICROS = 6_000;
 
-export function createProcessor(timeline: Timeline, { message, megabyte }: Prices): Processor {
+export function createCpuModel(timeline: Timeline, { message, megabyte }: CpuCosts): CpuModel {
   let freeAt = 0;
   let spent = 0;
 

@@ -4,8 +4,8 @@
  */
 import { assert } from "../../kernel/assert.ts";
 import type { Brand } from "../../kernel/brand.ts";
-import { createHeap } from "./heap.ts";
-import { withoutChance } from "./jail.ts";
+import { createEventHeap } from "./heap.ts";
+import { withDeterminismGuard } from "./jail.ts";
 
 export type Micros = Brand<number, "Micros">;
 
@@ -40,13 +40,13 @@ export type Timeline = {
 };
 
 export function createTimeline(): Timeline {
-  const heap = createHeap();
+  const heap = createEventHeap();
   let now = 0;
   let limit = 0;
   let count = 0;
   let cause = 0;
-  let plans = 0;
-  let plansSeen = 0;
+  let scheduledCount = 0;
+  let scheduledCountSeen = 0;
 
   function step(until: number): boolean {
     if (heap.nextTime() > until) return false;
@@ -64,25 +64,25 @@ export function createTimeline(): Timeline {
     assert(Number.isInteger(time), "virtual time is a whole number of microseconds");
     assert(time >= now, "a callback is never scheduled in the past");
     heap.push(time, run, cause);
-    plans += 1;
+    scheduledCount += 1;
   }
 
   return {
     now: () => now as Micros,
     at,
     after: (delay, run) => at(now + delay, run),
-    step: (until) => withoutChance(() => step(until)),
+    step: (until) => withDeterminismGuard(() => step(until)),
     runUntil(until) {
-      withoutChance(() => {
+      withDeterminismGuard(() => {
         while (step(until));
       });
       if (now < until) now = until;
     },
     proceed(time, ahead) {
-      const hasPlanned = plans !== plansSeen;
-      plansSeen = plans;
+      const hasScheduled = scheduledCount !== scheduledCountSeen;
+      scheduledCountSeen = scheduledCount;
       if (time > limit) return false;
-      if (time >= heap.nextTime() && (hasPlanned || time > heap.time() + ahead)) return false;
+      if (time >= heap.nextTime() && (hasScheduled || time > heap.time() + ahead)) return false;
       now = time;
       return true;
     },

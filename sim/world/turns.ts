@@ -7,7 +7,7 @@
  */
 import type { Timeline } from "./timeline.ts";
 
-export type Turns = {
+export type InputBatcher = {
   /** Returns the time at which input that arrives at `time` is handled. */
   handledAt(time: number): number;
   /** Schedules the handling of input that arrives at `time`. */
@@ -16,22 +16,22 @@ export type Turns = {
   proceed(time: number): boolean;
 };
 
-type Coming = { readonly run: () => void; readonly cause: number };
+type QueuedInput = { readonly run: () => void; readonly cause: number };
 
 /**
  * Creates the input scheduler of one host.
  *
- * @param length the tick in microseconds, or 0 to handle input as soon as it arrives
+ * @param tickMicros the tick in microseconds, or 0 to handle input as soon as it arrives
  */
-export function createTurns(timeline: Timeline, length: number): Turns {
-  if (length === 0) return atOnce(timeline);
-  const coming = new Map<number, Coming[]>();
+export function createInputBatcher(timeline: Timeline, tickMicros: number): InputBatcher {
+  if (tickMicros === 0) return immediateDelivery(timeline);
+  const batches = new Map<number, QueuedInput[]>();
 
-  const takenAt = (time: number): number => Math.ceil(time / length) * length;
+  const handledAt = (time: number): number => Math.ceil(time / tickMicros) * tickMicros;
 
-  function take(time: number): void {
-    const all = coming.get(time) ?? [];
-    coming.delete(time);
+  function runBatch(time: number): void {
+    const all = batches.get(time) ?? [];
+    batches.delete(time);
     for (const { run, cause } of all) {
       timeline.setCause(cause);
       run();
@@ -39,23 +39,23 @@ export function createTurns(timeline: Timeline, length: number): Turns {
   }
 
   return {
-    handledAt: takenAt,
+    handledAt,
     at(time, run) {
-      const due = takenAt(time);
+      const due = handledAt(time);
       const each = { run, cause: timeline.cause() };
-      const known = coming.get(due);
-      if (known !== undefined) {
-        known.push(each);
+      const batch = batches.get(due);
+      if (batch !== undefined) {
+        batch.push(each);
         return;
       }
-      coming.set(due, [each]);
-      timeline.at(due, () => take(due));
+      batches.set(due, [each]);
+      timeline.at(due, () => runBatch(due));
     },
-    proceed: (time) => timeline.proceed(time, length),
+    proceed: (time) => timeline.proceed(time, tickMicros),
   };
 }
 
-function atOnce(timeline: Timeline): Turns {
+function immediateDelivery(timeline: Timeline): InputBatcher {
   return {
     handledAt: (time) => time,
     at: (time, run) => timeline.at(time, run),

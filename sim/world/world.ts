@@ -4,21 +4,21 @@
  */
 import { assert } from "../../kernel/assert.ts";
 import { createCrypto, type Crypto } from "../digest/crypto.ts";
-import { createCount } from "../digest/count.ts";
-import { createDraws, type Draws } from "./draw.ts";
-import type { Host, HostSpec, Observer } from "./host-types.ts";
+import { createCountingTrace } from "../digest/count.ts";
+import { createRandomStreams, type RandomStreams } from "./draw.ts";
+import type { Host, HostSpec, HostObserver } from "./host-types.ts";
 import { createHost } from "./host.ts";
-import { createLinkTable, type LinkTable } from "../network/links.ts";
+import { createConnectionTable, type ConnectionTable } from "../network/links.ts";
 import { createNetwork, type Network } from "../network/network.ts";
 import { stateDigest } from "../digest/state-digest.ts";
 import { createTimeline, type Timeline } from "./timeline.ts";
-import { createTrace, type Trace, type TraceReader } from "../digest/trace.ts";
+import { createTrace, type Trace, type TraceListener } from "../digest/trace.ts";
 
 export type World = {
   readonly timeline: Timeline;
   readonly network: Network;
-  readonly links: LinkTable;
-  readonly draws: Draws;
+  readonly links: ConnectionTable;
+  readonly draws: RandomStreams;
   readonly trace: Trace;
   addHost(spec: HostSpec): Host;
   host(name: string): Host | undefined;
@@ -33,8 +33,8 @@ export type World = {
 
 export type WorldOptions = {
   readonly seed: string;
-  readonly observer?: Observer;
-  readonly reader?: TraceReader;
+  readonly observer?: HostObserver;
+  readonly reader?: TraceListener;
   /** A cache of hashes and signatures. Sharing it between worlds saves time and does not affect results. */
   readonly crypto?: Crypto;
   /** If positive, seeds a shuffle of all unordered collections, which must not affect behaviour. */
@@ -46,7 +46,7 @@ export type WorldOptions = {
 };
 
 /** Maximum number of hosts whose final state is hashed, because the state of each host grows with the cluster. */
-const CLOSED_MAX = 200;
+const FINAL_STATES_MAX = 200;
 
 export function createWorld({
   seed,
@@ -58,10 +58,10 @@ export function createWorld({
   turn = 0,
 }: WorldOptions): World {
   const timeline = createTimeline();
-  const draws = createDraws(seed);
+  const draws = createRandomStreams(seed);
   const network = createNetwork(timeline, draws, turn);
-  const links = createLinkTable(network, crypto);
-  const trace = counted ? createCount(timeline) : createTrace(timeline, reader);
+  const links = createConnectionTable(network, crypto);
+  const trace = counted ? createCountingTrace(timeline) : createTrace(timeline, reader);
   const hosts = new Map<string, Host>();
   return {
     timeline,
@@ -80,10 +80,10 @@ export function createWorld({
     runUntil: (time) => timeline.runUntil(time),
     close() {
       const names = [...hosts.keys()].toSorted();
-      const step = Math.ceil(names.length / CLOSED_MAX);
+      const step = Math.ceil(names.length / FINAL_STATES_MAX);
       for (const name of names.filter((_, at) => at % step === 0)) {
-        const known = hosts.get(name)?.known() ?? null;
-        if (known !== null) trace.absorb([name, stateDigest(known)]);
+        const state = hosts.get(name)?.known() ?? null;
+        if (state !== null) trace.absorb([name, stateDigest(state)]);
       }
     },
     digest: () => trace.digest(),

@@ -5,24 +5,24 @@
 import { createServer } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { networkOf } from "../../adapters/net/address.ts";
-import { createAdmission } from "../../adapters/net/admission.ts";
+import { createConnectionLimiter } from "../../adapters/net/admission.ts";
 import { createWebSocketLinks } from "../../adapters/net/websocket.ts";
 import type { Address, ConnId } from "../../kernel/ids.ts";
 import { until } from "./until.ts";
 
-const ends: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
-  for (const end of ends.splice(0)) await end();
+  for (const cleanup of cleanups.splice(0)) await cleanup();
 });
 
 test("limits unlisted hosts per address and in total, and still accepts peers", () => {
-  const admission = createAdmission({
+  const admission = createConnectionLimiter({
     connectionsMax: 40,
     perAddressMax: 10,
     isPeer: (host) => host.startsWith("10.0.0."),
   });
   const enter = (host: string, count: number) =>
-    Array.from({ length: count }, () => admission.acquire(host)).filter((guest) => guest !== null);
+    Array.from({ length: count }, () => admission.acquire(host)).filter((slot) => slot !== null);
   expect(enter("192.0.2.1", 20).length).toBe(10);
   expect([2, 3, 4].map((at) => enter(`192.0.2.${at}`, 10).length)).toEqual([10, 10, 10]);
   expect(enter("192.0.2.5", 1)).toEqual([]);
@@ -32,59 +32,59 @@ test("limits unlisted hosts per address and in total, and still accepts peers", 
 
 test("frees the slot of a closed connection even if the peer list has changed since it opened", () => {
   const peers = new Set(["10.0.0.1"]);
-  const admission = createAdmission({
+  const admission = createConnectionLimiter({
     connectionsMax: 8,
     perAddressMax: 8,
     isPeer: (host) => peers.has(host),
   });
-  const guests = Array.from({ length: 16 }, () => admission.acquire("10.0.0.1"));
-  expect(guests.includes(null)).toBe(false);
+  const slots = Array.from({ length: 16 }, () => admission.acquire("10.0.0.1"));
+  expect(slots.includes(null)).toBe(false);
   peers.clear();
   expect(admission.acquire("192.0.2.1")).toBe(null); // the 16 open connections now count as unlisted
-  for (const guest of guests) guest?.release();
+  for (const slot of slots) slot?.release();
   expect(admission.acquire("192.0.2.1")).not.toBe(null);
 });
 
-const DISPLACEABLE_MS = 600;
-const later = () => new Promise((done) => setTimeout(done, DISPLACEABLE_MS));
+const EVICTABLE_AFTER_MS = 600;
+const waitUntilEvictable = () => new Promise((done) => setTimeout(done, EVICTABLE_AFTER_MS));
 
 test("evicts the oldest idle connection of the same address, or else of the address with the most idle connections", async () => {
-  const admission = createAdmission({ connectionsMax: 9, perAddressMax: 5, isPeer: undefined });
-  const gone: string[] = [];
+  const admission = createConnectionLimiter({ connectionsMax: 9, perAddressMax: 5, isPeer: undefined });
+  const evicted: string[] = [];
   function enter(host: string, name: string, isBusy = false): boolean {
-    const guest = admission.acquire(host);
-    guest?.markIdle(() => gone.push(name));
-    if (isBusy) guest?.markBusy();
-    return guest !== null;
+    const slot = admission.acquire(host);
+    slot?.markIdle(() => evicted.push(name));
+    if (isBusy) slot?.markBusy();
+    return slot !== null;
   }
   enter("192.0.2.1", "busy", true);
   for (const at of [1, 2, 3, 4]) enter("192.0.2.1", `idle ${at}`);
   expect(enter("192.0.2.1", "too soon")).toBe(false);
-  await later();
+  await waitUntilEvictable();
   expect(enter("192.0.2.1", "newcomer")).toBe(true);
-  expect(gone).toEqual(["idle 1"]);
+  expect(evicted).toEqual(["idle 1"]);
   for (const at of [1, 2, 3, 4]) enter("192.0.2.2", `other ${at}`, at < 4);
   expect(enter("192.0.2.3", "third")).toBe(true);
-  expect(gone).toEqual(["idle 1", "idle 2"]);
+  expect(evicted).toEqual(["idle 1", "idle 2"]);
 });
 
 test("rejects every connection when the limit is zero", () => {
-  const admission = createAdmission({ connectionsMax: 0, perAddressMax: 1, isPeer: undefined });
+  const admission = createConnectionLimiter({ connectionsMax: 0, perAddressMax: 1, isPeer: undefined });
   expect(admission.acquire("192.0.2.1")).toBe(null);
 });
 
 test("releases a closed or evicted connection only once, and ignores later calls on it", async () => {
-  const admission = createAdmission({ connectionsMax: 2, perAddressMax: 2, isPeer: undefined });
+  const admission = createConnectionLimiter({ connectionsMax: 2, perAddressMax: 2, isPeer: undefined });
   const first = admission.acquire("192.0.2.1");
   first?.markIdle(() => first.release());
   admission.acquire("192.0.2.1")?.markBusy();
-  await later();
+  await waitUntilEvictable();
   expect(admission.acquire("192.0.2.1")).not.toBe(null);
   first?.release();
   first?.markIdle(() => {
     throw new Error("it is not here");
   });
-  await later();
+  await waitUntilEvictable();
   expect(admission.acquire("192.0.2.1")).toBe(null);
 });
 
@@ -106,19 +106,19 @@ test("times out a handshake whose response trickles in byte by byte", async () =
     socket.write("HTTP/1.1 101 Switching Protocols\r\nX: ");
   });
   await new Promise<void>((done) => slow.listen(0, "127.0.0.7", done));
-  ends.push(() => slow.close());
-  const notes: string[] = [];
+  cleanups.push(() => slow.close());
+  const events: string[] = [];
   const links = createWebSocketLinks({
     localHost: "127.0.0.8",
     features: [],
-    events: { open: () => notes.push("open"), frame: () => {}, closed: (_, why) => notes.push(why) },
+    events: { open: () => events.push("open"), frame: () => {}, closed: (_, why) => events.push(why) },
   });
-  ends.push(() => links.closeAll());
+  cleanups.push(() => links.closeAll());
   const address = slow.address();
   const port = typeof address === "object" && address !== null ? address.port : 0;
   const start = performance.now();
   links.dial(1 as ConnId, `127.0.0.7:${port}` as Address);
-  await until(() => notes.length === 1);
-  expect(notes).toEqual(["silent"]);
+  await until(() => events.length === 1);
+  expect(events).toEqual(["silent"]);
   expect(performance.now() - start).toBeLessThan(4_500);
 }, 20_000);

@@ -5,7 +5,7 @@ import { createBlake2b, loadSodium } from "../../adapters/blake2b.ts";
 
 const wasm = await createBlake2b(false);
 
-function digestBy(hash: typeof wasm, bytes: Uint8Array): string {
+function digestWith(hash: typeof wasm, bytes: Uint8Array): string {
   const into = Buffer.alloc(34, 0xaa);
   hash(bytes, into, 1);
   expect([into[0], into[33]]).toEqual([0xaa, 0xaa]); // the bytes on both sides of the digest are untouched
@@ -13,13 +13,13 @@ function digestBy(hash: typeof wasm, bytes: Uint8Array): string {
 }
 
 test("matches b2sum -l 256 for empty input", () => {
-  expect(digestBy(wasm, new Uint8Array())).toBe(
+  expect(digestWith(wasm, new Uint8Array())).toBe(
     "0e5751c026e543b2e8ab2eb06099daa1d1e5df47778f7787faab45cdf12fe3a8",
   );
 });
 
 test("libsodium and WebAssembly produce the same digest for any length and buffer offset", async () => {
-  const best = await createBlake2b(); // falls back to WebAssembly if libsodium is not installed
+  const preferred = await createBlake2b(); // falls back to WebAssembly if libsodium is not installed
   const bytes = randomBytes(100_000);
   for (const [start, end] of [
     [0, 0],
@@ -29,7 +29,9 @@ test("libsodium and WebAssembly produce the same digest for any length and buffe
     [7, 32_775],
     [0, 100_000],
   ])
-    expect(digestBy(best, bytes.subarray(start, end))).toBe(digestBy(wasm, bytes.subarray(start, end)));
+    expect(digestWith(preferred, bytes.subarray(start, end))).toBe(
+      digestWith(wasm, bytes.subarray(start, end)),
+    );
 });
 
 test("loadSodium returns null for a missing library or one that is not libsodium", () => {

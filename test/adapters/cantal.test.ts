@@ -4,24 +4,24 @@ import type { AddressInfo } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { parseCantalPeers } from "../../adapters/config/cantal.ts";
 import { createCantalWatch } from "../../adapters/daemon/cantal-watch.ts";
-import { createPages } from "../../adapters/net/pages.ts";
+import { createPageClient } from "../../adapters/net/pages.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { until } from "./until.ts";
 
-const ends: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 afterEach(() => {
-  for (const end of ends.splice(0)) end();
+  for (const cleanup of cleanups.splice(0)) cleanup();
 });
 
 const ID = "0123456789abcdef0123456789abcdef";
-const peer = (more: object): object => ({
+const peer = (overrides: object): object => ({
   id: ID,
   hostname: "n1",
   name: "n1.example.org",
   primary_addr: "10.0.0.1:22682",
   addresses: [],
   known_since: 1,
-  ...more,
+  ...overrides,
 });
 const parse = (page: unknown): unknown => {
   const text = typeof page === "string" ? page : JSON.stringify(page);
@@ -39,8 +39,8 @@ test.each([
   [{ primary_addr: null }, []],
   [{ primary_addr: "n1:22682" }, []],
   [{ primary_addr: "10.0.0.1" }, []],
-])("parses or skips a Cantal peer with the fields %j", (more, wanted) => {
-  expect(parse({ peers: [peer(more)] })).toEqual(wanted);
+])("parses or skips a Cantal peer with the fields %j", (overrides, expected) => {
+  expect(parse({ peers: [peer(overrides)] })).toEqual(expected);
 });
 
 test.each(["", "{", "[]", "null", '{"peers":{}}', '{"__proto__":{"peers":[]}}'])(
@@ -51,17 +51,17 @@ test.each(["", "{", "[]", "null", '{"peers":{}}', '{"__proto__":{"peers":[]}}'])
 );
 
 /** Feeds the responses to the poller, `seconds` apart on a fake clock, and returns the updates that it reports. */
-async function toldOf(pages: readonly string[], seconds: number): Promise<readonly string[]> {
-  const asked: (string | undefined)[] = [];
+async function collectUpdates(pages: readonly string[], seconds: number): Promise<readonly string[]> {
+  const requestedUrls: (string | undefined)[] = [];
   const server: Server = createServer((request, response) => {
-    asked.push(request.url);
+    requestedUrls.push(request.url);
     response.end(pages[0]);
   });
   await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
-  ends.push(() => server.close());
-  const told: string[] = [];
-  let answers = 0;
-  const real = createPages({ localHost: "0.0.0.0" });
+  cleanups.push(() => server.close());
+  const updates: string[] = [];
+  let responseCount = 0;
+  const real = createPageClient({ localHost: "0.0.0.0" });
   const watch = createCantalWatch({
     // Only the first response uses the network. The others are injected, to avoid waiting for the poll timer.
     pages: {
@@ -69,29 +69,29 @@ async function toldOf(pages: readonly string[], seconds: number): Promise<readon
         real.get(address, path, (body) => {
           for (const page of [body, ...pages.slice(1).map((text) => Buffer.from(text))]) {
             done(page);
-            answers += 1;
+            responseCount += 1;
           }
         });
       },
     },
     port: 1,
-    mono: () => answers * seconds * 1_000,
+    mono: () => responseCount * seconds * 1_000,
     resolved: ({ peers, troubles }) =>
-      told.push([...peers.map(({ address }) => address), ...troubles.map(({ what }) => what)].join(" ")),
+      updates.push([...peers.map(({ address }) => address), ...troubles.map(({ what }) => what)].join(" ")),
     cantal: `127.0.0.1:${(server.address() as AddressInfo).port}` as Address,
   });
-  ends.push(() => watch.close());
-  await until(() => answers === pages.length);
-  expect(asked).toEqual(["/all_peers.json"]);
-  return told;
+  cleanups.push(() => watch.close());
+  await until(() => responseCount === pages.length);
+  expect(requestedUrls).toEqual(["/all_peers.json"]);
+  return updates;
 }
 
-const ONE = JSON.stringify({ peers: [peer({})] });
-const NONE = JSON.stringify({ peers: [] });
+const ONE_PEER = JSON.stringify({ peers: [peer({})] });
+const NO_PEERS = JSON.stringify({ peers: [] });
 
 test("reports the peer list only when it changes, and keeps it when Cantal fails to respond", async () => {
-  expect(await toldOf(["broken", ONE, "broken", ONE], 1)).toEqual(["10.0.0.1:1"]);
-  expect(await toldOf([ONE, "", "", ""], 1)).toEqual([
+  expect(await collectUpdates(["broken", ONE_PEER, "broken", ONE_PEER], 1)).toEqual(["10.0.0.1:1"]);
+  expect(await collectUpdates([ONE_PEER, "", "", ""], 1)).toEqual([
     "10.0.0.1:1",
     expect.stringMatching(/^10\.0\.0\.1:1 no response from/),
   ]);
@@ -99,10 +99,10 @@ test("reports the peer list only when it changes, and keeps it when Cantal fails
 
 test("keeps the previous peers for ten minutes and warns when a restarted Cantal lists none", async () => {
   const other = JSON.stringify({ peers: [peer({ primary_addr: "10.0.0.2:1" })] });
-  expect(await toldOf([ONE, NONE, NONE, other], 100)).toEqual([
+  expect(await collectUpdates([ONE_PEER, NO_PEERS, NO_PEERS, other], 100)).toEqual([
     "10.0.0.1:1",
     expect.stringMatching(/^10\.0\.0\.1:1 Cantal no longer lists any peers/),
     "10.0.0.1:1 10.0.0.2:1",
   ]);
-  expect((await toldOf([ONE, NONE, NONE], 600)).at(-1)).toBe("");
+  expect((await collectUpdates([ONE_PEER, NO_PEERS, NO_PEERS], 600)).at(-1)).toBe("");
 });

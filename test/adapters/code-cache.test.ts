@@ -20,32 +20,32 @@ import { join } from "node:path";
 import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "./built.ts";
 
-const OTHER = 65_534; // UID of the user `nobody`
-let folder = "";
+const OTHER_UID = 65_534; // UID of the user `nobody`
+let directory = "";
 let dist = "";
 let cache = "";
 
 beforeAll(build);
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), "ciruela-code-"));
-  dist = join(folder, "dist");
+  directory = mkdtempSync(join(tmpdir(), "ciruela-code-"));
+  dist = join(directory, "dist");
   cache = join(dist, "cache");
   mkdirSync(join(dist, "code"), { recursive: true });
-  mkdirSync(join(folder, "home"));
-  chmodSync(folder, 0o755);
+  mkdirSync(join(directory, "home"));
+  chmodSync(directory, 0o755);
   copyFileSync("dist/start.js", join(dist, "start.js"));
   writeFileSync(join(dist, "code", "program.js"), `console.log("answer", (() => 6 * 7)());`);
 });
-afterEach(() => rmSync(folder, { recursive: true, force: true }));
+afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-type Run = {
+type RunOptions = {
   readonly flags?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
   readonly uid?: number;
 };
 
 /** Runs the program, checks its output, and returns true if it started from cached code. */
-function isCached({ flags = [], env = {}, uid = process.geteuid?.() ?? 0 }: Run = {}): boolean {
+function isCached({ flags = [], env = {}, uid = process.geteuid?.() ?? 0 }: RunOptions = {}): boolean {
   const script = `
     const vm = require("node:vm"), { Script } = vm;
     vm.Script = class extends Script {
@@ -55,20 +55,20 @@ function isCached({ flags = [], env = {}, uid = process.geteuid?.() ?? 0 }: Run 
       }
     };
     require(${JSON.stringify(join(dist, "start.js"))}).start(${JSON.stringify(join(dist, "code", "program.js"))});`;
-  const said = execFileSync(process.execPath, [...flags, "-e", script], {
+  const output = execFileSync(process.execPath, [...flags, "-e", script], {
     encoding: "utf8",
     cwd: "/",
     uid,
-    env: { PATH: process.env["PATH"], HOME: join(folder, "home"), ...env },
+    env: { PATH: process.env["PATH"], HOME: join(directory, "home"), ...env },
   });
-  expect(said).toContain("answer 42\n");
-  return said.startsWith("cached\n");
+  expect(output).toContain("answer 42\n");
+  return output.startsWith("cached\n");
 }
 
-const only = (place: string): string => {
-  const names = readdirSync(place);
+const onlyFileIn = (parent: string): string => {
+  const names = readdirSync(parent);
   expect(names).toHaveLength(1);
-  return join(place, names[0] ?? "");
+  return join(parent, names[0] ?? "");
 };
 
 test("reuses the cached code on the second start", () => {
@@ -95,7 +95,7 @@ test.each([
   ["it is empty", () => Buffer.alloc(0)],
 ])("regenerates a corrupted cache file: %s", (_, damage) => {
   isCached();
-  const file = only(cache);
+  const file = onlyFileIn(cache);
   writeFileSync(file, damage(readFileSync(file)));
   expect([isCached(), isCached()]).toEqual([false, true]);
 });
@@ -106,17 +106,17 @@ test("ignores a cache directory or file that other users can write to", () => {
   chmodSync(cache, 0o777);
   expect([isCached(run), isCached(run)]).toEqual([false, false]);
   chmodSync(cache, 0o755);
-  chmodSync(only(cache), 0o666);
+  chmodSync(onlyFileIn(cache), 0o666);
   expect([isCached(run), isCached(run)]).toEqual([false, true]);
 });
 
 test("ignores a relative XDG_CACHE_HOME", () => {
   mkdirSync(cache);
   chmodSync(cache, 0o777);
-  mkdirSync(join(folder, "relative"));
-  isCached({ env: { XDG_CACHE_HOME: join(folder, "relative").slice(1) } }); // the program's working directory is /
-  expect(readdirSync(join(folder, "relative"))).toEqual([]);
-  only(join(folder, "home/.cache/ciruela/code"));
+  mkdirSync(join(directory, "relative"));
+  isCached({ env: { XDG_CACHE_HOME: join(directory, "relative").slice(1) } }); // the program's working directory is /
+  expect(readdirSync(join(directory, "relative"))).toEqual([]);
+  onlyFileIn(join(directory, "home/.cache/ciruela/code"));
 });
 
 test("a lazily loaded Node module exposes all its properties", () => {
@@ -133,41 +133,41 @@ test("CIRUELA_NO_CODE_CACHE disables the cache", () => {
 
 test.runIf(process.geteuid?.() === 0)("ignores cached code owned by another user", () => {
   isCached();
-  chownSync(only(cache), OTHER, OTHER);
+  chownSync(onlyFileIn(cache), OTHER_UID, OTHER_UID);
   expect(isCached()).toBe(false);
-  chownSync(cache, OTHER, OTHER);
+  chownSync(cache, OTHER_UID, OTHER_UID);
   expect(isCached()).toBe(false);
 });
 
 test.runIf(process.geteuid?.() === 0)(
   "a user of a root-owned installation uses root's cache if it exists, and a private cache otherwise",
   () => {
-    const home = join(folder, "home");
-    chownSync(home, OTHER, OTHER);
-    expect([isCached({ uid: OTHER }), isCached({ uid: OTHER })]).toEqual([false, true]);
+    const home = join(directory, "home");
+    chownSync(home, OTHER_UID, OTHER_UID);
+    expect([isCached({ uid: OTHER_UID }), isCached({ uid: OTHER_UID })]).toEqual([false, true]);
     expect(statSync(join(home, ".cache/ciruela/code")).mode & 0o777).toBe(0o700);
     rmSync(join(home, ".cache"), { recursive: true });
     isCached();
-    expect(isCached({ uid: OTHER })).toBe(true);
+    expect(isCached({ uid: OTHER_UID })).toBe(true);
     expect(readdirSync(home)).toEqual([]);
   },
 );
 
 test.runIf(process.geteuid?.() === 0)("a service uses the CACHE_DIRECTORY that systemd provides", () => {
-  const service = join(folder, "service");
+  const service = join(directory, "service");
   mkdirSync(service, { mode: 0o755 });
-  chownSync(service, OTHER, OTHER);
-  const run = { uid: OTHER, env: { CACHE_DIRECTORY: service, HOME: "/proc/nowhere" } };
+  chownSync(service, OTHER_UID, OTHER_UID);
+  const run = { uid: OTHER_UID, env: { CACHE_DIRECTORY: service, HOME: "/proc/nowhere" } };
   expect([isCached(run), isCached(run)]).toEqual([false, true]);
   expect(readdirSync(join(service, "code"))).toHaveLength(1);
 });
 
 test.runIf(process.geteuid?.() === 0)("starts without a cache when no directory is writable", () => {
   const env = { HOME: "/proc/nowhere" };
-  expect([isCached({ uid: OTHER, env }), isCached({ uid: OTHER, env })]).toEqual([false, false]);
+  expect([isCached({ uid: OTHER_UID, env }), isCached({ uid: OTHER_UID, env })]).toEqual([false, false]);
   // HOME belongs to another user, as it can under `sudo`.
-  chownSync(dist, OTHER, OTHER);
-  chownSync(join(folder, "home"), OTHER, OTHER);
+  chownSync(dist, OTHER_UID, OTHER_UID);
+  chownSync(join(directory, "home"), OTHER_UID, OTHER_UID);
   expect(isCached()).toBe(false);
-  expect(readdirSync(join(folder, "home"))).toEqual([]);
+  expect(readdirSync(join(directory, "home"))).toEqual([]);
 });

@@ -7,52 +7,52 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { readFolder, readPeers } from "../../adapters/config/folder.ts";
-import { readKeyFiles, ringOf } from "../../adapters/config/key-files.ts";
-import { closedRoot } from "../../adapters/config/roots.ts";
-import { printProblem } from "../../adapters/config/problem.ts";
+import { loadConfigDirectory, readPeers } from "../../adapters/config/folder.ts";
+import { readKeyFiles, buildKeyRing } from "../../adapters/config/key-files.ts";
+import { describeAccessError } from "../../adapters/config/roots.ts";
+import { formatConfigProblem } from "../../adapters/config/problem.ts";
 
 const KEY_1 = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDdGOdLwJln5NYwm6UNXx3chmQSVTG4 one\n";
 const HEX_1 = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8";
-const GOOD = "directory: /srv/a\nappend-only: true\nnum-levels: 1\n";
+const VALID_CONFIG = "directory: /srv/a\nappend-only: true\nnum-levels: 1\n";
 
 let base = "";
-let folder = "";
+let directory = "";
 beforeEach(() => {
   base = mkdtempSync(join(tmpdir(), "folder-"));
-  folder = join(base, "etc");
-  mkdirSync(folder);
+  directory = join(base, "etc");
+  mkdirSync(directory);
 });
 afterEach(() => rmSync(base, { recursive: true }));
 
 function write(files: Readonly<Record<string, string | Uint8Array>>): void {
   for (const [name, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(folder, name)), { recursive: true });
-    writeFileSync(join(folder, name), text);
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    writeFileSync(join(directory, name), text);
   }
 }
 
 function readKeys(path: string) {
   const { files, ...rest } = readKeyFiles(path);
-  return { keys: ringOf(files), ...rest };
+  return { keys: buildKeyRing(files), ...rest };
 }
 
 /** Loads the configuration and returns its messages, with paths relative to the configuration directory. */
 function read(): { ok: boolean; problems: string[]; warnings: string[] } {
-  const result = readFolder(folder, join(base, "db"));
-  const short = (message: string): string => message.replaceAll(`${folder}/`, "");
+  const result = loadConfigDirectory(directory, join(base, "db"));
+  const stripDirectory = (message: string): string => message.replaceAll(`${directory}/`, "");
   return {
     ok: result.ok,
-    problems: result.ok ? [] : result.problems.map(printProblem).map(short),
-    warnings: result.warnings.map(printProblem).map(short),
+    problems: result.ok ? [] : result.problems.map(formatConfigProblem).map(stripDirectory),
+    warnings: result.warnings.map(formatConfigProblem).map(stripDirectory),
   };
 }
 
 test("loads the sorted base directories, the keys and the peers, and ignores backup files", () => {
   write({
-    "configs/b.yaml": `${GOOD.replace("/srv/a", "/srv/b")}upload-keys: [ci]\n`,
-    "configs/a.yaml": GOOD,
-    "configs/a b.yaml": GOOD.replace("/srv/a", "/srv/ab"),
+    "configs/b.yaml": `${VALID_CONFIG.replace("/srv/a", "/srv/b")}upload-keys: [ci]\n`,
+    "configs/a.yaml": VALID_CONFIG,
+    "configs/a b.yaml": VALID_CONFIG.replace("/srv/a", "/srv/ab"),
     "configs/.hidden.yaml": "no",
     "configs/c.yaml.bak": "no",
     "configs/c.yaml~": "no",
@@ -62,7 +62,7 @@ test("loads the sorted base directories, the keys and the peers, and ignores bac
     "master.key": "# nobody\n",
     "peers.txt": "10.0.0.1\n",
   });
-  const result = readFolder(folder, join(base, "db"));
+  const result = loadConfigDirectory(directory, join(base, "db"));
   expect(result).toMatchObject({ ok: true, warnings: [] });
   if (!result.ok) return;
   expect(result.config.directories.map(({ key, root }) => [key, root])).toEqual([
@@ -81,7 +81,7 @@ test("loads the sorted base directories, the keys and the peers, and ignores bac
 
 test("warns when enforced download keys refer to a missing base directory or key", () => {
   write({
-    "configs/a.yaml": `${GOOD}download-keys: [ci, ci, gone]\n`,
+    "configs/a.yaml": `${VALID_CONFIG}download-keys: [ci, ci, gone]\n`,
     "keys/ci.key": KEY_1,
     "peers.txt": "",
   });
@@ -92,7 +92,7 @@ test("warns when enforced download keys refer to a missing base directory or key
     'configs/a.yaml:4:25: key "gone" in download-keys not found',
     'server.yaml:1:28: enforce-download-keys lists "b", which is not a base directory on this server: use the name of a file in configs/ without the .yaml extension',
   ]);
-  const result = readFolder(folder, join(base, "db"));
+  const result = loadConfigDirectory(directory, join(base, "db"));
   expect(result).toMatchObject({
     config: {
       directories: [{ downloadKeys: ["ci", "gone"] }],
@@ -105,13 +105,13 @@ test("loads retired keys under the same names as active keys, and requires an ex
   const dated = `expiry-time="20260101Z" ${KEY_1}`;
   const until = Date.UTC(2026, 0, 1);
   write({
-    "configs/a.yaml": `${GOOD}upload-keys: [gone]\n`,
+    "configs/a.yaml": `${VALID_CONFIG}upload-keys: [gone]\n`,
     "peers.txt": "",
     "keys/ci.key": dated,
     "retired-keys/master.key": dated,
     "retired-keys/gone.key": dated,
   });
-  const result = readFolder(folder, join(base, "db"));
+  const result = loadConfigDirectory(directory, join(base, "db"));
   expect(result).toMatchObject({ ok: true, toleratedProblems: [] });
   if (!result.ok) return;
   expect(result.config.keys.ending).toEqual([
@@ -120,9 +120,9 @@ test("loads retired keys under the same names as active keys, and requires an ex
     { key: HEX_1, until, name: null, uploads: false },
   ]);
   write({ "retired-keys/master.key": KEY_1 });
-  const mend = 'put expiry-time="YYYYMMDDZ" and a space before each key';
+  const remedy = 'put expiry-time="YYYYMMDDZ" and a space before each key';
   expect(read().problems).toEqual([
-    `retired-keys/master.key:1:1: 1 of its keys have no expiry date: ${mend}`,
+    `retired-keys/master.key:1:1: 1 of its keys have no expiry date: ${remedy}`,
   ]);
 });
 
@@ -132,17 +132,17 @@ test("accepts an empty or missing configuration directory, and warns that there 
     "peers.txt:1:1: no such file: this server has no peers; list the other servers in this file, one per line",
   ];
   expect(read()).toEqual({ ok: true, problems: [], warnings });
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
   expect(read()).toEqual({ ok: true, problems: [], warnings });
 });
 
 test("follows symlinks inside the configuration directory, as used by mounted secrets", () => {
   write({ "keys/..2024/ci.key": KEY_1, "..2024/master.key": KEY_1, "peers.txt": "" });
-  symlinkSync("..2024", join(folder, "keys/..data"));
-  symlinkSync("..data/ci.key", join(folder, "keys/ci.key"));
-  symlinkSync("..2024", join(folder, "..data"));
-  symlinkSync("..data/master.key", join(folder, "master.key"));
-  expect(readKeys(folder)).toEqual({
+  symlinkSync("..2024", join(directory, "keys/..data"));
+  symlinkSync("..data/ci.key", join(directory, "keys/ci.key"));
+  symlinkSync("..2024", join(directory, "..data"));
+  symlinkSync("..data/master.key", join(directory, "master.key"));
+  expect(readKeys(directory)).toEqual({
     keys: {
       master: [HEX_1],
       named: new Map([["ci", [HEX_1]]]),
@@ -156,20 +156,20 @@ test("follows symlinks inside the configuration directory, as used by mounted se
 
 test("reports the errors of all files in one pass", () => {
   write({
-    "configs/a.yaml": `${GOOD}upload-keys: [nobody]\n`,
+    "configs/a.yaml": `${VALID_CONFIG}upload-keys: [nobody]\n`,
     "configs/b.yaml": "num-levels: 0\n",
-    "configs/x.yml": GOOD,
+    "configs/x.yml": VALID_CONFIG,
     "keys/ci.key": `nonsense\n${KEY_1}`,
     "master.key": "ecdsa-sha2-nistp256 AAAA\n",
     "peers.txt": "10.0.0.1\nhttp://a\n",
   });
-  mkdirSync(join(folder, "configs/d.yaml"));
+  mkdirSync(join(directory, "configs/d.yaml"));
   writeFileSync(join(base, "outside"), KEY_1);
-  symlinkSync("../../outside", join(folder, "keys/out.key"));
-  symlinkSync("nowhere", join(folder, "keys/dangling.key"));
-  symlinkSync("loop.key", join(folder, "keys/loop.key"));
-  writeFileSync(join(folder, "keys/large.key"), Buffer.alloc(1024 * 1024 + 1));
-  execFileSync("mkfifo", [join(folder, "keys/pipe.key")]);
+  symlinkSync("../../outside", join(directory, "keys/out.key"));
+  symlinkSync("nowhere", join(directory, "keys/dangling.key"));
+  symlinkSync("loop.key", join(directory, "keys/loop.key"));
+  writeFileSync(join(directory, "keys/large.key"), Buffer.alloc(1024 * 1024 + 1));
+  execFileSync("mkfifo", [join(directory, "keys/pipe.key")]);
   const advice = "use the line from a .pub file created by `ssh-keygen -t ed25519`";
   expect(read()).toEqual({
     ok: false,
@@ -195,10 +195,10 @@ test("reports the errors of all files in one pass", () => {
 });
 
 test("reads peers.txt with CR line endings, and reports a UTF-16 file as such", () => {
-  write({ "configs/a.yaml": GOOD, "peers.txt": "# two\r10.0.0.1\r10.0.0.2\r" });
-  expect(readPeers(folder).peers.map(({ text }) => text)).toEqual(["10.0.0.1", "10.0.0.2"]);
+  write({ "configs/a.yaml": VALID_CONFIG, "peers.txt": "# two\r10.0.0.1\r10.0.0.2\r" });
+  expect(readPeers(directory).peers.map(({ text }) => text)).toEqual(["10.0.0.1", "10.0.0.2"]);
   write({ "peers.txt": Buffer.from("\ufeff10.0.0.1\r\n", "utf16le") });
-  expect(readPeers(folder).problems).toEqual([
+  expect(readPeers(directory).problems).toEqual([
     expect.objectContaining({ what: expect.stringMatching(/UTF-16/) }),
   ]);
   expect(read()).toMatchObject({
@@ -208,10 +208,10 @@ test("reads peers.txt with CR line endings, and reports a UTF-16 file as such", 
 });
 
 test("reports a non-UTF-8 file name, a file in place of keys/, and two base directories with the same root", () => {
-  write({ "configs/a.yaml": GOOD, "configs/b.yaml": GOOD, "peers.txt": "", keys: "a file" });
+  write({ "configs/a.yaml": VALID_CONFIG, "configs/b.yaml": VALID_CONFIG, "peers.txt": "", keys: "a file" });
   writeFileSync(
-    Buffer.concat([Buffer.from(`${folder}/configs/`), Buffer.from([0xff]), Buffer.from(".yaml")]),
-    GOOD,
+    Buffer.concat([Buffer.from(`${directory}/configs/`), Buffer.from([0xff]), Buffer.from(".yaml")]),
+    VALID_CONFIG,
   );
   expect(read()).toEqual({
     ok: false,
@@ -226,24 +226,28 @@ test("reports a non-UTF-8 file name, a file in place of keys/, and two base dire
 });
 
 test("warns about nested base directories in either order, but not about a shared name prefix", () => {
-  const at = (root: string) => `directory: ${root}\nappend-only: false\nnum-levels: 1\n`;
+  const configFor = (root: string) => `directory: ${root}\nappend-only: false\nnum-levels: 1\n`;
   const warningsOf = (a: string, b: string) => {
-    write({ "configs/a.yaml": at(a), "configs/b.yaml": at(b), "peers.txt": "" });
+    write({ "configs/a.yaml": configFor(a), "configs/b.yaml": configFor(b), "peers.txt": "" });
     return read().warnings;
   };
-  const told = [
+  const expected = [
     'configs/b.yaml:1:1: the directory overlaps the directory of "a": give each its own directory: a deployment to the outer directory could delete the inner one',
   ];
-  expect(warningsOf("/srv/site", "/srv/site/sub")).toEqual(told);
-  expect(warningsOf("/srv/site/sub", "/srv/site")).toEqual(told);
+  expect(warningsOf("/srv/site", "/srv/site/sub")).toEqual(expected);
+  expect(warningsOf("/srv/site/sub", "/srv/site")).toEqual(expected);
   expect(warningsOf("/srv/site", "/srv/site2")).toEqual([]);
 });
 
 test("warns about base directories that overlap through a symlink", () => {
   mkdirSync(join(base, "site"));
   symlinkSync("site", join(base, "link"));
-  const at = (name: string) => GOOD.replace("/srv/a", join(base, name));
-  write({ "configs/a.yaml": at("site"), "configs/b.yaml": at("link"), "configs/c.yaml": at("link/new") });
+  const configFor = (name: string) => VALID_CONFIG.replace("/srv/a", join(base, name));
+  write({
+    "configs/a.yaml": configFor("site"),
+    "configs/b.yaml": configFor("link"),
+    "configs/c.yaml": configFor("link/new"),
+  });
   write({ "peers.txt": "" });
   expect(read().warnings).toEqual([
     expect.stringContaining('b.yaml:1:1: uses the same directory as "a"'),
@@ -261,25 +265,27 @@ test.each([
   ["etc/configs", "is inside the configuration directory"],
   [".", "contains the database directory"],
   ["/", "contains the configuration directory"],
-])("rejects a base directory that overlaps the database or configuration directory: %s", (name, says) => {
+])("rejects a base directory that overlaps the database or configuration directory: %s", (name, message) => {
   mkdirSync(join(base, "db"));
   symlinkSync("db", join(base, "link"));
-  write({ "configs/a.yaml": GOOD.replace("/srv/a", resolve(base, name)), "peers.txt": "" });
+  write({ "configs/a.yaml": VALID_CONFIG.replace("/srv/a", resolve(base, name)), "peers.txt": "" });
   const { ok, problems } = read();
   expect(ok).toBe(false);
   expect(problems).toContainEqual(
-    expect.stringMatching(`^configs/a\\.yaml:1:1: directory "[^"]*" ${says} "`),
+    expect.stringMatching(`^configs/a\\.yaml:1:1: directory "[^"]*" ${message} "`),
   );
 });
 
 test("readKeyFiles returns the valid keys of a file that also has invalid lines", () => {
   write({ "keys/ci.key": `nonsense\n${KEY_1}` });
-  const { keys, problems } = readKeys(folder);
+  const { keys, problems } = readKeys(directory);
   expect(keys.named.get("ci")).toEqual([HEX_1]);
   expect(problems.length).toBe(1);
 });
 
 test("suggests ReadWritePaths= for a read-only base directory, and permissions for EACCES", () => {
-  expect(closedRoot("EROFS").join(": ")).toMatch(/^read-only: .*ReadWritePaths=/);
-  expect(closedRoot("EACCES").join(": ")).toMatch(/^cannot be used \(EACCES\): give the server's user /);
+  expect(describeAccessError("EROFS").join(": ")).toMatch(/^read-only: .*ReadWritePaths=/);
+  expect(describeAccessError("EACCES").join(": ")).toMatch(
+    /^cannot be used \(EACCES\): give the server's user /,
+  );
 });

@@ -3,17 +3,17 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type CommandLine, parseServerOptions } from "../../adapters/config/server-options.ts";
+import { type ServerCommandLine, parseServerOptions } from "../../adapters/config/server-options.ts";
 
-const ID = "0123456789abcdef0123456789abcdef";
-let folder = "";
+const MACHINE_ID = "0123456789abcdef0123456789abcdef";
+let directory = "";
 beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), "options-"));
+  directory = mkdtempSync(join(tmpdir(), "options-"));
 });
-afterAll(() => rmSync(folder, { recursive: true }));
+afterAll(() => rmSync(directory, { recursive: true }));
 
-function parse(args: readonly string[], idText = `${ID}\n`): CommandLine {
-  const machineIdFile = join(folder, "machine-id");
+function parse(args: readonly string[], idText = `${MACHINE_ID}\n`): ServerCommandLine {
+  const machineIdFile = join(directory, "machine-id");
   writeFileSync(machineIdFile, idText);
   return parseServerOptions(args, { version: "1.2.3", machineIdFile });
 }
@@ -27,7 +27,7 @@ const DEFAULTS = {
   metadataThreads: 2,
   diskThreads: 8,
   cantal: false,
-  machineId: ID,
+  machineId: MACHINE_ID,
   clockFile: null,
   logMachineId: false,
   aggressiveIndexGc: false,
@@ -158,29 +158,29 @@ test.each<[readonly string[], string]>([
     ["--override-machine-id=abc"],
     "option '--override-machine-id <hex32>' argument 'abc' is invalid. \"abc\" is not 32 hex digits.",
   ],
-])("exits with status 64 and a usage error for %j", (args, what) => {
-  const text = `ciruela-server: ${what}\nTry ciruela-server --help\n`;
+])("exits with status 64 and a usage error for %j", (args, message) => {
+  const text = `ciruela-server: ${message}\nTry ciruela-server --help\n`;
   expect(parse(args)).toEqual({ kind: "stop", exit: 64, text });
 });
 
 test.each([
   ["", "is not 32 hex digits"],
-  [`${ID}\n\n`, "is not 32 hex digits"],
-  [`${ID.slice(1)}\n`, "is not 32 hex digits"],
+  [`${MACHINE_ID}\n\n`, "is not 32 hex digits"],
+  [`${MACHINE_ID.slice(1)}\n`, "is not 32 hex digits"],
   ["uninitialized\n", "is not 32 hex digits"],
 ])(
   "exits with status 78 when the machine ID file contains %j, unless the ID is overridden",
-  (idText, what) => {
-    const file = join(folder, "machine-id");
-    const mend = "create it with systemd-machine-id-setup, or use --override-machine-id";
+  (idText, message) => {
+    const file = join(directory, "machine-id");
+    const remedy = "create it with systemd-machine-id-setup, or use --override-machine-id";
     expect(parse([], idText)).toEqual({
       kind: "stop",
       exit: 78,
-      text: `ciruela-server: ${file} ${what}: ${mend}\n`,
+      text: `ciruela-server: ${file} ${message}: ${remedy}\n`,
     });
-    expect(parse([`--override-machine-id=${ID}`], idText)).toMatchObject({
+    expect(parse([`--override-machine-id=${MACHINE_ID}`], idText)).toMatchObject({
       kind: "run",
-      options: { machineId: ID },
+      options: { machineId: MACHINE_ID },
     });
   },
 );
@@ -194,8 +194,8 @@ test("--check-config still checks the configuration when the machine ID is inval
 });
 
 test("accepts a machine ID without a final newline, and reports a missing machine ID file", () => {
-  expect(parse([], ID)).toMatchObject({ kind: "run", options: { machineId: ID } });
-  const machineIdFile = join(folder, "none");
+  expect(parse([], MACHINE_ID)).toMatchObject({ kind: "run", options: { machineId: MACHINE_ID } });
+  const machineIdFile = join(directory, "none");
   expect(parseServerOptions([], { version: "1", machineIdFile })).toMatchObject({
     exit: 78,
     text: expect.stringContaining("none is not readable (ENOENT): create it"),

@@ -6,20 +6,20 @@ import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseDuration } from "../../adapters/config/duration.ts";
-import { printProblem, shown } from "../../adapters/config/problem.ts";
+import { formatConfigProblem, quoteForMessage } from "../../adapters/config/problem.ts";
 import { parseSize } from "../../adapters/config/size.ts";
 import { parsePeers } from "../../adapters/config/peers-file.ts";
 import { readTextFile } from "../../adapters/config/text-file.ts";
 
-const DAY = 86_400_000;
-const EXAMPLE = 'use a number and a unit, such as "2 days" or "1h 30min"';
+const DAY_MS = 86_400_000;
+const DURATION_HINT = 'use a number and a unit, such as "2 days" or "1h 30min"';
 
 test.each([
-  ["2 days", 2 * DAY],
-  ["1 day", DAY],
+  ["2 days", 2 * DAY_MS],
+  ["1 day", DAY_MS],
   ["2h 30min", 9_000_000],
-  ["1day12h", 1.5 * DAY],
-  [" 1  week ", 7 * DAY],
+  ["1day12h", 1.5 * DAY_MS],
+  [" 1  week ", 7 * DAY_MS],
   ["1M", 2_630_016_000],
   ["1m", 60_000],
   ["1y", 31_557_600_000],
@@ -34,19 +34,19 @@ test.each([
 test.each([
   ["2 fortnights", '"fortnights" is not a unit; use ms, s, min, h, days or weeks'],
   ["2 days 10 parsecs", '"parsecs" is not a unit; use ms, s, min, h, days or weeks'],
-  ["5s garbage", EXAMPLE],
-  ["-1 day", EXAMPLE],
-  ["+1 day", EXAMPLE],
-  ["1.5 days", EXAMPLE],
+  ["5s garbage", DURATION_HINT],
+  ["-1 day", DURATION_HINT],
+  ["+1 day", DURATION_HINT],
+  ["1.5 days", DURATION_HINT],
   ["1e99 days", '"e" is not a unit; use ms, s, min, h, days or weeks'],
-  ["", EXAMPLE],
-  ["  ", EXAMPLE],
-  ["10", EXAMPLE],
-  ["day", EXAMPLE],
+  ["", DURATION_HINT],
+  ["  ", DURATION_HINT],
+  ["10", DURATION_HINT],
+  ["day", DURATION_HINT],
   ["1 Day", '"Day" is not a unit; use ms, s, min, h, days or weeks'],
-  ["1 day, 2 h", EXAMPLE],
-  ["1 0 s", EXAMPLE],
-  ["\u0661 s", EXAMPLE],
+  ["1 day, 2 h", DURATION_HINT],
+  ["1 0 s", DURATION_HINT],
+  ["\u0661 s", DURATION_HINT],
   ["9".repeat(21) + "s", "use a smaller number"],
   ["99999999999999 years", "use a smaller number"],
 ])("rejects the duration %j", (text, detail) => {
@@ -73,12 +73,12 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   hrs: 36e5,
   hr: 36e5,
   h: 36e5,
-  days: DAY,
-  day: DAY,
-  d: DAY,
-  weeks: 7 * DAY,
-  week: 7 * DAY,
-  w: 7 * DAY,
+  days: DAY_MS,
+  day: DAY_MS,
+  d: DAY_MS,
+  weeks: 7 * DAY_MS,
+  week: 7 * DAY_MS,
+  w: 7 * DAY_MS,
   months: 2_630_016e3,
   month: 2_630_016e3,
   M: 2_630_016e3,
@@ -126,26 +126,26 @@ test.each([
   expect(parseSize(text)).toEqual({ ok: true, value });
 });
 
-const WHOLE = "use a whole number, such as 2, 10_000, 0x10 or 4ki";
+const INTEGER_HINT = "use a whole number, such as 2, 10_000, 0x10 or 4ki";
 test.each([
-  ["", WHOLE],
-  ["k", WHOLE],
-  ["_", WHOLE],
-  ["_1", WHOLE],
-  ["0x", WHOLE],
-  ["0x_", WHOLE],
-  ["-1", WHOLE],
-  ["1.5", WHOLE],
-  ["1e3", WHOLE],
-  ["1K", WHOLE],
-  ["1KiB", WHOLE],
-  ["1 k", WHOLE],
-  ["100MiB", WHOLE],
-  ["0b2", WHOLE],
-  ["0o8", WHOLE],
-  ["1kk", WHOLE],
+  ["", INTEGER_HINT],
+  ["k", INTEGER_HINT],
+  ["_", INTEGER_HINT],
+  ["_1", INTEGER_HINT],
+  ["0x", INTEGER_HINT],
+  ["0x_", INTEGER_HINT],
+  ["-1", INTEGER_HINT],
+  ["1.5", INTEGER_HINT],
+  ["1e3", INTEGER_HINT],
+  ["1K", INTEGER_HINT],
+  ["1KiB", INTEGER_HINT],
+  ["1 k", INTEGER_HINT],
+  ["100MiB", INTEGER_HINT],
+  ["0b2", INTEGER_HINT],
+  ["0o8", INTEGER_HINT],
+  ["1kk", INTEGER_HINT],
   ["9007199254740992", "use a smaller number"],
-  ["9".repeat(81), WHOLE],
+  ["9".repeat(81), INTEGER_HINT],
 ])("rejects the integer %j", (text, detail) => {
   expect(parseSize(text)).toEqual({ ok: false, code: "bad_integer", detail });
 });
@@ -162,7 +162,7 @@ test("parses an integer identically in every base, with and without separators",
   );
 });
 
-const HOST =
+const HOST_HINT =
   "write one host name or address per line, such as web1.example.org, 10.0.0.1, ::1 or [::1]:24783";
 
 test("peers.txt: parses names, IPv4, IPv6 and ports among comments, blank lines and CRLF", () => {
@@ -198,7 +198,7 @@ test.each([
   ["\u001b[2Jx", 'peers.txt:1:1: invalid host "\\u001b[2Jx"'],
 ])("peers.txt: skips the invalid line %j with a warning, and reads the next line", (line, message) => {
   const { peers, warnings } = parsePeers("peers.txt", `${line}\ngood`);
-  expect(warnings.map(printProblem)).toEqual([`${message}, line skipped: ${HOST}`]);
+  expect(warnings.map(formatConfigProblem)).toEqual([`${message}, line skipped: ${HOST_HINT}`]);
   expect(peers.map(({ host }) => host)).toEqual(["good"]);
 });
 
@@ -221,14 +221,14 @@ test.each([
 test("peers.txt: truncates the list at 10,000 hosts with a warning", () => {
   const { peers, warnings } = parsePeers("peers.txt", "a\n".repeat(100_000));
   expect(peers.length).toBe(10_000);
-  expect(warnings.map(printProblem)).toEqual([
+  expect(warnings.map(formatConfigProblem)).toEqual([
     "peers.txt:10001:1: more than 10000 hosts: remove some; the rest of the file is ignored",
   ]);
 });
 
 test("quotes, truncates and escapes user text in error messages", () => {
-  expect(shown("a\u009b\u202eb\n")).toBe('"a\\u009b\\u202eb\\n"');
-  expect(shown("x".repeat(1_000))).toBe(`"${"x".repeat(60)}"...`);
+  expect(quoteForMessage("a\u009b\u202eb\n")).toBe('"a\\u009b\\u202eb\\n"');
+  expect(quoteForMessage("x".repeat(1_000))).toBe(`"${"x".repeat(60)}"...`);
 });
 
 test("reads a whole file even if stat reports no size, as in /proc", () => {

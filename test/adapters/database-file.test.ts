@@ -3,9 +3,9 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { readMode, writeMode } from "../../adapters/daemon/mode-file.ts";
+import { readSavedMode, writeSavedMode } from "../../adapters/daemon/mode-file.ts";
 import { openChangeLog } from "../../adapters/page/change-log-file.ts";
-import { readOwn, replaceOwn } from "../../adapters/disk/database-file.ts";
+import { readDatabaseFile, replaceDatabaseFile } from "../../adapters/disk/database-file.ts";
 
 let top: string;
 let db: string;
@@ -25,9 +25,9 @@ function link(...names: readonly string[]): void {
 
 test("does not read or write the mode file through a symlink", () => {
   link("mode", "mode.new");
-  expect(readMode(db)).toBe("unreadable");
-  expect(writeMode(db, "closed")).toBeNull();
-  expect([readMode(db), readFileSync(outside, "utf8")]).toEqual(["closed", "mixed\n"]);
+  expect(readSavedMode(db)).toBe("unreadable");
+  expect(writeSavedMode(db, "closed")).toBeNull();
+  expect([readSavedMode(db), readFileSync(outside, "utf8")]).toEqual(["closed", "mixed\n"]);
 });
 
 test("does not append to the change log through a symlink", async () => {
@@ -40,6 +40,6 @@ test("does not append to the change log through a symlink", async () => {
 
 test("replaces a symlink with a regular file and leaves its target untouched", async () => {
   link("file", "file.new");
-  await replaceOwn(db, "file", "new");
-  expect([readOwn(db, "file"), readFileSync(outside, "utf8")]).toEqual(["new", "mixed\n"]);
+  await replaceDatabaseFile(db, "file", "new");
+  expect([readDatabaseFile(db, "file"), readFileSync(outside, "utf8")]).toEqual(["new", "mixed\n"]);
 });

@@ -10,30 +10,30 @@ const NOW: Now = { mono: 5 as MonoMs, wall: 7 as Now["wall"] };
 const PEER = "127.0.0.2:24783" as Address;
 
 /** Returns fake ports that record each call. The digester invokes its callback synchronously. */
-function notedPorts(notes: string[]): Ports {
-  const note = (text: string) => () => void notes.push(text);
+function createRecordingPorts(calls: string[]): Ports {
+  const record = (text: string) => () => void calls.push(text);
   return {
-    clock: { now: () => NOW, setAlarm: (at) => void notes.push(`alarm ${at}`) },
-    datagrams: { send: (to, bytes) => void notes.push(`datagram ${to} ${bytes.length}`) },
-    links: { dial: note("dial"), send: note("frame"), close: note("close") },
-    storage: { run: note("disk") },
+    clock: { now: () => NOW, setAlarm: (at) => void calls.push(`alarm ${at}`) },
+    datagrams: { send: (to, bytes) => void calls.push(`datagram ${to} ${bytes.length}`) },
+    links: { dial: record("dial"), send: record("frame"), close: record("close") },
+    storage: { run: record("disk") },
     digester: {
       digest: (_, done) => {
-        notes.push("digest");
+        calls.push("digest");
         done("d" as Digest);
       },
     },
-    verifier: { verify: note("verify") },
-    names: { resolve: note("resolve") },
-    pages: { get: note("page") },
-    tracer: { trace: (mark) => void notes.push(`trace ${mark}`) },
-    stopped: note("stopped"),
+    verifier: { verify: record("verify") },
+    names: { resolve: record("resolve") },
+    pages: { get: record("page") },
+    tracer: { trace: (name) => void calls.push(`trace ${name}`) },
+    stopped: record("stopped"),
   };
 }
 
 test("executes effects in order, and defers a synchronous result until all of them have run", () => {
-  const notes: string[] = [];
-  const answers = new Map<Event["kind"], readonly Effect[]>([
+  const calls: string[] = [];
+  const effectsByEvent = new Map<Event["kind"], readonly Effect[]>([
     [
       "wake",
       [
@@ -47,16 +47,16 @@ test("executes effects in order, and defers a synchronous result until all of th
   const driver = createDriver(
     {
       step: (event, now) => {
-        notes.push(`step ${event.kind} at ${now.mono}`);
-        return answers.get(event.kind) ?? [];
+        calls.push(`step ${event.kind} at ${now.mono}`);
+        return effectsByEvent.get(event.kind) ?? [];
       },
       wakeAt: () => 99 as MonoMs,
     },
-    notedPorts(notes),
+    createRecordingPorts(calls),
   );
   driver.feed({ kind: "wake" });
   driver.feed({ kind: "stop" });
-  expect(notes).toEqual([
+  expect(calls).toEqual([
     "step wake at 5",
     "digest",
     `datagram ${PEER} 3`,
@@ -70,7 +70,7 @@ test("executes effects in order, and defers a synchronous result until all of th
 });
 
 test("keeps processing events after the state machine throws", () => {
-  const notes: string[] = [];
+  const calls: string[] = [];
   let first = true;
   const driver = createDriver(
     {
@@ -79,14 +79,14 @@ test("keeps processing events after the state machine throws", () => {
           first = false;
           throw new Error("invariant broken: planted");
         }
-        notes.push("step");
+        calls.push("step");
         return [];
       },
       wakeAt: () => 1 as MonoMs,
     },
-    notedPorts(notes),
+    createRecordingPorts(calls),
   );
   expect(() => driver.feed({ kind: "wake" })).toThrow("planted");
   driver.feed({ kind: "wake" });
-  expect(notes).toEqual(["step", "alarm 1"]);
+  expect(calls).toEqual(["step", "alarm 1"]);
 });

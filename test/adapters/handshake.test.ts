@@ -8,21 +8,21 @@ import type { Address, ConnId } from "../../kernel/ids.ts";
 import { until } from "./until.ts";
 
 const HOST = "127.0.0.1";
-const ALL = FEATURES.join(", ");
+const ALL_FEATURES = FEATURES.join(", ");
 
-const ends: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
-  for (const end of ends.splice(0)) await end();
+  for (const cleanup of cleanups.splice(0)) await cleanup();
 });
 
 /** Starts a WebSocket endpoint that records each opened connection and the features that the remote side offers. */
-async function openSide(features: Features) {
-  const notes: string[] = [];
+async function openEndpoint(features: Features) {
+  const events: string[] = [];
   const links = createWebSocketLinks({
     localHost: HOST,
     features,
     events: {
-      open: (_conn, _address, side, offer) => notes.push(`${side}: ${offer ?? "no header"}`),
+      open: (_conn, _address, side, offer) => events.push(`${side}: ${offer ?? "no header"}`),
       frame: () => {},
       closed: () => {},
     },
@@ -30,14 +30,14 @@ async function openSide(features: Features) {
   const server = createServer();
   server.on("upgrade", (request, socket, head) => links.upgrade(request, socket, head, () => {}));
   await new Promise<void>((done) => server.listen(0, HOST, done));
-  ends.push(
+  cleanups.push(
     () => links.closeAll(),
     () => new Promise((done) => server.close(done)),
   );
-  return { links, events: notes, port: (server.address() as AddressInfo).port };
+  return { links, events, port: (server.address() as AddressInfo).port };
 }
 
-const DIALLED = [
+const BASE_REQUEST_HEADERS = [
   "GET",
   "connection",
   "host",
@@ -48,7 +48,7 @@ const DIALLED = [
 ];
 
 /** Returns the sorted header names of an HTTP request. */
-const namesOf = (head: string): readonly string[] =>
+const headerNamesOf = (head: string): readonly string[] =>
   head
     .trim()
     .split("\r\n")
@@ -57,21 +57,21 @@ const namesOf = (head: string): readonly string[] =>
     .toSorted();
 
 test.each([
-  ["with features", FEATURES, [...DIALLED, "ciruela-features"].toSorted()],
-  ["without features", [], DIALLED],
+  ["with features", FEATURES, [...BASE_REQUEST_HEADERS, "ciruela-features"].toSorted()],
+  ["without features", [], BASE_REQUEST_HEADERS],
 ] as const)("a dialler %s sends exactly the expected headers", async (_, features, names) => {
   let head = "";
   const server = listenPlain((socket) => {
     socket.on("data", (bytes) => (head += bytes.toString("latin1")));
     socket.on("error", () => {});
-    ends.push(() => socket.destroy());
+    cleanups.push(() => socket.destroy());
   });
   await new Promise<void>((done) => server.listen(0, HOST, done));
-  ends.push(() => server.close());
-  const { links } = await openSide(features);
+  cleanups.push(() => server.close());
+  const { links } = await openEndpoint(features);
   links.dial(1 as ConnId, `${HOST}:${(server.address() as AddressInfo).port}` as Address);
   await until(() => head.endsWith("\r\n\r\n"));
-  expect(namesOf(head)).toEqual(names);
+  expect(headerNamesOf(head)).toEqual(names);
 });
 
 test.each([
@@ -80,33 +80,37 @@ test.each([
     "responds with its own features to a dialler that offers features",
     FEATURES,
     "ciruela-features: x\r\n",
-    ALL,
+    ALL_FEATURES,
   ],
   ["sends no feature header when it supports no features", [], "ciruela-features: x\r\n", null],
 ] as const)("%s", async (_, features, offer, expected) => {
-  const side = await openSide(features);
+  const side = await openEndpoint(features);
   const socket = connect(side.port, HOST);
-  ends.push(() => socket.destroy());
+  cleanups.push(() => socket.destroy());
   socket.write(
     "GET / HTTP/1.1\r\nHost: ciruela\r\nOrigin: http://ciruela/\r\nConnection: upgrade\r\nUpgrade: websocket\r\n" +
       `Sec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==\r\nSec-WebSocket-Version: 13\r\n${offer}\r\n`,
   );
-  const answer = await new Promise<string>((done) =>
+  const response = await new Promise<string>((done) =>
     socket.once("data", (data) => done(data.toString("latin1"))),
   );
-  expect(answer).toMatch(/^HTTP\/1\.1 101 /);
-  expect(/^ciruela-features: (.*)\r$/m.exec(answer)?.[1] ?? null).toBe(expected);
+  expect(response).toMatch(/^HTTP\/1\.1 101 /);
+  expect(/^ciruela-features: (.*)\r$/m.exec(response)?.[1] ?? null).toBe(expected);
 });
 
 test("reports the remote side's features on both ends of a connection", async () => {
-  const [one, two, plain] = [await openSide(FEATURES), await openSide(FEATURES), await openSide([])];
+  const [one, two, plain] = [
+    await openEndpoint(FEATURES),
+    await openEndpoint(FEATURES),
+    await openEndpoint([]),
+  ];
   one.links.dial(1 as ConnId, `${HOST}:${two.port}` as Address);
   await until(() => one.events.length === 1 && two.events.length === 1);
   plain.links.dial(1 as ConnId, `${HOST}:${two.port}` as Address);
   await until(() => plain.events.length === 1 && two.events.length === 2);
   one.links.dial(3 as ConnId, `${HOST}:${plain.port}` as Address);
   await until(() => one.events.length === 2 && plain.events.length === 2);
-  expect(two.events).toEqual([`accepted: ${ALL}`, "accepted: no header"]);
-  expect(one.events).toEqual([`dialled: ${ALL}`, "dialled: no header"]);
-  expect(plain.events).toEqual(["dialled: no header", `accepted: ${ALL}`]);
+  expect(two.events).toEqual([`accepted: ${ALL_FEATURES}`, "accepted: no header"]);
+  expect(one.events).toEqual([`dialled: ${ALL_FEATURES}`, "dialled: no header"]);
+  expect(plain.events).toEqual(["dialled: no header", `accepted: ${ALL_FEATURES}`]);
 });

@@ -7,26 +7,26 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { keyOfBlob, parsePublicKeys, printPublicKey } from "../../adapters/keys/public.ts";
-import { printProblem } from "../../adapters/config/problem.ts";
+import { decodeKeyBlob, parsePublicKeys, printPublicKey } from "../../adapters/keys/public.ts";
+import { formatConfigProblem } from "../../adapters/config/problem.ts";
 
 const VECTOR_1 =
   "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDdGOdLwJln5NYwm6UNXx3chmQSVTG4 spec-test-key-1";
 const VECTOR_1_HEX = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8";
 const ADVICE = "use the line from a .pub file created by `ssh-keygen -t ed25519`";
 
-let folder = "";
+let directory = "";
 beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), "keys-"));
+  directory = mkdtempSync(join(tmpdir(), "keys-"));
 });
-afterAll(() => rmSync(folder, { recursive: true }));
+afterAll(() => rmSync(directory, { recursive: true }));
 
 /** Generates a key with ssh-keygen, and returns its public key line and the path of its private key. */
 function makeKey(
   name: string,
   ...options: readonly string[]
 ): { readonly line: string; readonly file: string } {
-  const file = join(folder, name);
+  const file = join(directory, name);
   execFileSync("ssh-keygen", ["-q", "-N", "", "-C", "a comment", "-f", file, ...options]);
   return { line: readFileSync(`${file}.pub`, "utf8").trim(), file };
 }
@@ -40,15 +40,15 @@ function parse(text: string | Uint8Array): {
     "k",
     typeof text === "string" ? Buffer.from(text) : text,
   );
-  return { keys, problems: problems.map(printProblem), warnings: warnings.map(printProblem) };
+  return { keys, problems: problems.map(formatConfigProblem), warnings: warnings.map(formatConfigProblem) };
 }
 
 /** Builds a key line with the given type, whose blob holds `strings` in SSH wire encoding. */
 function lineOf(type: string, strings: readonly Uint8Array[], after: Uint8Array = new Uint8Array()): string {
   const parts = strings.flatMap((bytes) => {
-    const word = Buffer.alloc(4);
-    word.writeUInt32BE(bytes.length);
-    return [word, bytes];
+    const lengthPrefix = Buffer.alloc(4);
+    lengthPrefix.writeUInt32BE(bytes.length);
+    return [lengthPrefix, bytes];
   });
   return `${type} ${Buffer.concat([...parts, after]).toString("base64")}`;
 }
@@ -93,7 +93,7 @@ test.each(["20261301Z", "20260631Z", "2026", "", "tomorrow", "20261126T00Z", "20
   (date) => {
     const found = parsePublicKeys("k", Buffer.from(`expiry-time="${date}" ${VECTOR_1}\n`));
     expect([found.keys, found.ending]).toEqual([[], []]);
-    expect(found.problems.map(printProblem)).toEqual([
+    expect(found.problems.map(formatConfigProblem)).toEqual([
       'k:1:1: expiry-time is not a valid date: use expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ", or omit the Z for local time',
     ]);
   },
@@ -142,7 +142,7 @@ test("warns about RSA keys, and rejects other key types than Ed25519", () => {
   });
 });
 
-const ED = Buffer.from("ssh-ed25519");
+const ED25519_TYPE = Buffer.from("ssh-ed25519");
 const POINT = Buffer.from(VECTOR_1_HEX, "hex");
 test.each([
   ["hello", 'k:1:1: not a key: "hello"'],
@@ -156,16 +156,22 @@ test.each([
     lineOf("ssh-ed25519", [Buffer.from("ssh-rsa"), POINT]),
     'k:1:13: a key of type "ssh-rsa" on a line of type "ssh-ed25519"',
   ],
-  [lineOf("ssh-rsa", [ED, POINT]), 'k:1:9: a key of type "ssh-ed25519" on a line of type "ssh-rsa"'],
-  [lineOf("ssh-ed25519", [ED, POINT.subarray(1)]), "k:1:13: a key of 31 bytes instead of 32"],
-  [lineOf("ssh-ed25519", [ED, POINT], Buffer.from("x")), "k:1:13: 1 extra byte after the end of the key"],
-  [lineOf("ssh-ed25519", [ED, Buffer.alloc(32)]), "k:1:13: an unsafe key (small order)"],
   [
-    lineOf("ssh-ed25519", [ED, Buffer.from(`01${"00".repeat(31)}`, "hex")]),
+    lineOf("ssh-rsa", [ED25519_TYPE, POINT]),
+    'k:1:9: a key of type "ssh-ed25519" on a line of type "ssh-rsa"',
+  ],
+  [lineOf("ssh-ed25519", [ED25519_TYPE, POINT.subarray(1)]), "k:1:13: a key of 31 bytes instead of 32"],
+  [
+    lineOf("ssh-ed25519", [ED25519_TYPE, POINT], Buffer.from("x")),
+    "k:1:13: 1 extra byte after the end of the key",
+  ],
+  [lineOf("ssh-ed25519", [ED25519_TYPE, Buffer.alloc(32)]), "k:1:13: an unsafe key (small order)"],
+  [
+    lineOf("ssh-ed25519", [ED25519_TYPE, Buffer.from(`01${"00".repeat(31)}`, "hex")]),
     "k:1:13: an unsafe key (small order)",
   ],
   [
-    lineOf("ssh-ed25519", [ED, Buffer.from(`02${"00".repeat(31)}`, "hex")]),
+    lineOf("ssh-ed25519", [ED25519_TYPE, Buffer.from(`02${"00".repeat(31)}`, "hex")]),
     "k:1:13: an unsafe key (not a point)",
   ],
 ])("reports the invalid line %j, and still reads the next line", (line, message) => {
@@ -189,6 +195,7 @@ test("rejects a private key, and warns that it is compromised", () => {
 
 test("rejects a key blob truncated at any byte", () => {
   const blob = Buffer.from(VECTOR_1.split(" ")[1] ?? "", "base64");
-  expect(keyOfBlob(blob)).toEqual({ key: VECTOR_1_HEX });
-  for (let end = 0; end < blob.length; end++) expect(keyOfBlob(blob.subarray(0, end))).toBeTypeOf("string");
+  expect(decodeKeyBlob(blob)).toEqual({ key: VECTOR_1_HEX });
+  for (let end = 0; end < blob.length; end++)
+    expect(decodeKeyBlob(blob.subarray(0, end))).toBeTypeOf("string");
 });

@@ -1,6 +1,6 @@
 /** Tests the cache of parsed indexes that storage threads share through shared memory. */
 import { expect, test } from "vitest";
-import { bytesOf, createLentIndexes, shareIndex } from "../../adapters/disk/lent-indexes.ts";
+import { indexSizeBytes, createSharedIndexCache, shareIndex } from "../../adapters/disk/lent-indexes.ts";
 import type { ImageId, UnixMs, VPath } from "../../kernel/ids.ts";
 import { addDirectory, addFile, build, createBuilder } from "../../kernel/index/builder.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
@@ -12,23 +12,23 @@ const IMAGE = "1".repeat(64) as ImageId;
 
 test("moves an index into shared memory unchanged, and frees the original buffers", () => {
   const index = indexOf(["a", "b"]);
-  const same = structuredClone(index);
+  const copy = structuredClone(index);
   const shared = shareIndex(index);
-  expect(shared).toEqual(same);
-  for (const member of Object.values(shared))
-    if (ArrayBuffer.isView(member)) expect(member.buffer).toBeInstanceOf(SharedArrayBuffer);
-  expect(bytesOf(shared)).toBe(bytesOf(same));
-  expect(bytesOf(index)).toBe(0);
-  expect(shareIndex(shared)).toEqual(same);
+  expect(shared).toEqual(copy);
+  for (const field of Object.values(shared))
+    if (ArrayBuffer.isView(field)) expect(field.buffer).toBeInstanceOf(SharedArrayBuffer);
+  expect(indexSizeBytes(shared)).toBe(indexSizeBytes(copy));
+  expect(indexSizeBytes(index)).toBe(0);
+  expect(shareIndex(shared)).toEqual(copy);
 });
 
 test("attaches a cached index only to the disk requests that read the whole index", () => {
-  const indexes = createLentIndexes();
+  const indexes = createSharedIndexCache();
   const index = indexOf(["a"]);
-  const place = { path: "/site/a" as VPath, root: "/srv" as RootName };
+  const location = { path: "/site/a" as VPath, root: "/srv" as RootName };
   const commit: DiskRequest = {
     kind: "commit",
-    place,
+    place: location,
     image: IMAGE,
     stage: "1",
     mode: "append",
@@ -39,10 +39,10 @@ test("attaches a cached index only to the disk requests that read the whole inde
   indexes.add({ index, around: "header" });
   expect(indexes.forRequest(commit)[0]?.index).toBe(index);
   expect(indexes.forRequest({ ...commit, image: "2".repeat(64) as ImageId })).toEqual([]);
-  const sources = [{ path: place.path, image: IMAGE }];
+  const sources = [{ path: location.path, image: IMAGE }];
   const next = {
     kind: "prepare_stage",
-    place,
+    place: location,
     image: "2".repeat(64) as ImageId,
     stage: "2",
     afresh: false,

@@ -6,44 +6,44 @@ import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeEach, describe, expect, test } from "vitest";
-import { readFolder } from "../../adapters/config/folder.ts";
+import { loadConfigDirectory } from "../../adapters/config/folder.ts";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
 import { parsePublicKeys } from "../../adapters/keys/public.ts";
-import { createLiveFolder, type LiveFolder, type Look } from "../../adapters/daemon/live-folder.ts";
+import { createLiveConfig, type LiveConfig, type ConfigChanges } from "../../adapters/daemon/live-folder.ts";
 import { createLiveSecurity } from "../../adapters/daemon/live-security.ts";
-import { printClusterKey } from "../../adapters/trust/cluster-key.ts";
+import { formatClusterKey } from "../../adapters/trust/cluster-key.ts";
 import { createKeyring, type Keyring } from "../../adapters/trust/keyring.ts";
 import { createLog } from "../../adapters/log.ts";
 
 const base = mkdtempSync(join(tmpdir(), "ciruela-live-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
-const home = join(base, "etc");
+const configDirectory = join(base, "etc");
 const db = join(base, "db");
 
 const log = createLog({ level: "silent", machine: null, write: () => {}, mono: () => 0 });
-const write = (name: string, text: string) => writeFileSync(join(home, name), text);
+const write = (name: string, text: string) => writeFileSync(join(configDirectory, name), text);
 const yaml = (levels: number | string) =>
   `directory: ${base}/site\nappend-only: false\nnum-levels: ${levels}\n`;
-const key = () => `${newKeyPair("test").public}\n`;
+const newKeyLine = () => `${newKeyPair("test").public}\n`;
 
-let live: LiveFolder;
+let live: LiveConfig;
 let keyring: Keyring;
 beforeEach(() => {
-  mkdirSync(join(home, "configs"), { recursive: true });
+  mkdirSync(join(configDirectory, "configs"), { recursive: true });
   write("configs/site.yaml", yaml(1));
-  write("master.key", key());
+  write("master.key", newKeyLine());
   write("peers.txt", "n1\n");
-  const read = readFolder(home, db);
+  const read = loadConfigDirectory(configDirectory, db);
   if (!read.ok) throw new Error("the initial configuration must be valid");
   keyring = createKeyring();
-  const sources = { path: home, db, options: read.security, isForcedOpen: false };
+  const sources = { path: configDirectory, db, options: read.security, isForcedOpen: false };
   const security = createLiveSecurity({ ...sources, keyring, wall: Date.now });
-  live = createLiveFolder({ path: home, db, start: read.config, host: "0.0.0.0", security });
-  expect(summary(live.poll(log))).toEqual(["keys_changed", "peers n1"]);
+  live = createLiveConfig({ path: configDirectory, db, start: read.config, host: "0.0.0.0", security });
+  expect(summarise(live.poll(log))).toEqual(["keys_changed", "peers n1"]);
 });
 
 /** Summarises a poll or reload as strings: which settings changed, and which errors were reported. */
-function summary({ events, peers }: Look): readonly string[] {
+function summarise({ events, peers }: ConfigChanges): readonly string[] {
   return [
     ...events.map((event) =>
       event.kind === "files_kept" ? `${event.files}: ${event.why ?? "sound"}` : event.kind,
@@ -56,15 +56,15 @@ function summary({ events, peers }: Look): readonly string[] {
  * Returns the extra error expected after a failed reload: an invalid key file also reports the keys that stay active
  * only because of the error.
  */
-function outlasting(file: string): readonly unknown[] {
+function expectedStaleKeyErrors(file: string): readonly unknown[] {
   return file.endsWith(".key") ? [expect.stringMatching(/^keys: .* only because of this error: "test"/)] : [];
 }
 
 test("a reload applies base directories, keys and peers together", () => {
   write("configs/site.yaml", yaml(2));
-  write("master.key", key());
+  write("master.key", newKeyLine());
   write("peers.txt", "n2\n");
-  expect(summary(live.reload(log))).toEqual(["config_changed", "keys_changed", "peers n2"]);
+  expect(summarise(live.reload(log))).toEqual(["config_changed", "keys_changed", "peers n2"]);
 });
 
 test.each([
@@ -72,27 +72,31 @@ test.each([
   ["master.key", "no key\n", /master\.key:1:1/],
 ] as const)(
   "an error in %s blocks new base directories, keys and peers, on reload and on later polls, until it is fixed",
-  (wrong, text, says) => {
-    const kept = readFileSync(join(home, wrong), "utf8");
+  (invalidFile, text, pattern) => {
+    const original = readFileSync(join(configDirectory, invalidFile), "utf8");
     write("configs/site.yaml", yaml(2));
     write("peers.txt", "n2\n");
-    if (wrong !== "master.key") write("master.key", readFileSync(join(home, "master.key"), "utf8") + key());
-    write(wrong, text);
-    expect(summary(live.reload(log))).toEqual([expect.stringMatching(says), ...outlasting(wrong)]);
+    if (invalidFile !== "master.key")
+      write("master.key", readFileSync(join(configDirectory, "master.key"), "utf8") + newKeyLine());
+    write(invalidFile, text);
+    expect(summarise(live.reload(log))).toEqual([
+      expect.stringMatching(pattern),
+      ...expectedStaleKeyErrors(invalidFile),
+    ]);
     write("peers.txt", "n3\n");
-    expect(summary(live.poll(log))).toEqual([]);
-    write(wrong, kept);
+    expect(summarise(live.poll(log))).toEqual([]);
+    write(invalidFile, original);
     // Keys and peers resume automatically. Changed base directories wait for the next reload.
-    const isOther = wrong === "master.key";
-    expect(summary(live.poll(log))).toEqual([
-      ...(isOther
+    const isKeyFile = invalidFile === "master.key";
+    expect(summarise(live.poll(log))).toEqual([
+      ...(isKeyFile
         ? [expect.stringMatching(/fixed, but not reloaded yet: send SIGHUP/), "keys: sound"]
         : ["keys_changed", "configuration: sound"]),
       "peers n3",
     ]);
-    expect(summary(live.reload(log))).toEqual([
+    expect(summarise(live.reload(log))).toEqual([
       "config_changed",
-      ...(isOther ? ["configuration: sound"] : []),
+      ...(isKeyFile ? ["configuration: sound"] : []),
     ]);
   },
 );
@@ -101,98 +105,100 @@ test("`mode: closed` without a cluster key fails the reload, and needs another r
   mkdirSync(db, { recursive: true });
   write("server.yaml", "mode: closed\n");
   write("configs/site.yaml", yaml(2));
-  expect(summary(live.reload(log))).toEqual([
+  expect(summarise(live.reload(log))).toEqual([
     expect.stringMatching(
       /^configuration: .*cluster\.key:1:1: no such file, but server\.yaml sets mode: closed/,
     ),
   ]);
-  writeFileSync(join(home, "cluster.key"), printClusterKey(), { mode: 0o600 });
-  expect(summary(live.poll(log))).toEqual([
+  writeFileSync(join(configDirectory, "cluster.key"), formatClusterKey(), { mode: 0o600 });
+  expect(summarise(live.poll(log))).toEqual([
     "security_changed",
     expect.stringMatching(/^configuration: .*fixed, but not reloaded yet: send SIGHUP/),
   ]);
   expect(keyring.now().mode).toBe("mixed");
-  expect(summary(live.reload(log))).toEqual(["config_changed", "security_changed", "configuration: sound"]);
+  expect(summarise(live.reload(log))).toEqual(["config_changed", "security_changed", "configuration: sound"]);
   expect(keyring.now().mode).toBe("closed");
-  rmSync(join(home, "cluster.key"));
-  rmSync(join(home, "server.yaml"));
+  rmSync(join(configDirectory, "cluster.key"));
+  rmSync(join(configDirectory, "server.yaml"));
 });
 
 test("fixed base directory files take effect only on the next reload, and are reported until then", () => {
-  const kept = readFileSync(join(home, "configs/site.yaml"), "utf8");
+  const original = readFileSync(join(configDirectory, "configs/site.yaml"), "utf8");
   write("configs/site.yaml", yaml("none"));
-  expect(summary(live.reload(log))).toEqual([expect.stringMatching(/num-levels is "none"/)]);
+  expect(summarise(live.reload(log))).toEqual([expect.stringMatching(/num-levels is "none"/)]);
   write("configs/site.yaml", yaml("half"));
-  expect(summary(live.poll(log))).toEqual([expect.stringMatching(/num-levels is "half"/)]);
+  expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/num-levels is "half"/)]);
   write("configs/site.yaml", yaml(2));
-  expect(summary(live.poll(log))).toEqual([
+  expect(summarise(live.poll(log))).toEqual([
     expect.stringMatching(/^configuration: .*configs.*fixed, but not reloaded yet: send SIGHUP/),
   ]);
-  expect(summary(live.poll(log))).toEqual([]);
-  write("configs/site.yaml", kept);
-  expect(summary(live.poll(log))).toEqual(["configuration: sound"]);
+  expect(summarise(live.poll(log))).toEqual([]);
+  write("configs/site.yaml", original);
+  expect(summarise(live.poll(log))).toEqual(["configuration: sound"]);
   write("configs/site.yaml", yaml(2));
-  expect(summary(live.reload(log))).toEqual(["config_changed"]);
+  expect(summarise(live.reload(log))).toEqual(["config_changed"]);
 });
 
 test("fixed per-directory settings in server.yaml take effect only on the next reload", () => {
   write("server.yaml", "directories: {site: {keep-versions: none}}\n");
-  expect(summary(live.reload(log))).toEqual([expect.stringMatching(/keep-versions is "none"/)]);
+  expect(summarise(live.reload(log))).toEqual([expect.stringMatching(/keep-versions is "none"/)]);
   write("server.yaml", "directories: {site: {keep-versions: 3}}\n");
-  expect(summary(live.poll(log))).toEqual([
+  expect(summarise(live.poll(log))).toEqual([
     expect.stringMatching(/fixed, but not reloaded yet: send SIGHUP/),
   ]);
-  expect(summary(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
-  rmSync(join(home, "server.yaml"));
-  expect(summary(live.reload(log))).toEqual(["config_changed"]);
+  expect(summarise(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
+  rmSync(join(configDirectory, "server.yaml"));
+  expect(summarise(live.reload(log))).toEqual(["config_changed"]);
 });
 
 test("reports peers that are unreachable from the listen address, and still applies the list", () => {
   write("peers.txt", "n2\n::1\n");
-  const says =
+  const pattern =
     /^peers: .*peers\.txt:1:1: --host 0\.0\.0\.0 cannot reach "::1": start the server with --host ::/;
-  expect(summary(live.poll(log))).toEqual([expect.stringMatching(says), "peers n2 ::1"]);
-  expect(summary(live.poll(log))).toEqual([]);
+  expect(summarise(live.poll(log))).toEqual([expect.stringMatching(pattern), "peers n2 ::1"]);
+  expect(summarise(live.poll(log))).toEqual([]);
   write("peers.txt", "n2\n");
-  expect(summary(live.poll(log))).toEqual(["peers: sound", "peers n2"]);
+  expect(summarise(live.poll(log))).toEqual(["peers: sound", "peers n2"]);
 });
 
 test("while peers.txt has an invalid line, keeps the previous peers, adds new ones, and reports the line", () => {
   write("peers.txt", "n1 # one\nn2\n");
-  expect(summary(live.poll(log))).toEqual(["peers n1 n2"]);
+  expect(summarise(live.poll(log))).toEqual(["peers n1 n2"]);
   write("peers.txt", "n1\nn 2\nn3,\n");
-  const says =
+  const pattern =
     /^peers: .*peers\.txt:2:1: invalid host "n 2", line skipped, and the previous peers stay active/;
-  expect(summary(live.poll(log))).toEqual([expect.stringMatching(says), "peers n1 n3 n2"]);
-  expect(summary(live.poll(log))).toEqual([]);
+  expect(summarise(live.poll(log))).toEqual([expect.stringMatching(pattern), "peers n1 n3 n2"]);
+  expect(summarise(live.poll(log))).toEqual([]);
   write("peers.txt", "n1\nn3\n");
-  expect(summary(live.poll(log))).toEqual(["peers: sound", "peers n1 n3"]);
+  expect(summarise(live.poll(log))).toEqual(["peers: sound", "peers n1 n3"]);
 });
 
 test("an unreadable peers.txt fails the whole reload", () => {
   write("configs/site.yaml", yaml(2));
-  rmSync(join(home, "peers.txt"));
-  mkdirSync(join(home, "peers.txt"));
-  expect(summary(live.reload(log))).toEqual([expect.stringMatching(/^configuration: .*peers\.txt/)]);
-  rmSync(join(home, "peers.txt"), { recursive: true });
+  rmSync(join(configDirectory, "peers.txt"));
+  mkdirSync(join(configDirectory, "peers.txt"));
+  expect(summarise(live.reload(log))).toEqual([expect.stringMatching(/^configuration: .*peers\.txt/)]);
+  rmSync(join(configDirectory, "peers.txt"), { recursive: true });
   write("peers.txt", "n1\n");
-  expect(summary(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
+  expect(summarise(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
 });
 
 test("on a poll, an invalid key file blocks only key changes, not peer changes", () => {
   write("master.key", "no key\n");
   write("peers.txt", "n4\n");
-  expect(summary(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*master\.key:1:1/), "peers n4"]);
+  expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*master\.key:1:1/), "peers n4"]);
 });
 
 describe("key revocation while the configuration has errors", () => {
-  const [ann, bob] = [key(), key()];
-  const dated = (line: string, year = 2020): string => `expiry-time="${year}0101Z" ${line}`;
+  const [ann, bob] = [newKeyLine(), newKeyLine()];
+  const withExpiry = (line: string, year = 2020): string => `expiry-time="${year}0101Z" ${line}`;
   const hexOf = (line: string) => parsePublicKeys("", Buffer.from(line)).keys[0];
-  const ringIn = ({ events }: Look) => events.find((event) => event.kind === "keys_changed")?.keys;
-  const remove = (name: string): void => rmSync(join(home, name), { recursive: true, force: true });
+  const keyringOf = ({ events }: ConfigChanges) =>
+    events.find((event) => event.kind === "keys_changed")?.keys;
+  const remove = (name: string): void =>
+    rmSync(join(configDirectory, name), { recursive: true, force: true });
   beforeEach(() => {
-    for (const folder of ["keys", "retired-keys"]) mkdirSync(join(home, folder));
+    for (const directory of ["keys", "retired-keys"]) mkdirSync(join(configDirectory, directory));
     write("keys/team.key", ann + bob);
     write("keys/other.key", bob);
     live.poll(log);
@@ -203,137 +209,140 @@ describe("key revocation while the configuration has errors", () => {
 
   const failedReload = (name: string, text: string) => (): void => {
     write(name, text);
-    expect(summary(live.reload(log))).toEqual([
+    expect(summarise(live.reload(log))).toEqual([
       expect.stringMatching(/^configuration: /),
-      ...outlasting(name),
+      ...expectedStaleKeyErrors(name),
     ]);
   };
-  const TROUBLES: readonly (readonly [string, () => void])[] = [
+  const CONFIG_ERRORS: readonly (readonly [string, () => void])[] = [
     ["another key file is invalid", () => write("keys/other.key", "no key\n")],
     ["master.key is invalid", () => write("master.key", "no key\n")],
-    ["a retired key has no expiry date", () => write("retired-keys/master.key", key())],
+    ["a retired key has no expiry date", () => write("retired-keys/master.key", newKeyLine())],
     ["configs/ is missing", () => remove("configs")],
     ["a reload has failed on a base directory file", failedReload("configs/site.yaml", yaml("none"))],
     ["a reload has failed on server.yaml", failedReload("server.yaml", "mode: closed\n")],
     ["a reload has failed on a key file", failedReload("keys/other.key", "no key\n")],
   ];
 
-  test.each(TROUBLES)("revokes a key removed from a valid file immediately while %s", (_, bringAbout) => {
-    bringAbout();
-    live.poll(log);
-    write("keys/team.key", dated(ann) + bob);
-    const ring = ringIn(live.poll(log));
-    expect(ring?.named.get("team")).toEqual([hexOf(bob)]);
-    expect(ring?.ending).toEqual([
-      { key: hexOf(ann), until: Date.UTC(2020, 0), name: "team", uploads: true },
-    ]);
-    expect([ring?.master.length, ring?.named.get("other")]).toEqual([1, [hexOf(bob)]]);
-    write("keys/team.key", bob);
-    write("retired-keys/team.key", dated(ann));
-    expect(ringIn(live.poll(log))?.ending).toMatchObject([{ key: hexOf(ann), uploads: false }]);
-    remove("retired-keys/team.key");
-    write("keys/team.key", "");
-    expect(ringIn(live.poll(log))).toMatchObject({
-      named: new Map([
-        ["other", [hexOf(bob)]],
-        ["team", []],
-      ]),
-      ending: [],
-    });
-    remove("keys/team.key");
-    expect(ringIn(live.poll(log))?.named.has("team")).toBe(false);
-  });
+  test.each(CONFIG_ERRORS)(
+    "revokes a key removed from a valid file immediately while %s",
+    (_, causeError) => {
+      causeError();
+      live.poll(log);
+      write("keys/team.key", withExpiry(ann) + bob);
+      const ring = keyringOf(live.poll(log));
+      expect(ring?.named.get("team")).toEqual([hexOf(bob)]);
+      expect(ring?.ending).toEqual([
+        { key: hexOf(ann), until: Date.UTC(2020, 0), name: "team", uploads: true },
+      ]);
+      expect([ring?.master.length, ring?.named.get("other")]).toEqual([1, [hexOf(bob)]]);
+      write("keys/team.key", bob);
+      write("retired-keys/team.key", withExpiry(ann));
+      expect(keyringOf(live.poll(log))?.ending).toMatchObject([{ key: hexOf(ann), uploads: false }]);
+      remove("retired-keys/team.key");
+      write("keys/team.key", "");
+      expect(keyringOf(live.poll(log))).toMatchObject({
+        named: new Map([
+          ["other", [hexOf(bob)]],
+          ["team", []],
+        ]),
+        ending: [],
+      });
+      remove("keys/team.key");
+      expect(keyringOf(live.poll(log))?.named.has("team")).toBe(false);
+    },
+  );
 
   test("a failed reload revokes keys, but adds no key and extends no expiry date", () => {
-    write("keys/other.key", dated(bob));
+    write("keys/other.key", withExpiry(bob));
     live.poll(log);
-    write("keys/other.key", dated(bob, 2099));
-    write("keys/team.key", bob + key());
+    write("keys/other.key", withExpiry(bob, 2099));
+    write("keys/team.key", bob + newKeyLine());
     write("configs/site.yaml", yaml("none"));
-    const ring = ringIn(live.reload(log));
+    const ring = keyringOf(live.reload(log));
     expect([ring?.named.get("team"), ring?.ending[0]?.until]).toEqual([[hexOf(bob)], Date.UTC(2020, 0)]);
   });
 
   test("does not revoke a key while its own file or the keys directory is invalid", () => {
     write("keys/team.key", `${bob}no key\n`);
-    expect(summary(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*team\.key:2:1/)]);
+    expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*team\.key:2:1/)]);
     remove("keys");
     write("keys", "");
-    expect(summary(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*not a directory/)]);
+    expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*not a directory/)]);
   });
 });
 
 describe("a missing configuration directory", () => {
   const away = join(base, "away");
-  const GONE: readonly (readonly [string, () => void, () => void])[] = [
-    ["moved away", () => renameSync(home, away), () => renameSync(away, home)],
+  const DISAPPEARANCES: readonly (readonly [string, () => void, () => void])[] = [
+    ["moved away", () => renameSync(configDirectory, away), () => renameSync(away, configDirectory)],
     [
       "unmounted, leaving an empty mount point",
       () => {
-        renameSync(home, away);
-        mkdirSync(home);
+        renameSync(configDirectory, away);
+        mkdirSync(configDirectory);
       },
       () => {
-        rmSync(home, { recursive: true });
-        renameSync(away, home);
+        rmSync(configDirectory, { recursive: true });
+        renameSync(away, configDirectory);
       },
     ],
     [
       "only configs/ moved away",
-      () => renameSync(join(home, "configs"), away),
-      () => renameSync(away, join(home, "configs")),
+      () => renameSync(join(configDirectory, "configs"), away),
+      () => renameSync(away, join(configDirectory, "configs")),
     ],
   ];
-  const says = /configs:1:1: the directory is missing: /;
+  const pattern = /configs:1:1: the directory is missing: /;
 
-  test.each(GONE)(
+  test.each(DISAPPEARANCES)(
     "a poll keeps the settings and reports an error until the directory returns: %s",
-    (_, go, comeBack) => {
-      go();
-      expect(summary(live.poll(log))).toEqual([
+    (_, removeDirectory, restoreDirectory) => {
+      removeDirectory();
+      expect(summarise(live.poll(log))).toEqual([
         expect.stringMatching(/^keys: .*configs:1:1: the directory is missing: /),
         expect.stringMatching(/^peers: .*configs:1:1: the directory is missing: /),
       ]);
-      expect(summary(live.poll(log))).toEqual([]);
-      comeBack();
-      expect(summary(live.poll(log))).toEqual(["keys: sound", "peers: sound"]);
+      expect(summarise(live.poll(log))).toEqual([]);
+      restoreDirectory();
+      expect(summarise(live.poll(log))).toEqual(["keys: sound", "peers: sound"]);
     },
   );
 
-  test.each(GONE)(
+  test.each(DISAPPEARANCES)(
     "a reload keeps the settings and reports an error until the directory returns: %s",
-    (_, go, comeBack) => {
-      go();
-      expect(summary(live.reload(log))).toEqual([expect.stringMatching(says)]);
+    (_, removeDirectory, restoreDirectory) => {
+      removeDirectory();
+      expect(summarise(live.reload(log))).toEqual([expect.stringMatching(pattern)]);
       expect(live.roots()).toEqual([`${base}/site`]);
-      expect(summary(live.reload(log))).toEqual([]);
-      comeBack();
-      expect(summary(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
+      expect(summarise(live.reload(log))).toEqual([]);
+      restoreDirectory();
+      expect(summarise(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
     },
   );
 });
 
 test("applies the deletion of files when the configuration directory still exists", () => {
-  for (const name of ["configs/site.yaml", "master.key", "peers.txt"]) rmSync(join(home, name));
-  expect(summary(live.poll(log))).toEqual(["keys_changed", "peers "]);
-  expect(summary(live.reload(log))).toEqual(["config_changed"]);
+  for (const name of ["configs/site.yaml", "master.key", "peers.txt"]) rmSync(join(configDirectory, name));
+  expect(summarise(live.poll(log))).toEqual(["keys_changed", "peers "]);
+  expect(summarise(live.reload(log))).toEqual(["config_changed"]);
   expect(live.roots()).toEqual([]);
 });
 
 test("revokes the keys in keys/ immediately when that directory is deleted", () => {
-  mkdirSync(join(home, "keys"));
-  write("keys/robot.key", key());
-  expect(summary(live.poll(log))).toEqual(["keys_changed"]);
-  rmSync(join(home, "keys"), { recursive: true });
-  expect(summary(live.poll(log))).toEqual(["keys_changed"]);
+  mkdirSync(join(configDirectory, "keys"));
+  write("keys/robot.key", newKeyLine());
+  expect(summarise(live.poll(log))).toEqual(["keys_changed"]);
+  rmSync(join(configDirectory, "keys"), { recursive: true });
+  expect(summarise(live.poll(log))).toEqual(["keys_changed"]);
 });
 
 test("keeps the previous peers when peers.txt has no valid line, but accepts an empty file", () => {
   write("peers.txt", "\0\x01\x02");
-  expect(summary(live.poll(log))).toEqual([expect.stringMatching(/^peers: .*a binary file/)]);
-  expect(summary(live.reload(log))).toEqual([expect.stringMatching(/^configuration: .*a binary file/)]);
+  expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/^peers: .*a binary file/)]);
+  expect(summarise(live.reload(log))).toEqual([expect.stringMatching(/^configuration: .*a binary file/)]);
   write("peers.txt", "");
-  expect(summary(live.reload(log))).toEqual([
+  expect(summarise(live.reload(log))).toEqual([
     "config_changed",
     "configuration: sound",
     "peers: sound",
@@ -343,8 +352,8 @@ test("keeps the previous peers when peers.txt has no valid line, but accepts an 
 
 test("a reload rejects a base directory that is the database directory", () => {
   write("configs/late.yaml", yaml(1).replace(`${base}/site`, db));
-  expect(summary(live.reload(log))).toEqual([
+  expect(summarise(live.reload(log))).toEqual([
     expect.stringMatching(/^configuration: .*late\.yaml:1:1: .* is the database directory/),
   ]);
-  rmSync(join(home, "configs/late.yaml"));
+  rmSync(join(configDirectory, "configs/late.yaml"));
 });

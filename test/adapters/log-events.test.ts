@@ -4,13 +4,13 @@ import { expect, test } from "vitest";
 import { LOG_EVENTS } from "../../kernel/log-events.ts";
 
 test("every event in the log event table is emitted somewhere in the source", () => {
-  const sources = ["kernel", "adapters"].flatMap((room) =>
-    readdirSync(room, { recursive: true, encoding: "utf8" })
+  const sources = ["kernel", "adapters"].flatMap((layer) =>
+    readdirSync(layer, { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(".ts") && name !== "log-events.ts")
-      .map((name) => readFileSync(`${room}/${name}`, "utf8")),
+      .map((name) => readFileSync(`${layer}/${name}`, "utf8")),
   );
-  const unwritten = Object.keys(LOG_EVENTS).filter(
+  const unused = Object.keys(LOG_EVENTS).filter(
     (event) => !sources.some((text) => text.includes(`"${event}"`)),
   );
-  expect(unwritten).toEqual([]);
+  expect(unused).toEqual([]);
 });

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { createLog, logLevel, type LogLevel } from "../../adapters/log.ts";
 
-function noted(level: LogLevel, machine: string | null = null) {
+function createTestLog(level: LogLevel, machine: string | null = null) {
   const lines: string[] = [];
   const clock = { mono: 0 };
   const log = createLog({ level, machine, write: (line) => void lines.push(line), mono: () => clock.mono });
@@ -11,7 +11,7 @@ function noted(level: LogLevel, machine: string | null = null) {
 }
 
 test("writes each event as one JSON line with its level, time, name and fields", () => {
-  const { log, lines, parsed } = noted("info", "ab".repeat(16));
+  const { log, lines, parsed } = createTestLog("info", "ab".repeat(16));
   log.trace("download_done", { image: "x", fetched_bytes: 3, whole: true, level: "mine" });
   expect(lines[0]?.endsWith("\n")).toBe(true);
   const { time, ...rest } = parsed()[0] ?? {};
@@ -30,7 +30,7 @@ test("writes each event as one JSON line with its level, time, name and fields",
 test("writes machine_id exactly once in startup events, whether or not every line carries it", () => {
   const machine = "ab".repeat(16);
   for (const each of [null, machine]) {
-    const { log, lines, parsed } = noted("info", each);
+    const { log, lines, parsed } = createTestLog("info", each);
     log.trace("listening", { machine_id: machine });
     expect(parsed()[0]).toMatchObject({ event: "listening", machine_id: machine });
     expect(lines[0]?.match(/machine_id/g)).toHaveLength(1);
@@ -38,7 +38,7 @@ test("writes machine_id exactly once in startup events, whether or not every lin
 });
 
 test("logs a persistent problem at the default level, but not the repeated retries behind it", () => {
-  const { log, parsed } = noted("info");
+  const { log, parsed } = createTestLog("info");
   log.trace("download_resting", { path: "/site/a", code: "no_space", detail: "write: ENOSPC" });
   log.trace("upload_refused", { path: "/site/a", peer: "10.0.0.2:24783", reason: "signature_mismatch" });
   log.trace("problem", { about: "download /site/a", what: "the disk is full" });
@@ -46,7 +46,7 @@ test("logs a persistent problem at the default level, but not the repeated retri
 });
 
 test("logs a key by its fingerprint, and escapes its comment", () => {
-  const { log, lines, parsed } = noted("info");
+  const { log, lines, parsed } = createTestLog("info");
   const key = "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29";
   log.trace("upload_accepted", { key, key_comment: 'ann@laptop", "level": "\u001b[2J' });
   expect(lines[0]?.trimEnd()).toMatch(/^[\x20-\x7e]*$/);
@@ -60,7 +60,7 @@ test("logs a key by its fingerprint, and escapes its comment", () => {
 });
 
 test("escapes control characters in untrusted fields, and truncates long values", () => {
-  const { log, lines, parsed } = noted("info");
+  const { log, lines, parsed } = createTestLog("info");
   log.trace("upload_refused", { path: `a\nb\u001b[2J\u009b1m\u202eb"${"x".repeat(9_999)}` });
   expect(lines).toHaveLength(1);
   expect(lines[0]?.trimEnd()).toMatch(/^[\x20-\x7e]*$/);
@@ -70,7 +70,7 @@ test("escapes control characters in untrusted fields, and truncates long values"
 });
 
 test("omits events below the configured level, using the levels in the event table", () => {
-  const { log, parsed } = noted("warn");
+  const { log, parsed } = createTestLog("warn");
   log.trace("listening", { address: "a" });
   log.trace("block_refused", { peer: "p" });
   log.trace("crashed", { error: "e" });
@@ -81,7 +81,7 @@ test("omits events below the configured level, using the levels in the event tab
 });
 
 test("suppresses and counts identical lines within a window, but logs different ones", () => {
-  const { log, clock, parsed } = noted("info");
+  const { log, clock, parsed } = createTestLog("info");
   for (let each = 0; each < 50; each++) log.trace("upload_refused", { reason: "a" });
   log.trace("upload_refused", { reason: "b" });
   clock.mono = 10_001;
@@ -96,7 +96,7 @@ test("suppresses and counts identical lines within a window, but logs different 
 });
 
 test("limits one event to 1,000 lines per window even if its fields vary", () => {
-  const { log, lines } = noted("info");
+  const { log, lines } = createTestLog("info");
   for (let each = 0; each < 10_000; each++) log.trace("upload_refused", { reason: `r${each}` });
   expect(lines).toHaveLength(1_000);
 });
@@ -114,7 +114,7 @@ test.each([
 });
 
 test("does not truncate a problem message, because it ends with the remedy", () => {
-  const { log, parsed } = noted("info");
+  const { log, parsed } = createTestLog("info");
   const what = `${"a long cause ".repeat(50)}: add this line`;
   log.trace("problem", { about: "keys", what });
   expect(parsed()).toMatchObject([{ what }]);

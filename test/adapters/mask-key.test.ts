@@ -12,23 +12,23 @@ import type { Address, ConnId } from "../../kernel/ids.ts";
 
 const CONN = 1 as ConnId;
 const MESSAGE = Uint8Array.of(1, 2, 3);
-const ends: (() => void)[] = [];
+const cleanups: (() => void)[] = [];
 afterEach(() => {
-  for (const end of ends.splice(0)) end();
+  for (const cleanup of cleanups.splice(0)) cleanup();
 });
 
 /** Sends one message and returns the masking key and the payload that follow the two-byte frame header. */
-async function keyAndBytes(offer: string | null): Promise<{ readonly key: Buffer; readonly bytes: Buffer }> {
+async function captureFrame(offer: string | null): Promise<{ readonly key: Buffer; readonly bytes: Buffer }> {
   const acceptor = new WebSocketServer({ noServer: true });
   acceptor.on("headers", (headers) => {
     if (offer !== null) headers.push(`${FEATURES_HEADER}: ${offer}`);
   });
   const http = createServer();
-  const seen: Buffer[] = [];
-  const came = new Promise<void>((resolve) => {
+  const chunks: Buffer[] = [];
+  const received = new Promise<void>((resolve) => {
     http.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
       acceptor.handleUpgrade(request, socket, head, (link) => link.once("message", () => resolve()));
-      socket.prependListener("data", (bytes: Buffer) => seen.push(Buffer.from(bytes)));
+      socket.prependListener("data", (bytes: Buffer) => chunks.push(Buffer.from(bytes)));
     });
   });
   http.listen(0, "127.0.0.1");
@@ -44,26 +44,26 @@ async function keyAndBytes(offer: string | null): Promise<{ readonly key: Buffer
       closed: () => {},
     },
   });
-  ends.push(() => {
+  cleanups.push(() => {
     links.close(CONN);
     http.closeAllConnections();
     http.close();
   });
   links.dial(CONN, address);
-  await came;
-  const wire = Buffer.concat(seen);
+  await received;
+  const wire = Buffer.concat(chunks);
   expect([wire[0], wire[1]]).toEqual([0x82, 0x80 + MESSAGE.length]);
   return { key: wire.subarray(2, 6), bytes: wire.subarray(6, 6 + MESSAGE.length) };
 }
 
 test("uses an all-zero masking key with a server that offers features", async () => {
-  const { key, bytes } = await keyAndBytes("many-blocks");
+  const { key, bytes } = await captureFrame("many-blocks");
   expect(key).toEqual(Buffer.alloc(4));
   expect(bytes).toEqual(Buffer.from(MESSAGE));
 });
 
 test("uses a fresh random masking key with a server that offers no features", async () => {
-  const keys = [await keyAndBytes(null), await keyAndBytes(null), await keyAndBytes(null)];
+  const keys = [await captureFrame(null), await captureFrame(null), await captureFrame(null)];
   expect(new Set(keys.map(({ key }) => key.toString("hex"))).size).toBe(3);
   for (const { key, bytes } of keys)
     expect([...bytes].map((byte, at) => byte ^ (key[at] ?? 0))).toEqual([...MESSAGE]);

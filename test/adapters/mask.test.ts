@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { mask, unmask } from "../../adapters/net/mask.ts";
 
 const KEY = Buffer.from([0x37, 0xfa, 0x21, 0x3d]);
-const masked = (bytes: Buffer) => bytes.map((byte, at) => byte ^ (KEY[at % 4] ?? 0));
+const referenceMask = (bytes: Buffer) => bytes.map((byte, at) => byte ^ (KEY[at % 4] ?? 0));
 
 /** The example comes from RFC 6455 section 5.7. */
 test('masks "Hello" as in the RFC 6455 example', () => {
@@ -20,7 +20,7 @@ test("masks exactly the requested range at every alignment and length", () => {
         const bytes = source.subarray(from, from + length);
         const out = Buffer.from(new ArrayBuffer(32)).fill(1);
         mask(bytes, KEY, out, offset, length);
-        expect([...out.subarray(offset, offset + length)]).toEqual([...masked(bytes)]);
+        expect([...out.subarray(offset, offset + length)]).toEqual([...referenceMask(bytes)]);
         expect([...out.subarray(0, offset), ...out.subarray(offset + length)]).toEqual(
           Array.from({ length: 32 - length }, () => 1),
         );

@@ -11,7 +11,7 @@ test("returns freed memory to the operating system even when the heap is fragmen
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as () => void;
   const buffers = Array.from({ length: BUFFERS }, () => Buffer.allocUnsafeSlow(BUFFER_BYTES).fill(1));
-  const kept = buffers.filter((_, at) => at % 10 === 0);
+  const retained = buffers.filter((_, at) => at % 10 === 0);
   const before = process.memoryUsage.rss();
   buffers.length = 0;
   // V8 frees collected buffers asynchronously on another thread, so repeat until RSS drops.
@@ -19,5 +19,5 @@ test("returns freed memory to the operating system even when the heap is fragmen
     collect();
     await new Promise<void>((done) => releaseMemory(done));
   }
-  expect(kept.every((buffer) => buffer[0] === 1)).toBe(true);
+  expect(retained.every((buffer) => buffer[0] === 1)).toBe(true);
 });

@@ -6,12 +6,12 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { parseChanges } from "../../adapters/cli/steps/patch-changes.ts";
+import { parseChangesFile } from "../../adapters/cli/steps/patch-changes.ts";
 import { keepListProblems } from "../../adapters/config/keep-list.ts";
-import { readersOf, readOptions, spellingsOf } from "../../adapters/config/options-file.ts";
+import { optionReaders, readOptions, optionSpellings } from "../../adapters/config/options-file.ts";
 import { parsePeers } from "../../adapters/config/peers-file.ts";
-import type { Problem } from "../../adapters/config/problem.ts";
-import { PAGE_TOKENS, readTokens } from "../../adapters/config/tokens-file.ts";
+import type { ConfigProblem } from "../../adapters/config/problem.ts";
+import { PAGE_TOKENS_FILE, readTokens } from "../../adapters/config/tokens-file.ts";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
 import { parsePublicKeys } from "../../adapters/keys/public.ts";
 import { newClusterKey, parseClusterKeys } from "../../adapters/trust/cluster-key.ts";
@@ -23,14 +23,15 @@ const directory = mkdtempSync(join(tmpdir(), "ciruela-pasted-"));
 afterAll(() => rmSync(directory, { recursive: true }));
 
 const KEY = newKeyPair("test").public.trim();
-const readYaml = (text: string) => readOptions("f", Buffer.from(text), spellingsOf(["option"]), "option: 1");
+const readYaml = (text: string) =>
+  readOptions("f", Buffer.from(text), optionSpellings(["option"]), "option: 1");
 
-function tokenProblems(text: string): readonly Problem[] {
-  writeFileSync(join(directory, PAGE_TOKENS), text);
+function tokenProblems(text: string): readonly ConfigProblem[] {
+  writeFileSync(join(directory, PAGE_TOKENS_FILE), text);
   return readTokens(directory).problems;
 }
 
-function keepProblems(text: string): readonly Problem[] {
+function keepProblems(text: string): readonly ConfigProblem[] {
   const keepListFile = join(directory, "keep.txt");
   writeFileSync(keepListFile, text);
   const root = directory as RootName;
@@ -50,7 +51,7 @@ function keepProblems(text: string): readonly Problem[] {
   ]);
 }
 
-test.each<[string, string, (text: string) => readonly Problem[]]>([
+test.each<[string, string, (text: string) => readonly ConfigProblem[]]>([
   ["a YAML file", "option: 1", (text) => readYaml(text).problems],
   ["peers.txt", "node1", (text) => parsePeers("f", text).warnings],
   ["a key file", KEY, (text) => parsePublicKeys("f", Buffer.from(text)).problems],
@@ -66,7 +67,7 @@ test.each<[string, string, (text: string) => readonly Problem[]]>([
 });
 
 test("reports a Markdown fence in the change list of a patch", () => {
-  expect(parseChanges(byteStringOfText("~~~\nremove /a\n~~~\n"))).toMatchObject({
+  expect(parseChangesFile(byteStringOfText("~~~\nremove /a\n~~~\n"))).toMatchObject({
     detail: expect.stringMatching(/^line 1: a Markdown code fence/),
   });
 });
@@ -77,7 +78,7 @@ test("accepts a fence inside a YAML block scalar", () => {
 
 test.each(["true", "True", "TRUE", "false", "False", "FALSE"])("reads %s as a boolean", (word) => {
   const { values, report } = readYaml(`option: ${word}`);
-  expect(values === null ? null : readersOf(values, report).bool("option")).toBe(word.length === 4);
+  expect(values === null ? null : optionReaders(values, report).bool("option")).toBe(word.length === 4);
 });
 
 test("warns that from= and command= do not restrict a key, and accepts the key", () => {

@@ -1,6 +1,6 @@
 /**
  * Triggers every kind of problem in `kernel/about.ts` once, and checks that its message states the cause and the
- * remedy. A new kind does not compile until it has an entry in `WAYS`.
+ * remedy. A new kind does not compile until it has an entry in `PROBLEM_CASES`.
  *
  * Configuration problems come from real files. The others come from a node whose disk and peers the test simulates.
  */
@@ -8,120 +8,124 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { readFolder } from "../../adapters/config/folder.ts";
-import { createLiveFolder, type LiveFolder } from "../../adapters/daemon/live-folder.ts";
+import { loadConfigDirectory } from "../../adapters/config/folder.ts";
+import { createLiveConfig, type LiveConfig } from "../../adapters/daemon/live-folder.ts";
 import { createLiveSecurity } from "../../adapters/daemon/live-security.ts";
-import { readSecurity, trustedOf } from "../../adapters/daemon/security.ts";
+import { loadSecurity, toCredentials } from "../../adapters/daemon/security.ts";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
 import { createLog } from "../../adapters/log.ts";
-import { printClusterKey } from "../../adapters/trust/cluster-key.ts";
+import { formatClusterKey } from "../../adapters/trust/cluster-key.ts";
 import { createKeyring } from "../../adapters/trust/keyring.ts";
-import { type Kind, PROBLEMS } from "../../kernel/about.ts";
+import { type ProblemKind, PROBLEMS } from "../../kernel/about.ts";
 import { DEFAULT_LIMITS, DEFAULT_SETTINGS } from "../../kernel/config.ts";
 import type { Effect } from "../../kernel/effect.ts";
-import type { Space } from "../../kernel/event.ts";
+import type { DiskSpace } from "../../kernel/event.ts";
 import type { Digest, UnixMs, VPath } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import { encodeFrame } from "../../kernel/wire/frame.ts";
-import { NO_MARK } from "../../kernel/wire/hook-file.ts";
+import { EMPTY_HOOK_STATE } from "../../kernel/wire/hook-file.ts";
 import {
   createRig,
   directoryOf,
-  found,
+  foundImage,
   imageOf,
   indexOf,
   keepList,
-  NOTHING,
+  EMPTY_GOSSIP,
   pathOf,
-  promised,
+  startPendingUpload,
   type Rig,
   type RigOptions,
   SELF,
   stateOf,
-  WALL,
+  START_WALL_MS,
 } from "../kernel/rig.ts";
 import { securityOf } from "../kernel/trust/peer.ts";
 
 const base = mkdtempSync(join(tmpdir(), "ciruela-kinds-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
 
-const A = pathOf("a");
+const IMAGE_PATH = pathOf("a");
 const IMAGE = imageOf(7);
-const HERE = found(A, stateOf(IMAGE, WALL));
+const STORED_IMAGE = foundImage(IMAGE_PATH, stateOf(IMAGE, START_WALL_MS));
 const EIO = { ok: false, code: "io", detail: "unlink: EIO" } as const;
-const CLEANED = { autoClean: true, keepMin: 0, keepMax: 0, keepRecentMs: 0 };
+const CLEAN_EVERYTHING = { autoClean: true, keepMin: 0, keepMax: 0, keepRecentMs: 0 };
 
-function started(more: RigOptions = {}, ...[images, lastRun]: Parameters<Rig["start"]>): Rig {
-  const rig = createRig(more);
+function startNode(overrides: RigOptions = {}, ...[images, lastRun]: Parameters<Rig["start"]>): Rig {
+  const rig = createRig(overrides);
   rig.start(images, lastRun);
   return rig;
 }
 
-type Answer = { readonly body: Uint8Array | null; readonly date?: UnixMs };
-const textOf = (text: string): Uint8Array => new TextEncoder().encode(text);
+type HttpResponse = { readonly body: Uint8Array | null; readonly date?: UnixMs };
+const encodeText = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-/** Advances time by `seconds`. Each second, the peers in `heard` gossip, and `answer` responds to HTTP requests. */
-function pass(
+/** Advances time by `seconds`. Each second, the peers in `gossiping` gossip, and `respond` responds to HTTP requests. */
+function advance(
   rig: Rig,
   seconds: number,
-  heard: readonly number[] = [],
-  answer: (path: string) => Answer = () => ({ body: null }),
+  gossiping: readonly number[] = [],
+  respond: (path: string) => HttpResponse = () => ({ body: null }),
 ): Rig {
   const reply = (effects: readonly Effect[]): void => {
     for (const effect of effects)
       if (effect.kind === "http_get")
-        reply(rig.feed({ kind: "http_got", op: effect.op, ...answer(effect.path) }));
+        reply(rig.feed({ kind: "http_got", op: effect.op, ...respond(effect.path) }));
   };
   for (let second = 0; second < seconds; second++) {
-    for (const each of heard) reply(rig.gossip(each, NOTHING));
+    for (const each of gossiping) reply(rig.gossip(each, EMPTY_GOSSIP));
     reply(rig.wait(1_000));
   }
   return rig;
 }
 
-/** Waits for a disk request of the given kind, and completes it with `answer` (an I/O error by default). */
-function refused(rig: Rig, kind: DiskRequest["kind"], answer: Parameters<Rig["disk"]>[1] = EIO): Rig {
+/** Waits for a disk request of the given kind, and completes it with `result` (an I/O error by default). */
+function completeDiskRequest(
+  rig: Rig,
+  kind: DiskRequest["kind"],
+  result: Parameters<Rig["disk"]>[1] = EIO,
+): Rig {
   while (!rig.pending.some(({ request }) => request.kind === kind)) rig.wait(1_000);
-  rig.disk(kind, answer);
+  rig.disk(kind, result);
   return rig;
 }
 
-function committed(more: RigOptions = {}): Rig {
-  const rig = started(more);
+function commitImage(overrides: RigOptions = {}): Rig {
+  const rig = startNode(overrides);
   rig.open(2);
   rig.upload(2, 1, "a", IMAGE);
   rig.commit(IMAGE);
   return rig;
 }
 
-function placed(more: Partial<Space>): Rig {
-  const rig = started();
-  const place = { root: "/srv/site" as RootName, totalBytes: 2 ** 36, freeBytes: 2 ** 35 };
-  rig.feed({ kind: "space", places: [{ ...place, ...more }] });
+function reportVolume(overrides: Partial<DiskSpace>): Rig {
+  const rig = startNode();
+  const volume = { root: "/srv/site" as RootName, totalBytes: 2 ** 36, freeBytes: 2 ** 35 };
+  rig.feed({ kind: "space", places: [{ ...volume, ...overrides }] });
   return rig;
 }
 
 /**
  * Starts with a valid configuration, overwrites one file, and feeds the errors of the next poll or reload to a node.
  */
-function changed(file: string, text: string, act: "poll" | "reload" = "poll"): Rig {
+function changeConfigFile(file: string, text: string, trigger: "poll" | "reload" = "poll"): Rig {
   const home = mkdtempSync(join(base, "etc-"));
   const db = join(home, "db");
   const write = (name: string, content: string): void =>
     writeFileSync(join(home, name), content, { mode: 0o600 });
-  for (const folder of ["configs", "db"]) mkdirSync(join(home, folder));
+  for (const directory of ["configs", "db"]) mkdirSync(join(home, directory));
   write("configs/site.yaml", `directory: ${base}/site\nappend-only: false\nnum-levels: 1\n`);
   write("master.key", `${newKeyPair("test").public}\n`);
   write("peers.txt", "n1\n");
-  write("cluster.key", printClusterKey());
-  const read = readFolder(home, db);
+  write("cluster.key", formatClusterKey());
+  const read = loadConfigDirectory(home, db);
   if (!read.ok) throw new Error("the initial configuration must be valid");
   const sources = { path: home, options: read.security, isForcedOpen: false };
-  const keyring = createKeyring(trustedOf(readSecurity({ ...sources, wall: Date.now() }, "open")));
+  const keyring = createKeyring(toCredentials(loadSecurity({ ...sources, wall: Date.now() }, "open")));
   const security = createLiveSecurity({ ...sources, db, keyring, wall: Date.now });
-  const live: LiveFolder = createLiveFolder({
+  const live: LiveConfig = createLiveConfig({
     path: home,
     db,
     start: read.config,
@@ -131,16 +135,16 @@ function changed(file: string, text: string, act: "poll" | "reload" = "poll"): R
   const log = createLog({ level: "silent", machine: null, write: () => {}, mono: () => 0 });
   live.poll(log);
   write(file, text);
-  const rig = started();
-  for (const event of live[act](log).events) if (event.kind === "files_kept") rig.feed(event);
+  const rig = startNode();
+  for (const event of live[trigger](log).events) if (event.kind === "files_kept") rig.feed(event);
   return rig;
 }
 
 /** Makes a peer respond to a listing request with a malformed listing. */
-function misled(): Rig {
-  const rig = started();
+function receiveInvalidListing(): Rig {
+  const rig = startNode();
   const baseDirs = new Map([["/site" as VPath, "ab".repeat(32) as Digest]]);
-  const dialled = rig.gossip(1, { ...NOTHING, baseDirs }).find((each) => each.kind === "dial");
+  const dialled = rig.gossip(1, { ...EMPTY_GOSSIP, baseDirs }).find((each) => each.kind === "dial");
   if (dialled?.kind !== "dial") throw new Error("the peer was not dialled");
   const { conn, address } = dialled;
   rig.feed({ kind: "conn_open", conn, address, side: "dialled" });
@@ -153,192 +157,208 @@ function misled(): Rig {
   return rig;
 }
 
-function hooked(): Rig {
+function rejectByHook(): Rig {
   const rig = createRig();
   const everywhere = {
     ...DEFAULT_SETTINGS.everywhere,
     check: { command: ["/bin/check"], timeoutMs: 1_000 },
   };
   rig.node.config = { ...rig.node.config, settings: { ...DEFAULT_SETTINGS, everywhere } };
-  rig.start([HERE]);
-  const mark = { ...NO_MARK, refused: { image: imageOf(8), timestamp: WALL + 1, why: "exit code 1" } };
-  return refused(rig, "read_marks", {
+  rig.start([STORED_IMAGE]);
+  const hookState = {
+    ...EMPTY_HOOK_STATE,
+    refused: { image: imageOf(8), timestamp: START_WALL_MS + 1, why: "exit code 1" },
+  };
+  return completeDiskRequest(rig, "read_marks", {
     ok: true,
-    value: { kind: "marks", marks: [{ path: A, mark }] },
+    value: { kind: "marks", marks: [{ path: IMAGE_PATH, mark: hookState }] },
   });
 }
 
-type Way = readonly [bring: () => Rig, says: RegExp];
+type ProblemCase = readonly [bring: () => Rig, says: RegExp];
 
-const WAYS: Readonly<Record<Kind, Way>> = {
+const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
   configuration: [
-    () => changed("configs/site.yaml", "directory: [\n", "reload"),
+    () => changeConfigFile("configs/site.yaml", "directory: [\n", "reload"),
     /site\.yaml:\d+:\d+: .*the previous configuration stays active.*: fix the file, then send SIGHUP/,
   ],
   keys: [
-    () => changed("master.key", "no key\n"),
+    () => changeConfigFile("master.key", "no key\n"),
     /master\.key:1:1: .*the previous keys of an invalid file stay active/,
   ],
   peers: [
-    () => changed("peers.txt", "n1\nn 2\n"),
+    () => changeConfigFile("peers.txt", "n1\nn 2\n"),
     /peers\.txt:2:1: invalid host "n 2", line skipped: write one host name or address per line/,
   ],
-  "cluster key": [() => changed("cluster.key", "x\n"), /cluster\.key:1:1: .*keeps its previous cluster keys/],
+  "cluster key": [
+    () => changeConfigFile("cluster.key", "x\n"),
+    /cluster\.key:1:1: .*keeps its previous cluster keys/,
+  ],
   "page tokens": [
-    () => changed("page-tokens.txt", "anna\n"),
+    () => changeConfigFile("page-tokens.txt", "anna\n"),
     /page-tokens\.txt:1:1: line ignored.*: remove it, and create a token/,
   ],
   modes: [
     () => {
-      const rig = pass(started({ security: securityOf("mixed") }), 2, [1]);
+      const rig = advance(startNode({ security: securityOf("mixed") }), 2, [1]);
       rig.setClock(86_400_000);
-      return pass(rig, 2, [1]);
+      return advance(rig, 2, [1]);
     },
     /for more than a day .* have no cluster key: n1; give them cluster\.key/,
   ],
   certificate: [
-    () => changed("server.yaml", "tls-certificate: own.pem\ntls-key: own-key.pem\n", "reload"),
+    () => changeConfigFile("server.yaml", "tls-certificate: own.pem\ntls-key: own-key.pem\n", "reload"),
     /own\.pem:1:1: no such file: create the file.*browsers get the previous certificate, or one/,
   ],
   "upload-keys of KEY": [
-    () => pass(started({ settings: { uploadKeys: ["ci"] } }), 2),
+    () => advance(startNode({ settings: { uploadKeys: ["ci"] } }), 2),
     /missing key file keys\/ci\.key: add the public key there/,
   ],
   "num-levels of KEY": [
     () => {
-      const rig = started({ settings: { numLevels: 2 } });
-      rig.gossip(1, { ...NOTHING, baseDirs: new Map([["/site" as VPath, "ab".repeat(32) as Digest]]) });
+      const rig = startNode({ settings: { numLevels: 2 } });
+      rig.gossip(1, { ...EMPTY_GOSSIP, baseDirs: new Map([["/site" as VPath, "ab".repeat(32) as Digest]]) });
       return rig;
     },
     /stores this base directory with num-levels 1, .*use the same num-levels on all servers/,
   ],
   "keep list of KEY": [
     () => {
-      const rig = started({ settings: { autoClean: true, keepListFile: "/srv/keep" } });
+      const rig = startNode({ settings: { autoClean: true, keepListFile: "/srv/keep" } });
       rig.feed(keepList(null));
-      return pass(rig, 2);
+      return advance(rig, 2);
     },
     /\/srv\/keep.*no such file.*nothing is removed/,
   ],
   "directory KEY": [
     () => {
-      const rig = started();
+      const rig = startNode();
       rig.feed({ kind: "config_changed", directories: [directoryOf("new"), directoryOf("site")] });
-      return refused(rig, "adopt", { ok: false, code: "missing", detail: "root: ENOENT" });
+      return completeDiskRequest(rig, "adopt", { ok: false, code: "missing", detail: "root: ENOENT" });
     },
     /cannot serve \/srv\/new: the file or directory does not exist .*; restore it/,
   ],
   "images of KEY": [
-    () => started({}, [{ ...HERE, missing: true }]),
+    () => startNode({}, [{ ...STORED_IMAGE, missing: true }]),
     /1 of 1 paths are missing from \/srv\/site: .*stop the server, mount it and start/,
   ],
   "clocks of peers": [
     () => {
-      const rig = started();
-      return pass(rig, 30, [1, 2], () => ({
-        body: textOf("{}"),
-        date: (WALL + rig.now().mono + 600_000) as UnixMs,
+      const rig = startNode();
+      return advance(rig, 30, [1, 2], () => ({
+        body: encodeText("{}"),
+        date: (START_WALL_MS + rig.now().mono + 600_000) as UnixMs,
       }));
     },
     /2 of 2 peers show about .*: correct this server's clock/,
   ],
-  clock: [() => started({}, [], { ranUntil: "unknown" }), /auto-clean is paused .*; check the clock/],
+  clock: [() => startNode({}, [], { ranUntil: "unknown" }), /auto-clean is paused .*; check the clock/],
   "machine id": [
     () => {
-      const rig = started();
-      const asked = rig.gossip(1, NOTHING, SELF).find((each) => each.kind === "http_get");
-      if (asked?.kind !== "http_get") throw new Error("no status request was sent to the other server");
-      const body = textOf(JSON.stringify({ machine_id: SELF, run: "another" }));
-      rig.feed({ kind: "http_got", op: asked.op, body });
+      const rig = startNode();
+      const request = rig.gossip(1, EMPTY_GOSSIP, SELF).find((each) => each.kind === "http_get");
+      if (request?.kind !== "http_get") throw new Error("no status request was sent to the other server");
+      const body = encodeText(JSON.stringify({ machine_id: SELF, run: "another" }));
+      rig.feed({ kind: "http_got", op: request.op, body });
       return rig;
     },
     /have the same machine ID: .*\/etc\/machine-id/,
   ],
-  network: [() => pass(started(), 300), /port 24783/],
+  network: [() => advance(startNode(), 300), /port 24783/],
   "peer ADDRESS": [
-    () => pass(started(), 120, [1], () => ({ body: textOf("{}") })),
+    () => advance(startNode(), 120, [1], () => ({ body: encodeText("{}") })),
     /n2 .*is reachable over TCP but not over UDP .*: open its port \d+ for UDP/,
   ],
   "key of ADDRESS": [
-    () => pass(started({ security: securityOf("closed") }), 10, [1]),
+    () => advance(startNode({ security: securityOf("closed") }), 10, [1]),
     /n1 .*without a cluster key.*: copy cluster\.key from this server/,
   ],
   "space in PLACE": [
-    () => placed({ freeBytes: 0 }),
+    () => reportVolume({ freeBytes: 0 }),
     /less than \d+ MiB of disk space is free, .*: free up disk space/,
   ],
   "disk of PLACE": [
-    () => placed({ refusal: { code: "read_only", detail: "EROFS" } }),
+    () => reportVolume({ refusal: { code: "read_only", detail: "EROFS" } }),
     /the file system is read-only .*; check the kernel log \(dmesg\), then remount it read-write/,
   ],
   "connections of ADDRESS": [
     () => {
       const long = ["/metrics", "/base-dirs/"];
-      const short = (path: string): Answer => ({ body: long.includes(path) ? null : textOf("{}") });
-      return pass(started({ peers: 1, limits: { stillMs: 20_000 } }), 60, [1], short);
+      const short = (path: string): HttpResponse => ({ body: long.includes(path) ? null : encodeText("{}") });
+      return advance(startNode({ peers: 1, limits: { stillMs: 20_000 } }), 60, [1], short);
     },
     /large packets are lost over TCP .*: allow ICMP/,
   ],
   "frozen disk PLACE": [
     () => {
-      const rig = started({ limits: { stillMs: 20_000 } });
+      const rig = startNode({ limits: { stillMs: 20_000 } });
       rig.open(2);
       rig.upload(2, 1, "a", IMAGE); // the upload record write never completes
-      return pass(rig, 40);
+      return advance(rig, 40);
     },
     /not responded for at least a minute: check the kernel log.*fsfreeze/,
   ],
   "start: PATH": [
-    () => started({}, [found(A, null, { published: { timestamp: WALL, image: IMAGE } })]),
+    () =>
+      startNode({}, [
+        foundImage(IMAGE_PATH, null, { published: { timestamp: START_WALL_MS, image: IMAGE } }),
+      ]),
     /the state file of the last deployed version, .* is missing: .*deploy it again/,
   ],
   "download PATH": [
-    () => refused(promised(IMAGE), "load_index"),
+    () => completeDiskRequest(startPendingUpload(IMAGE), "load_index"),
     /the disk reported an I\/O error .*; check the kernel/,
   ],
   "removal of PATH": [
-    () => refused(committed({ settings: CLEANED }), "remove", { ...EIO, code: "removal_begun" }),
+    () =>
+      completeDiskRequest(commitImage({ settings: CLEAN_EVERYTHING }), "remove", {
+        ...EIO,
+        code: "removal_begun",
+      }),
     /the path is still being deleted .*; the server retries/,
   ],
   "cleanup of PATH": [
-    () => refused(committed(), "delete_old"),
+    () => completeDiskRequest(commitImage(), "delete_old"),
     /the disk reported an I\/O error .*; check the kernel.*; the server keeps trying to delete it/,
   ],
   "mount in PATH": [
     () => {
-      const rig = started({}, [HERE]);
-      const place = { root: "/srv/site" as RootName, totalBytes: 0, freeBytes: 0 };
-      rig.feed({ kind: "space", places: [{ ...place, mounts: ["/a/photos" as ByteString] }] });
+      const rig = startNode({}, [STORED_IMAGE]);
+      const volume = { root: "/srv/site" as RootName, totalBytes: 0, freeBytes: 0 };
+      rig.feed({ kind: "space", places: [{ ...volume, mounts: ["/a/photos" as ByteString] }] });
       return rig;
     },
     /a volume is mounted at \/srv\/site\/a\/photos; .*: unmount it, mount it outside the path/,
   ],
   "damage of PATH": [
     () => {
-      const rig = started({}, [HERE]);
-      pass(rig, DEFAULT_LIMITS.scrubAfterMs / 1_000);
-      return refused(rig, "scrub_shape", {
+      const rig = startNode({}, [STORED_IMAGE]);
+      advance(rig, DEFAULT_LIMITS.scrubAfterMs / 1_000);
+      return completeDiskRequest(rig, "scrub_shape", {
         ok: true,
         value: { kind: "shape", wrong: "/x is missing", index: indexOf(IMAGE, 1) },
       });
     },
     /the stored version is damaged, \/x is missing: the server downloads it again .*; look for a program that writes there, or check the disk/,
   ],
-  "hooks of PATH": [hooked, /the `check` hook rejected 00000000: exit code 1; deploy a corrected version/],
-  "listing of PATH": [misled, /sent an invalid listing .*: upgrade or restart that server/],
+  "hooks of PATH": [
+    rejectByHook,
+    /the `check` hook rejected 00000000: exit code 1; deploy a corrected version/,
+  ],
+  "listing of PATH": [receiveInvalidListing, /sent an invalid listing .*: upgrade or restart that server/],
 };
 
-test.each(Object.keys(PROBLEMS) as readonly Kind[])(
+test.each(Object.keys(PROBLEMS) as readonly ProblemKind[])(
   'the problem "%s" states its cause and its remedy',
   (kind) => {
-    const [bring, says] = WAYS[kind];
+    const [trigger, pattern] = PROBLEM_CASES[kind];
     const name = /(KEY|PATH|PLACE|ADDRESS)$/.exec(kind)?.[0] ?? "";
     const start = kind.slice(0, kind.length - name.length);
-    const told = [...bring().node.problems.list].filter(([about]) =>
-      name === "" ? about === start : about.startsWith(start),
+    const reported = [...trigger().node.problems.list].filter(([subject]) =>
+      name === "" ? subject === start : subject.startsWith(start),
     );
-    expect(told).toEqual([[expect.any(String), expect.stringMatching(says)]]);
-    const [[about, what] = ["", ""]] = told;
-    expect(what.startsWith(`${about.slice(start.length)}: `), `${about}: ${what}`).toBe(false);
+    expect(reported).toEqual([[expect.any(String), expect.stringMatching(pattern)]]);
+    const [[subject, message] = ["", ""]] = reported;
+    expect(message.startsWith(`${subject.slice(start.length)}: `), `${subject}: ${message}`).toBe(false);
   },
 );

@@ -7,65 +7,70 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 import { readCertificate } from "../../adapters/config/certificate-files.ts";
-import { readFolder } from "../../adapters/config/folder.ts";
+import { loadConfigDirectory } from "../../adapters/config/folder.ts";
 import { hookWarnings } from "../../adapters/config/hook-warnings.ts";
-import { printProblem } from "../../adapters/config/problem.ts";
-import { rootWarnings } from "../../adapters/config/roots.ts";
+import { formatConfigProblem } from "../../adapters/config/problem.ts";
+import { baseDirectoryWarnings } from "../../adapters/config/roots.ts";
 import { checkConfig } from "../../adapters/daemon/check-config.ts";
-import { createLiveFolder } from "../../adapters/daemon/live-folder.ts";
+import { createLiveConfig } from "../../adapters/daemon/live-folder.ts";
 import { createLiveSecurity } from "../../adapters/daemon/live-security.ts";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
 import { createLog } from "../../adapters/log.ts";
-import { printClusterKey } from "../../adapters/trust/cluster-key.ts";
+import { formatClusterKey } from "../../adapters/trust/cluster-key.ts";
 import { createKeyring } from "../../adapters/trust/keyring.ts";
 import { makeCertificate } from "./trust/pem.ts";
 
 const base = mkdtempSync(join(tmpdir(), "ciruela-saved-"));
 afterAll(() => rmSync(base, { recursive: true }));
-const [home, db, root] = [join(base, "etc"), join(base, "db"), join(base, "site")];
-for (const folder of [db, root]) mkdirSync(folder);
+const [configDirectory, db, root] = [join(base, "etc"), join(base, "db"), join(base, "site")];
+for (const config of [db, root]) mkdirSync(config);
 
 const KEY = `${newKeyPair("test").public}\n`;
-const OLD = `expiry-time="20200101Z" ${newKeyPair("old").public}\n`;
-const site = (more = "", directory = root, keys = "ci"): string =>
+const EXPIRED_KEY = `expiry-time="20200101Z" ${newKeyPair("old").public}\n`;
+const siteConfig = (more = "", directory = root, keys = "ci"): string =>
   `directory: ${directory}\nappend-only: false\nnum-levels: 1\nupload-keys: [${keys}]\n${more}\n`;
 
 function write(name: string, text: string | Buffer): void {
-  mkdirSync(dirname(join(home, name)), { recursive: true });
-  writeFileSync(join(home, name), text, { mode: 0o700 });
+  mkdirSync(dirname(join(configDirectory, name)), { recursive: true });
+  writeFileSync(join(configDirectory, name), text, { mode: 0o700 });
 }
 
 beforeEach(() => {
-  rmSync(home, { recursive: true, force: true });
-  write("configs/site.yaml", site());
+  rmSync(configDirectory, { recursive: true, force: true });
+  write("configs/site.yaml", siteConfig());
   write("master.key", KEY);
   write("keys/ci.key", KEY);
   write("peers.txt", "n1\n");
 });
 
 /** Returns the output of `--check-config`, errors first, and whether the server would start. */
-function checked(): { readonly starts: boolean; readonly text: string } {
-  const read = readFolder(home, db);
-  const textOf = (lines: readonly string[]): string => lines.join("\n").replaceAll(`${home}/`, "");
+function runCheckConfig(): { readonly starts: boolean; readonly text: string } {
+  const read = loadConfigDirectory(configDirectory, db);
+  const textOf = (lines: readonly string[]): string => lines.join("\n").replaceAll(`${configDirectory}/`, "");
   if (!read.ok)
-    return { starts: false, text: textOf([...read.warnings, ...read.problems].map(printProblem)) };
-  const { config: folder, warnings, toleratedProblems: doubts } = read;
-  const all = [...warnings, ...rootWarnings(home, folder), ...hookWarnings(home, folder), ...doubts];
+    return { starts: false, text: textOf([...read.warnings, ...read.problems].map(formatConfigProblem)) };
+  const { config, warnings, toleratedProblems } = read;
+  const all = [
+    ...warnings,
+    ...baseDirectoryWarnings(configDirectory, config),
+    ...hookWarnings(configDirectory, config),
+    ...toleratedProblems,
+  ];
   const start = { dbDir: db, host: "::", cantal: false, trusted: createKeyring().now() };
-  const { lines, problems } = checkConfig(home, folder, start, all, Date.now());
-  return { starts: true, text: textOf([...problems.map(printProblem), ...lines]) };
+  const { lines, problems } = checkConfig(configDirectory, config, start, all, Date.now());
+  return { starts: true, text: textOf([...problems.map(formatConfigProblem), ...lines]) };
 }
 
 /**
  * Simulates a running server. Each call of the result polls the files, and returns the log output and the status page
  * problems.
  */
-function running() {
-  const read = readFolder(home, db);
+function startPolling() {
+  const read = loadConfigDirectory(configDirectory, db);
   if (!read.ok) throw new Error("the initial configuration must be valid");
-  const sources = { path: home, db, options: read.security, isForcedOpen: false };
+  const sources = { path: configDirectory, db, options: read.security, isForcedOpen: false };
   const security = createLiveSecurity({ ...sources, keyring: createKeyring(), wall: Date.now });
-  const live = createLiveFolder({ path: home, db, start: read.config, host: "::", security });
+  const live = createLiveConfig({ path: configDirectory, db, start: read.config, host: "::", security });
   return () => {
     let logged = "";
     const log = createLog({ level: "info", machine: null, write: (line) => (logged += line), mono: () => 0 });
@@ -77,52 +82,55 @@ function running() {
 
 describe("misnamed configuration files", () => {
   test.each([
-    ["cluster.key.txt", printClusterKey(), "rename it to cluster.key"],
-    ["Cluster.key", printClusterKey(), "rename it to cluster.key"],
-    ["cluster_key", printClusterKey(), "rename it to cluster.key"],
-    ["cluster.txt", printClusterKey(), "rename it to cluster.key"],
-    ["cluster.key ", printClusterKey(), "rename it to cluster.key"],
-    ["configs/cluster.key", printClusterKey(), "only from the parent directory"],
+    ["cluster.key.txt", formatClusterKey(), "rename it to cluster.key"],
+    ["Cluster.key", formatClusterKey(), "rename it to cluster.key"],
+    ["cluster_key", formatClusterKey(), "rename it to cluster.key"],
+    ["cluster.txt", formatClusterKey(), "rename it to cluster.key"],
+    ["cluster.key ", formatClusterKey(), "rename it to cluster.key"],
+    ["configs/cluster.key", formatClusterKey(), "only from the parent directory"],
     ["server.yml", "mode: closed\n", "rename it to server.yaml"],
     ["server.yaml.txt", "mode: closed\n", "rename it to server.yaml"],
     ["Server.yaml", "mode: closed\n", "rename it to server.yaml"],
     ["server (1).yaml", "mode: closed\n", "rename it to server.yaml"],
-    ["master.key.txt", OLD, "rename it to master.key"],
-    ["Master.key", OLD, "rename it to master.key"],
-    ["master.pub", OLD, "rename it to master.key"],
-    ["id_ed25519.pub", OLD, "copy the public key into master.key"],
+    ["master.key.txt", EXPIRED_KEY, "rename it to master.key"],
+    ["Master.key", EXPIRED_KEY, "rename it to master.key"],
+    ["master.pub", EXPIRED_KEY, "rename it to master.key"],
+    ["id_ed25519.pub", EXPIRED_KEY, "copy the public key into master.key"],
     ["peers", "n2\n", "rename it to peers.txt"],
     ["Peers.txt.txt", "n2\n", "rename it to peers.txt"],
-    ["configs/other.yml", site(), "rename it to other.yaml"],
-    ["configs/other.yaml.txt", site(), "rename it to other.yaml"],
-    ["configs/other.YAML", site(), "rename it to other.yaml"],
-    ["other.yaml", site(), "move it to configs/other.yaml"],
-    ["config/other.yaml", site(), "rename it to configs"],
-    ["keys/ci.pub", OLD, "rename it to ci.key"],
-    ["keys/ci.key.txt", OLD, "rename it to ci.key"],
-    ["keys/ci", OLD, "rename it to ci.key"],
-    ["Keys/ci.key", OLD, "rename it to keys"],
-    ["retired-keys/master.pub", OLD, "rename it to master.key"],
-    ["retired-keys/ci.pub", OLD, "rename it to ci.key"],
-    ["retired_keys/master.key", OLD, "rename it to retired-keys"],
+    ["configs/other.yml", siteConfig(), "rename it to other.yaml"],
+    ["configs/other.yaml.txt", siteConfig(), "rename it to other.yaml"],
+    ["configs/other.YAML", siteConfig(), "rename it to other.yaml"],
+    ["other.yaml", siteConfig(), "move it to configs/other.yaml"],
+    ["config/other.yaml", siteConfig(), "rename it to configs"],
+    ["keys/ci.pub", EXPIRED_KEY, "rename it to ci.key"],
+    ["keys/ci.key.txt", EXPIRED_KEY, "rename it to ci.key"],
+    ["keys/ci", EXPIRED_KEY, "rename it to ci.key"],
+    ["Keys/ci.key", EXPIRED_KEY, "rename it to keys"],
+    ["retired-keys/master.pub", EXPIRED_KEY, "rename it to master.key"],
+    ["retired-keys/ci.pub", EXPIRED_KEY, "rename it to ci.key"],
+    ["retired_keys/master.key", EXPIRED_KEY, "rename it to retired-keys"],
   ])("ignores %j and suggests the correct name or location", (name, text, advice) => {
-    const look = running();
-    look();
+    const poll = startPolling();
+    poll();
     write(name, text);
-    const says = expect.stringMatching(new RegExp(`ignored: [^;]*${advice}`));
-    expect(checked()).toEqual({ starts: true, text: says });
-    expect(checked().text).toContain("starts, but: ");
-    expect(look()).toEqual({ logged: says, page: [says], peers: null, kinds: ["files_kept"] });
-    expect(look()).toMatchObject({ logged: "", page: [] });
-    rmSync(join(home, /^(configs|keys|retired-keys)\//.test(name) ? name : (name.split("/")[0] ?? "")), {
-      recursive: true,
-    });
-    expect(look().page).toEqual([null]);
+    const expected = expect.stringMatching(new RegExp(`ignored: [^;]*${advice}`));
+    expect(runCheckConfig()).toEqual({ starts: true, text: expected });
+    expect(runCheckConfig().text).toContain("starts, but: ");
+    expect(poll()).toEqual({ logged: expected, page: [expected], peers: null, kinds: ["files_kept"] });
+    expect(poll()).toMatchObject({ logged: "", page: [] });
+    rmSync(
+      join(configDirectory, /^(configs|keys|retired-keys)\//.test(name) ? name : (name.split("/")[0] ?? "")),
+      {
+        recursive: true,
+      },
+    );
+    expect(poll().page).toEqual([null]);
   });
 
   test("reports several misnamed files together, including those present at startup", () => {
     for (const name of ["server.yml", "cluster.key.txt"]) write(name, "");
-    expect(running()().page).toEqual([expect.stringMatching(/cluster\.key\.txt:.*; .*server\.yml:/)]);
+    expect(startPolling()().page).toEqual([expect.stringMatching(/cluster\.key\.txt:.*; .*server\.yml:/)]);
   });
 
   test("does not warn about backups, notes, certificates or unrelated keys", () => {
@@ -136,12 +144,12 @@ describe("misnamed configuration files", () => {
     const others = ["README", "server.key", "server.pem", "keep.txt", "..data/server.yaml", "keys/ann.key"];
     const inside = ["configs/site.yaml.bak", "configs/README.md", "configs/keep.txt", "keys/README.txt"];
     for (const name of [...copies, ...others, ...inside]) write(name, KEY);
-    write("retired-keys/ci.key", OLD);
-    expect(checked().text).toMatch(/retired since[^]*: sound \(/);
+    write("retired-keys/ci.key", EXPIRED_KEY);
+    expect(runCheckConfig().text).toMatch(/retired since[^]*: sound \(/);
   });
 });
 
-const SOUND = /: sound \(/;
+const REPORTED_VALID = /: sound \(/;
 const NO_HOOK = /^(?![^]* runs)[^]*: sound \(/;
 
 test.each<[string, string, RegExp]>([
@@ -153,10 +161,10 @@ test.each<[string, string, RegExp]>([
   ["keys/CI.key", KEY, /rename the file to ci\.key/],
   [
     "keys/cluster.key",
-    printClusterKey(),
+    formatClusterKey(),
     /^(?![^]*cluster-key-1)[^]*expected a public key, but found a cluster key/,
   ],
-  ["retired-keys/old.key", OLD, /have no effect[^]*old\.key, unused/],
+  ["retired-keys/old.key", EXPIRED_KEY, /have no effect[^]*old\.key, unused/],
   ...["false", "no", "off", "null", "~", "None", "OFF", "[off]"].flatMap((word) =>
     ["check", "after"].map((hook): [string, string, RegExp] => ["server.yaml", `${hook}: ${word}`, NO_HOOK]),
   ),
@@ -170,10 +178,14 @@ test.each<[string, string, RegExp]>([
     /runs from the deployed files, not from the configuration directory/,
   ],
   ["server.yaml", "zone: none", /1:7: zone is not disabled[^]*\nzone none\n/],
-  ["server.yaml", "zone: north", SOUND],
+  ["server.yaml", "zone: north", REPORTED_VALID],
   ["server.yaml", "hook-directory: off", /hook-directory is not disabled.*set it to none/],
   ["server.yaml", "tls-certificate: none\ntls-key: none", /tls-key is not disabled/],
-  ["configs/site.yaml", site("auto-clean: true\nkeep-list-file: none"), /keep-list-file is not disabled/],
+  [
+    "configs/site.yaml",
+    siteConfig("auto-clean: true\nkeep-list-file: none"),
+    /keep-list-file is not disabled/,
+  ],
   ["peers.txt", "n1\n10.0.0.010", /2:1: leading zeros[^]*peers: 1\)/],
   ["peers.txt", "010.0.0.1:24783", /leading zeros[^]*peers: 0\)/],
   ["peers.txt", "10.0.0.256", /invalid IPv4 address/],
@@ -183,54 +195,69 @@ test.each<[string, string, RegExp]>([
   ["peers.txt", "10.0.0.1-5", /expected a host, but found the range/],
   ["peers.txt", "https://node1:24783/", /expected a host, but found the URL/],
   ["peers.txt", "010.example.org\nnode.1\n10-0-0-1", /sound .*peers: 3/],
-  ["configs/site.yaml", site("", "test"), /directory "test" is a relative path.*working directory/],
-  ["configs/site.yaml", site("keep-list-file: keep.txt"), /keep-list-file "keep\.txt" is a relative path/],
-  ["configs/site.yaml", site("", "~/data"), /^(?![^]*create it)[^]*~ and variables are not expanded/],
-  ["configs/site.yaml", site("", "$HOME/data"), /^(?![^]*create it)[^]*~ and variables are not expanded/],
-  ["configs/site.yaml", site("", root, "ci.key"), /write "ci", without the extension, .* keys\/ci\.key\n/],
-  ["configs/site.yaml", site("auto-clean: true\nkeep-recent: 5 M"), /newer than 5 months\n/],
-  ["configs/site.yaml", site("auto-clean: true\nkeep-recent: 1 month 2d"), /newer than 1 month 2 d\n/],
-])("starts, with the expected --check-config output, when %s contains %j", (name, text, says) => {
+  ["configs/site.yaml", siteConfig("", "test"), /directory "test" is a relative path.*working directory/],
+  [
+    "configs/site.yaml",
+    siteConfig("keep-list-file: keep.txt"),
+    /keep-list-file "keep\.txt" is a relative path/,
+  ],
+  ["configs/site.yaml", siteConfig("", "~/data"), /^(?![^]*create it)[^]*~ and variables are not expanded/],
+  [
+    "configs/site.yaml",
+    siteConfig("", "$HOME/data"),
+    /^(?![^]*create it)[^]*~ and variables are not expanded/,
+  ],
+  [
+    "configs/site.yaml",
+    siteConfig("", root, "ci.key"),
+    /write "ci", without the extension, .* keys\/ci\.key\n/,
+  ],
+  ["configs/site.yaml", siteConfig("auto-clean: true\nkeep-recent: 5 M"), /newer than 5 months\n/],
+  ["configs/site.yaml", siteConfig("auto-clean: true\nkeep-recent: 1 month 2d"), /newer than 1 month 2 d\n/],
+])("starts, with the expected --check-config output, when %s contains %j", (name, text, expected) => {
   write(name, text);
-  expect(checked()).toEqual({ starts: true, text: expect.stringMatching(says) });
+  expect(runCheckConfig()).toEqual({ starts: true, text: expect.stringMatching(expected) });
 });
 
 test.each([
   ["server.yaml", "zone: off", /zone is not disabled/],
-  ["configs/site.yaml", site("", "test"), /is a relative path/],
-])("reports a warning in the log and on the status page when %s contains %j", (name, text, says) => {
+  ["configs/site.yaml", siteConfig("", "test"), /is a relative path/],
+])("reports a warning in the log and on the status page when %s contains %j", (name, text, expected) => {
   write(name, text);
-  expect(running()()).toMatchObject({
-    logged: expect.stringMatching(says),
-    page: [expect.stringMatching(says)],
+  expect(startPolling()()).toMatchObject({
+    logged: expect.stringMatching(expected),
+    page: [expect.stringMatching(expected)],
   });
 });
 
 test("a running server keeps its peers when an address with leading zeros is added", () => {
-  const look = running();
-  look();
+  const poll = startPolling();
+  poll();
   write("peers.txt", "127.0.0.010\nn2\n");
-  const { peers, page } = look();
+  const { peers, page } = poll();
   expect(peers?.map(({ host }) => host)).toEqual(["n2", "n1"]);
   expect(page).toEqual([expect.stringMatching(/leading zeros .*the previous peers stay/)]);
 });
 
 test("starts without peers and reports the cause when every address has leading zeros", () => {
   write("peers.txt", "127.0.0.010\n");
-  expect(running()()).toMatchObject({ peers: [], page: [expect.stringContaining("leading zeros")] });
+  expect(startPolling()()).toMatchObject({ peers: [], page: [expect.stringContaining("leading zeros")] });
 });
 
 test("does not blame server.yaml for an error in a base directory's file", () => {
   write("server.yaml", "directories: {site: {keep-versions: 1}}\nenforce-download-keys: [site]\n");
-  write("configs/site.yaml", site("auto-clean: perhaps"));
-  expect(checked()).toEqual({ starts: false, text: expect.stringMatching(/^configs\/site\.yaml:5:13: .*$/) });
+  write("configs/site.yaml", siteConfig("auto-clean: perhaps"));
+  expect(runCheckConfig()).toEqual({
+    starts: false,
+    text: expect.stringMatching(/^configs\/site\.yaml:5:13: .*$/),
+  });
 });
 
 test("--check-config warns that a hook running in the uploaded tree gives uploaders the server's privileges", () => {
   write("server.yaml", "after: /bin/true\n");
-  expect(checked().text).toMatch(/anyone who can deploy gains the server's privileges[^]*: sound \(/);
+  expect(runCheckConfig().text).toMatch(/anyone who can deploy gains the server's privileges[^]*: sound \(/);
   write("server.yaml", `after: /bin/true\nhook-directory: ${db}\n`);
-  expect(checked().text).not.toContain("anyone who can deploy");
+  expect(runCheckConfig().text).not.toContain("anyone who can deploy");
 });
 
 test("accepts a BOM in a certificate's private key, and reports UTF-16 encoding", async () => {
@@ -239,7 +266,7 @@ test("accepts a BOM in a certificate's private key, and reports UTF-16 encoding"
     write("own.pem", certificate);
     write("own-key.pem", Buffer.from(`\ufeff${key}`, encoding));
     const files = { certificate: "own.pem", key: "own-key.pem", authority: null };
-    return readCertificate(home, files, Date.now()).problems.map(({ what }) => what);
+    return readCertificate(configDirectory, files, Date.now()).problems.map(({ what }) => what);
   };
   expect(problemsWith("utf8")).toEqual([]);
   expect(problemsWith("utf16le")).toEqual([expect.stringContaining("UTF-16")]);
@@ -251,22 +278,22 @@ describe("an invalid key file", () => {
 
   test("reports the keys that stay active because of the error, on the status page and in --check-config", () => {
     write("keys/team.key", KEY + carl);
-    const look = running();
-    look();
+    const poll = startPolling();
+    poll();
     write("keys/team.key", KEY + TYPO + TYPO);
     write("keys/ci.key", KEY + TYPO);
-    expect(look().page).toEqual([
+    expect(poll().page).toEqual([
       expect.stringMatching(
         /^\S+team\.key:2:13: .* \(and 1 more in this file\); keys that remain valid only because of this error: "carl" \(SHA256:\S+\); \S+ci\.key:2:13: [^;]*; the previous keys of an invalid file/,
       ),
     ]);
-    expect(checked().text).toMatch(
+    expect(runCheckConfig().text).toMatch(
       /^keys\/team\.key is invalid: .* keeps the file's previous keys, including removed/m,
     );
     write("keys/team.key", KEY + carl + TYPO + TYPO);
-    expect(look().page).toEqual([expect.not.stringContaining("carl")]);
+    expect(poll().page).toEqual([expect.not.stringContaining("carl")]);
     write("keys/team.key", `${KEY}expiry-time="20200101Z" ${carl}${TYPO}`);
-    expect(look().page).toEqual([expect.stringContaining('"carl"')]);
+    expect(poll().page).toEqual([expect.stringContaining('"carl"')]);
   });
 
   test.each([
@@ -275,30 +302,30 @@ describe("an invalid key file", () => {
     ["a key without a comment", KEY.split(" ").slice(0, 2).join(" ")],
     ["a comment", "# our team"],
   ])("reports a missing newline when a key follows %s on the same line", (_, before) => {
-    const look = running();
-    look();
+    const poll = startPolling();
+    poll();
     write("keys/team.key", before + carl);
-    const says = `keys/team.key:1:${before.length + 1}: this key is ignored because there is no newline before it`;
-    expect(checked().text).toContain(says);
-    expect(checked().text).toContain("starts, but: ");
-    expect(look().logged).toContain(says);
+    const expected = `keys/team.key:1:${before.length + 1}: this key is ignored because there is no newline before it`;
+    expect(runCheckConfig().text).toContain(expected);
+    expect(runCheckConfig().text).toContain("starts, but: ");
+    expect(poll().logged).toContain(expected);
   });
 
   test("keeps the first of two keys on one line, and treats a key after # as a comment", () => {
     write("keys/ci.key", KEY.trimEnd() + carl);
-    expect(checked().text).toMatch(/^key \S+ test.* in keys\/ci\.key$/m);
-    expect(running()().page).toEqual([expect.stringContaining("there is no newline before it")]);
+    expect(runCheckConfig().text).toMatch(/^key \S+ test.* in keys\/ci\.key$/m);
+    expect(startPolling()().page).toEqual([expect.stringContaining("there is no newline before it")]);
     write("keys/ci.key", `${KEY}# ${carl}#${carl}# left: ${carl}`);
-    expect(checked().text).toContain(": sound (");
+    expect(runCheckConfig().text).toContain(": sound (");
   });
 });
 
 test("a warning about an option points to the line of that option", () => {
-  write("configs/b.yaml", `# b\n${site("", join(base, "none"))}`);
+  write("configs/b.yaml", `# b\n${siteConfig("", join(base, "none"))}`);
   const own = "  site:\n    after: /no/own\n  other:\n    hook-directory: /no/folder\n";
   write("server.yaml", `zone: a\ncheck: /no/check\ndirectories:\n${own}`);
-  const places = checked().text.match(/^\S+:\d+:\d+: \S+/gm);
-  expect(places?.toSorted()).toEqual([
+  const positions = runCheckConfig().text.match(/^\S+:\d+:\d+: \S+/gm);
+  expect(positions?.toSorted()).toEqual([
     "configs/b.yaml:2:1: directory",
     "server.yaml:2:1: check",
     "server.yaml:5:5: after",
@@ -315,14 +342,14 @@ test.each([
   ],
   ["configs/settings.yaml", "zone: a\n", /move the file to the parent directory as server\.yaml/],
   ["configs/server.yaml", "append-only: true\nnum-levels: 1\n", /directory is missing: add a line/],
-  ["configs/server.yaml", site("", db.replace(/db$/, "other")), /^\/server: paths /m],
+  ["configs/server.yaml", siteConfig("", db.replace(/db$/, "other")), /^\/server: paths /m],
   [
     "configs/site.yaml",
-    site("keep-versions: 5"),
+    siteConfig("keep-versions: 5"),
     /:5:1: .* this option belongs in server\.yaml in the parent directory/,
   ],
   ["server.yaml", "auto_clean: true\n", /this option belongs in configs\/NAME\.yaml/],
-])("reports the correct location for the settings when %s contains %j", (name, text, says) => {
+])("reports the correct location for the settings when %s contains %j", (name, text, expected) => {
   write(name, text);
-  expect(checked().text).toMatch(says);
+  expect(runCheckConfig().text).toMatch(expected);
 });

@@ -8,8 +8,8 @@ import { connect } from "node:net";
 import { afterEach, beforeAll, expect, test } from "vitest";
 import { splitAddress } from "../../adapters/net/address.ts";
 import type { PeerEntry } from "../../adapters/config/peers-file.ts";
-import type { LiveFolder, Look } from "../../adapters/daemon/live-folder.ts";
-import { type ServeOptions, type Server, serve } from "../../adapters/daemon/serve.ts";
+import type { LiveConfig, ConfigChanges } from "../../adapters/daemon/live-folder.ts";
+import { type ServeOptions, type RunningServer, serve } from "../../adapters/daemon/serve.ts";
 import type { Machine } from "../../adapters/port.ts";
 import { openChangeLog } from "../../adapters/page/change-log-file.ts";
 import { openUdp } from "../../adapters/net/udp.ts";
@@ -26,16 +26,16 @@ beforeAll(build);
 
 const entry = (text: string): PeerEntry => ({ text, host: text, port: null });
 
-const filesOf = (look: () => Look): LiveFolder => ({
-  poll: look,
-  reload: look,
+const createFakeConfig = (poll: () => ConfigChanges): LiveConfig => ({
+  poll,
+  reload: poll,
   watchedDirectories: () => [],
   roots: () => [],
   adoptMode: () => [],
   onDatabaseLocked: () => {},
 });
 
-let server: Server | null = null;
+let server: RunningServer | null = null;
 afterEach(async () => {
   server?.stop();
   await server?.ended;
@@ -76,13 +76,13 @@ async function freePort(): Promise<number> {
   return port;
 }
 
-type World = { readonly events: string[]; readonly lines: string[]; readonly port: number };
+type TestServer = { readonly events: string[]; readonly lines: string[]; readonly port: number };
 
 async function start(
   changes: Partial<ServeOptions> = {},
   obeysStop = true,
   context: unknown = {},
-): Promise<World> {
+): Promise<TestServer> {
   const events: string[] = [];
   const lines: string[] = [];
   const port = changes.port ?? (await freePort());
@@ -105,8 +105,8 @@ async function start(
     changeLog: openChangeLog("/nowhere", Date.now),
     notifyServiceManager: () => {},
     db: "/nowhere" as RootName,
-    files: filesOf(() => ({ events: [], peers: null })),
-    log: { trace: (mark, fields) => void lines.push(`${mark} ${JSON.stringify(fields)}`) },
+    files: createFakeConfig(() => ({ events: [], peers: null })),
+    log: { trace: (event, fields) => void lines.push(`${event} ${JSON.stringify(fields)}`) },
     logFields: { machine_id: "ab", hostname: "h", version: "1", directories: 0 },
     ...changes,
   });
@@ -125,7 +125,7 @@ function canConnect(port: number): Promise<boolean> {
 }
 
 /** Requests the status page with the given Host header, and returns the HTTP status code. */
-function statusUnder(port: number, name: string): Promise<number> {
+function statusForHost(port: number, name: string): Promise<number> {
   return new Promise((done, fail) => {
     get({ host: HOST, port, path: "/status/", headers: { host: name } }, (response) => {
       response.resume();
@@ -144,19 +144,19 @@ test("refuses TCP connections until recovery completes, and then serves status p
   ]);
   const page = await (await fetch(`http://${HOST}:${port}/status/`)).json();
   expect(page).toMatchObject({ hostname: "toy", version: "1.2.3", process: null, threads: {} });
-  expect(await statusUnder(port, "toy.example.org:24783")).toBe(200);
-  expect(await statusUnder(port, "peer.example.org")).toBe(421);
+  expect(await statusForHost(port, "toy.example.org:24783")).toBe(200);
+  expect(await statusForHost(port, "peer.example.org")).toBe(421);
 });
 
 test("delivers datagrams to the state machine, and sends its replies from the listening port", async () => {
   const { lines, port } = await start();
   await until(() => lines.length === 2);
   const socket = createSocket("udp4");
-  const answer = new Promise((done) =>
+  const response = new Promise((done) =>
     socket.on("message", (bytes, from) => done(`${bytes.toString()} ${from.address}:${from.port}`)),
   );
   socket.send("hello", port, HOST);
-  expect(await answer).toBe(`hello ${HOST}:${port}`);
+  expect(await response).toBe(`hello ${HOST}:${port}`);
   socket.close();
 });
 
@@ -236,18 +236,18 @@ test("fails on a port in use before recovery begins", async () => {
 test("passes peers and keys to the state machine at startup and on reload, without waiting for an unresolvable name", async () => {
   let peers: readonly PeerEntry[] | null = [entry("127.0.0.9"), entry("name.invalid"), entry("127.0.0.8")];
   let keys: KeyRing | null = NO_KEYS;
-  const told: string[] = [];
+  const updates: string[] = [];
   const machine = toyMachine([]);
   const { port } = await start({
     machine: {
       wakeAt: () => machine.wakeAt(),
       step(event, now) {
-        if (event.kind === "peers_resolved") told.push(event.peers.map((peer) => peer.address).join(" "));
-        if (event.kind === "keys_changed") told.push("keys");
+        if (event.kind === "peers_resolved") updates.push(event.peers.map((peer) => peer.address).join(" "));
+        if (event.kind === "keys_changed") updates.push("keys");
         return machine.step(event, now);
       },
     },
-    files: filesOf(() => {
+    files: createFakeConfig(() => {
       const events = keys === null ? [] : [{ kind: "keys_changed", keys } as const];
       const read = { events, peers };
       peers = null;
@@ -256,12 +256,12 @@ test("passes peers and keys to the state machine at startup and on reload, witho
     }),
   });
   const at = (host: string) => `${host}:${port}` as Address;
-  await until(() => told.length === 2);
-  expect(told).toEqual(["keys", `${at("127.0.0.9")} ${at("127.0.0.8")}`]);
+  await until(() => updates.length === 2);
+  expect(updates).toEqual(["keys", `${at("127.0.0.9")} ${at("127.0.0.8")}`]);
   peers = [entry("127.0.0.8"), entry("peer.example.org")];
   keys = NO_KEYS;
   server?.reload();
-  await until(() => told.length === 4);
-  expect(await statusUnder(port, "PEER.example.org")).toBe(200);
-  expect(told.slice(2)).toEqual(["keys", at("127.0.0.8")]);
+  await until(() => updates.length === 4);
+  expect(await statusForHost(port, "PEER.example.org")).toBe(200);
+  expect(updates.slice(2)).toEqual(["keys", at("127.0.0.8")]);
 });

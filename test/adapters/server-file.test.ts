@@ -1,7 +1,7 @@
 /** Tests the parser for `server.yaml`. */
 import { expect, test } from "vitest";
 import { DEFAULT_SETTINGS } from "../../kernel/config.ts";
-import { NO_SECURITY, parseServerFile } from "../../adapters/config/server-file.ts";
+import { DEFAULT_SECURITY_OPTIONS, parseServerFile } from "../../adapters/config/server-file.ts";
 
 function parse(text: string, file = "server.yaml") {
   return parseServerFile(file, Buffer.from(text));
@@ -18,7 +18,7 @@ test.each([
     warnings: [],
     locate: expect.any(Function),
     settings: { ...DEFAULT_SETTINGS, zone },
-    security: NO_SECURITY,
+    security: DEFAULT_SECURITY_OPTIONS,
   });
 });
 
@@ -34,7 +34,7 @@ test.each([
     warnings: [],
     locate: expect.any(Function),
     settings: { ...DEFAULT_SETTINGS, ...rates },
-    security: NO_SECURITY,
+    security: DEFAULT_SECURITY_OPTIONS,
   });
 });
 
@@ -64,8 +64,8 @@ test.each([
   ["upload-rate: 10 MB\n", 1, 'upload-rate is "10 MB"', "use bytes per second, such as 10MB or 500kB"],
   ["download-rates: 1M\n", 1, 'unknown option "download-rates"', "did you mean download-rate?"],
   ["frankfurt\n", 1, "not a YAML mapping", 'write lines such as "zone: NAME"'],
-])("rejects %j with its line and a remedy", (text, line, what, mend) => {
-  expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, remedy: mend }] });
+])("rejects %j with its line and a remedy", (text, line, what, remedy) => {
+  expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, remedy }] });
 });
 
 test.each([
@@ -80,7 +80,7 @@ test.each([
     { mode: "closed", certificate: { certificate: "a.pem", key: "b.pem", authority: "c.pem" } },
   ],
 ])("parses the security options from %j", (text, security) => {
-  expect(parse(text)).toMatchObject({ ok: true, security: { ...NO_SECURITY, ...security } });
+  expect(parse(text)).toMatchObject({ ok: true, security: { ...DEFAULT_SECURITY_OPTIONS, ...security } });
 });
 
 test.each([
@@ -93,11 +93,11 @@ test.each([
   ],
   ["tls-certificate: a.pem\n", 1, "tls-certificate is set without tls-key", "add tls-key: FILE"],
   ["\ntls-key: a.pem\n", 2, "tls-key is set without tls-certificate", "add tls-certificate: FILE"],
-])("rejects the security options %j with their line and a remedy", (text, line, what, mend) => {
-  expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, remedy: mend }] });
+])("rejects the security options %j with their line and a remedy", (text, line, what, remedy) => {
+  expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, remedy }] });
 });
 
-const NONE = DEFAULT_SETTINGS.everywhere;
+const DEFAULT_IMAGE_SETTINGS = DEFAULT_SETTINGS.everywhere;
 const NGINX = { command: ["nginx", "-t", "-p", "{}"], timeoutMs: 60_000 };
 
 test.each([
@@ -107,7 +107,10 @@ test.each([
   ["after: /usr/bin/true\nhook-timeout: 5s\n", { after: { command: ["/usr/bin/true"], timeoutMs: 5_000 } }],
   ["keep_versions: 5\n", { keepVersions: 5 }],
 ])("applies the top-level setting %j to all base directories", (text, settings) => {
-  expect(parse(text)).toMatchObject({ ok: true, settings: { everywhere: { ...NONE, ...settings } } });
+  expect(parse(text)).toMatchObject({
+    ok: true,
+    settings: { everywhere: { ...DEFAULT_IMAGE_SETTINGS, ...settings } },
+  });
 });
 
 test("per-directory settings override the top-level ones, and inherit the rest", () => {
@@ -120,8 +123,8 @@ directories:
   rates: {check: none}
 `;
   const directories = new Map([
-    ["site", { ...NONE, check: { ...NGINX, timeoutMs: 600_000 }, keepVersions: 9 }],
-    ["rates", { ...NONE, keepVersions: 3 }],
+    ["site", { ...DEFAULT_IMAGE_SETTINGS, check: { ...NGINX, timeoutMs: 600_000 }, keepVersions: 9 }],
+    ["rates", { ...DEFAULT_IMAGE_SETTINGS, keepVersions: 3 }],
   ]);
   expect(parse(text)).toMatchObject({ ok: true, settings: { directories } });
 });

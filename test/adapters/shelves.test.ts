@@ -3,52 +3,53 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writ
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { shelfOf } from "../../adapters/cli/steps/shelves.ts";
+import { scanCacheFileOf } from "../../adapters/cli/steps/shelves.ts";
 import { createSourceStorage } from "../../adapters/cli/steps/source-storage.ts";
 import type { BlockHash } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import type { ByteString } from "../../kernel/text.ts";
 
-let folder: string;
+let directory: string;
 let source: RootName;
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), "ciruela-shelves-"));
-  source = join(folder, "source") as RootName;
+  directory = mkdtempSync(join(tmpdir(), "ciruela-shelves-"));
+  source = join(directory, "source") as RootName;
   mkdirSync(source);
   for (let at = 0; at < 300; at++) writeFileSync(join(source, `${at}`), `${at}`);
-  vi.stubEnv("XDG_CACHE_HOME", join(folder, "caches"));
+  vi.stubEnv("XDG_CACHE_HOME", join(directory, "caches"));
   vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 });
 });
 afterEach(() => {
   vi.useRealTimers();
   vi.unstubAllEnvs();
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });
 
-/** Scans the source directory, saves the scan cache, then runs the requests in `more` and returns their results. */
-async function scan(keeps: boolean, ...more: readonly DiskRequest[]): Promise<readonly DiskResult[]> {
-  const storage = await createSourceStorage(1, keeps);
-  const ask = (request: DiskRequest) => new Promise<DiskResult>((done) => storage.run(request, done));
-  const walked = await ask({ kind: "walk", root: source });
+/** Scans the source directory, saves the scan cache, then runs the requests in `requests` and returns their results. */
+async function scan(useCache: boolean, ...requests: readonly DiskRequest[]): Promise<readonly DiskResult[]> {
+  const storage = await createSourceStorage(1, useCache);
+  const execute = (request: DiskRequest) => new Promise<DiskResult>((done) => storage.run(request, done));
+  const walked = await execute({ kind: "walk", root: source });
   if (!walked.ok || walked.value.kind !== "tree") throw new Error("no tree");
   const { known, tree } = walked.value;
-  if (known !== undefined) await ask({ kind: "keep_digests", known, tree, text: new Uint8Array() });
+  if (known !== undefined) await execute({ kind: "keep_digests", known, tree, text: new Uint8Array() });
   const results = [];
-  for (const request of more) results.push(await ask(request));
+  for (const request of requests) results.push(await execute(request));
   return results;
 }
 
-const kept = () => (existsSync(join(folder, "caches")) ? readdirSync(join(folder, "caches/ciruela")) : []);
+const cacheFiles = () =>
+  existsSync(join(directory, "caches")) ? readdirSync(join(directory, "caches/ciruela")) : [];
 
 test("stores the scan cache with owner-only permissions, and not at all when caching is off", async () => {
   await scan(false);
-  expect(kept()).toEqual([]);
+  expect(cacheFiles()).toEqual([]);
   await scan(true);
-  const [file = ""] = kept();
-  expect(kept()).toEqual([shelfOf(source)?.file]);
-  expect(statSync(join(folder, "caches/ciruela", file)).mode & 0o777).toBe(0o600);
-  expect(statSync(join(folder, "caches/ciruela")).mode & 0o777).toBe(0o700);
+  const [file = ""] = cacheFiles();
+  expect(cacheFiles()).toEqual([scanCacheFileOf(source)?.file]);
+  expect(statSync(join(directory, "caches/ciruela", file)).mode & 0o777).toBe(0o600);
+  expect(statSync(join(directory, "caches/ciruela")).mode & 0o777).toBe(0o700);
 });
 
 test("deletes the scan cache of a source when a block does not match its cached hash", async () => {
@@ -62,15 +63,15 @@ test("deletes the scan cache of a source when a block does not match its cached 
     hash,
   } as const;
   expect(await scan(true, read)).toMatchObject([{ ok: false, code: "source_changed" }]);
-  expect(kept()).toEqual([]);
+  expect(cacheFiles()).toEqual([]);
 });
 
 test("ignores a relative XDG_CACHE_HOME, and tolerates a cache directory that cannot be created", async () => {
   vi.stubEnv("XDG_CACHE_HOME", "caches");
   vi.stubEnv("HOME", "/proc/none");
-  expect(shelfOf(source)?.folder).toBe("/proc/none/.cache/ciruela");
+  expect(scanCacheFileOf(source)?.folder).toBe("/proc/none/.cache/ciruela");
   await scan(true);
   vi.stubEnv("HOME", "");
   await scan(true);
-  expect(kept()).toEqual([]);
+  expect(cacheFiles()).toEqual([]);
 });

@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { createSpaceWatch } from "../../adapters/daemon/space-watch.ts";
-import { deviceName, refusalOf, stoppedIn } from "../../adapters/disk/refusal.ts";
-import type { Space } from "../../kernel/event.ts";
+import { deviceName, checkWritable, parseEmergencyReadOnlyDevices } from "../../adapters/disk/refusal.ts";
+import type { DiskSpace } from "../../kernel/event.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { until } from "./until.ts";
 
@@ -13,29 +13,29 @@ const base = mkdtempSync(join(tmpdir(), "ciruela-space-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
 
 test("reports the error for a missing directory, and no error for an existing one", async () => {
-  const gone = join(base, "gone") as RootName;
-  let places: readonly Space[] = [];
+  const missing = join(base, "gone") as RootName;
+  let volumes: readonly DiskSpace[] = [];
   const watch = createSpaceWatch({
     db: base as RootName,
-    roots: () => [gone],
+    roots: () => [missing],
     onMeasured: (found) => {
-      places = found;
+      volumes = found;
     },
   });
-  await until(() => places.length === 2);
+  await until(() => volumes.length === 2);
   watch.close();
-  expect(places).toEqual([
+  expect(volumes).toEqual([
     expect.objectContaining({ root: null, identity: expect.any(String) }),
-    { root: gone, totalBytes: 0, freeBytes: 0, refusal: { code: "missing", detail: "ENOENT" } },
+    { root: missing, totalBytes: 0, freeBytes: 0, refusal: { code: "missing", detail: "ENOENT" } },
   ]);
-  expect(places[0]).not.toHaveProperty("refusal");
+  expect(volumes[0]).not.toHaveProperty("refusal");
 });
 
 test("reports ENOTDIR for a file in place of a directory", async () => {
   const file = join(base, "file");
   writeFileSync(file, "");
-  expect(await refusalOf(base)).toBeNull();
-  expect(await refusalOf(file)).toEqual({ code: "not_a_directory", detail: "ENOTDIR" });
+  expect(await checkWritable(base)).toBeNull();
+  expect(await checkWritable(file)).toEqual({ code: "not_a_directory", detail: "ENOTDIR" });
 });
 
 test("finds the devices of file systems that are in emergency read-only mode", () => {
@@ -44,6 +44,6 @@ test("finds the devices of file systems that are in emergency read-only mode", (
     "47 28 259:300 / /srv/b rw,relatime shared:1 - ext4 /dev/nvme0n1p3 rw,errors=remount-ro,emergency_ro",
     "",
   ];
-  expect([...stoppedIn(mounts.join("\n"))]).toEqual(["259:300"]);
+  expect([...parseEmergencyReadOnlyDevices(mounts.join("\n"))]).toEqual(["259:300"]);
   expect([deviceName(0x700n), deviceName(0x11032cn)]).toEqual(["7:0", "259:300"]);
 });

@@ -6,16 +6,16 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { statAt, statOpen } from "../../adapters/disk/stat.ts";
 
-const folder = fs.mkdtempSync(join(tmpdir(), "ciruela-stat-"));
-const dir = fs.openSync(folder, fs.constants.O_RDONLY);
+const directory = fs.mkdtempSync(join(tmpdir(), "ciruela-stat-"));
+const dir = fs.openSync(directory, fs.constants.O_RDONLY);
 afterAll(() => {
   fs.closeSync(dir);
-  fs.rmSync(folder, { recursive: true });
+  fs.rmSync(directory, { recursive: true });
 });
 
 /** Creates a sparse 5 GiB file whose mtime is `seconds` after the epoch. */
-function sparse(name: string, seconds: number): string {
-  const path = join(folder, name);
+function createSparseFile(name: string, seconds: number): string {
+  const path = join(directory, name);
   const fd = fs.openSync(path, "w", 0o755);
   fs.ftruncateSync(fd, 5 * 2 ** 30 + 7);
   fs.futimesSync(fd, seconds, seconds);
@@ -26,7 +26,7 @@ function sparse(name: string, seconds: number): string {
 test.each([1, 2 ** 31 + 5])(
   "reports a size above 4 GiB and an mtime of %i s without truncation",
   (seconds) => {
-    const path = sparse(`file${seconds}`, seconds);
+    const path = createSparseFile(`file${seconds}`, seconds);
     fs.linkSync(path, `${path}.link`);
     const real = fs.statSync(path, { bigint: true });
     const found = statAt(dir, `file${seconds}`);
@@ -45,10 +45,10 @@ test.each([1, 2 ** 31 + 5])(
 );
 
 test("distinguishes directories, symlinks and other files, without following symlinks", async () => {
-  fs.mkdirSync(join(folder, "directory"));
-  fs.symlinkSync("directory", join(folder, "link"));
+  fs.mkdirSync(join(directory, "directory"));
+  fs.symlinkSync("directory", join(directory, "link"));
   const server = createServer();
-  await new Promise<void>((done) => server.listen(join(folder, "socket"), done));
+  await new Promise<void>((done) => server.listen(join(directory, "socket"), done));
   expect(["directory", "link", "socket"].map((name) => statAt(dir, name).kind)).toEqual([
     "directory",
     "link",
@@ -58,7 +58,7 @@ test("distinguishes directories, symlinks and other files, without following sym
 });
 
 test("detects timestamp changes of less than a second", () => {
-  const path = join(folder, "changing");
+  const path = join(directory, "changing");
   fs.writeFileSync(path, "a");
   const before = statAt(dir, "changing");
   fs.utimesSync(path, 1, 1.25);

@@ -3,11 +3,11 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
-import { createPages } from "../../adapters/net/pages.ts";
+import { createPageClient } from "../../adapters/net/pages.ts";
 import { createStatusRelay } from "../../adapters/page/status-relay.ts";
-import type { Pages } from "../../adapters/port.ts";
+import type { HttpPort } from "../../adapters/port.ts";
 import type { Address } from "../../kernel/ids.ts";
-import { accepted } from "../../kernel/result.ts";
+import { okResult } from "../../kernel/result.ts";
 
 test("prefers a response that arrived while the process was paused to the expired timeout", async () => {
   const server = createServer((_, response) => {
@@ -16,7 +16,7 @@ test("prefers a response that arrived while the process was paused to the expire
   await once(server, "listening");
   const address = `127.0.138.1:${(server.address() as AddressInfo).port}` as Address;
   const body = await new Promise((done) =>
-    createPages({ localHost: "0.0.0.0", pageMs: 1_000 }).get(address, "/", done),
+    createPageClient({ localHost: "0.0.0.0", pageMs: 1_000 }).get(address, "/", done),
   );
   server.close();
   expect(body).not.toBeNull();
@@ -24,10 +24,10 @@ test("prefers a response that arrived while the process was paused to the expire
 
 /** Creates a relay whose requests to the peer stay in `pending` until the test completes them. */
 function createStalledRelay() {
-  const pending: Parameters<Pages["get"]>[2][] = [];
-  const pages: Pages = { get: (_, __, done) => void pending.push(done) };
+  const pending: Parameters<HttpPort["get"]>[2][] = [];
+  const pages: HttpPort = { get: (_, __, done) => void pending.push(done) };
   const address = "192.0.2.1:5" as Address;
-  const plan = () => accepted({ address, paths: ["/status/"], isDelegated: false, timeoutMs: 60_000 });
+  const plan = () => okResult({ address, paths: ["/status/"], isDelegated: false, timeoutMs: 60_000 });
   const relay = createStatusRelay({
     plan,
     anonymous: pages,

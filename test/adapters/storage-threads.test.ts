@@ -9,34 +9,34 @@ import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import type { Worker } from "node:worker_threads";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { openStorageThreads, type StorageThreads } from "../../adapters/disk/storage-threads.ts";
+import { openStorageThreadPool, type StorageThreadPool } from "../../adapters/disk/storage-threads.ts";
 import type { BlockHash, ImageId, VPath } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { STORAGE_QUEUE_MAX } from "../../kernel/storage/dispatch.ts";
-import type { DiskRequest, DiskResult, Place } from "../../kernel/storage/request.ts";
+import type { DiskRequest, DiskResult, ImageLocation } from "../../kernel/storage/request.ts";
 import { type ByteString, toHex } from "../../kernel/text.ts";
 import { digestBytes } from "../digest.ts";
-import { plant } from "../rig/rig.ts";
+import { writeFileTree } from "../rig/rig.ts";
 import { build } from "./built.ts";
 
-const BLOCK = 32_768;
-const folder = mkdtempSync(join(tmpdir(), "ciruela-threads-"));
-const place: Place = { path: "/site/a" as VPath, root: folder as RootName };
+const BLOCK_BYTES = 32_768;
+const directory = mkdtempSync(join(tmpdir(), "ciruela-threads-"));
+const location: ImageLocation = { path: "/site/a" as VPath, root: directory as RootName };
 const image = "ab".repeat(32) as ImageId;
 
-let storage: StorageThreads;
-const deaths: Error[] = [];
+let storage: StorageThreadPool;
+const crashes: Error[] = [];
 beforeAll(build);
 afterEach(() => storage.close());
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
+afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-async function open(threads: number): Promise<void> {
-  deaths.length = 0;
-  storage = await openStorageThreads({
+async function openPool(threads: number): Promise<void> {
+  crashes.length = 0;
+  storage = await openStorageThreadPool({
     threads,
     program: new URL("./tiny-program.mjs", import.meta.url).href,
     context: { image },
-    died: (error) => deaths.push(error),
+    died: (error) => crashes.push(error),
   });
 }
 
@@ -45,7 +45,7 @@ const run = (request: DiskRequest) => new Promise<DiskResult>((done) => storage.
 function writeBlock(bytes: Uint8Array, offset: number, hash: string): DiskRequest {
   return {
     kind: "write_block",
-    place,
+    place: location,
     image,
     stage: "s",
     file: "file" as ByteString,
@@ -56,35 +56,39 @@ function writeBlock(bytes: Uint8Array, offset: number, hash: string): DiskReques
 }
 
 function readBlock(offset: number, length: number, file = "file"): DiskRequest {
-  return { kind: "read_block", place, stage: null, file: file as ByteString, offset, length };
+  return { kind: "read_block", place: location, stage: null, file: file as ByteString, offset, length };
 }
 
 test("writes and reads back blocks that are views of one buffer, without detaching that buffer", async () => {
-  await open(2);
-  writeFileSync(join(folder, "file"), "");
-  const slab = Buffer.alloc(8 * BLOCK);
+  await openPool(2);
+  writeFileSync(join(directory, "file"), "");
+  const slab = Buffer.alloc(8 * BLOCK_BYTES);
   for (let at = 0; at < slab.length; at++) slab[at] = (at >> 15) + at;
-  const blocks = Array.from({ length: 8 }, (_, at) => slab.subarray(at * BLOCK, (at + 1) * BLOCK));
+  const blocks = Array.from({ length: 8 }, (_, at) =>
+    slab.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES),
+  );
   const written = await Promise.all(
-    blocks.map((bytes, at) => run(writeBlock(bytes, at * BLOCK, toHex(digestBytes("blake2b/256", bytes))))),
+    blocks.map((bytes, at) =>
+      run(writeBlock(bytes, at * BLOCK_BYTES, toHex(digestBytes("blake2b/256", bytes)))),
+    ),
   );
   expect(written.every((result) => result.ok)).toBe(true);
-  expect(slab.length).toBe(8 * BLOCK); // a transferred buffer would be empty
-  expect(readFileSync(join(folder, "file")).equals(slab)).toBe(true);
-  const read = await run(readBlock(3 * BLOCK, BLOCK));
+  expect(slab.length).toBe(8 * BLOCK_BYTES); // a transferred buffer would be empty
+  expect(readFileSync(join(directory, "file")).equals(slab)).toBe(true);
+  const read = await run(readBlock(3 * BLOCK_BYTES, BLOCK_BYTES));
   expect(
     read.ok &&
       read.value.kind === "bytes" &&
-      Buffer.from(read.value.bytes).equals(slab.subarray(3 * BLOCK, 4 * BLOCK)),
+      Buffer.from(read.value.bytes).equals(slab.subarray(3 * BLOCK_BYTES, 4 * BLOCK_BYTES)),
   ).toBe(true);
 });
 
 test("returns errors of the storage routine and of the disk as error codes", async () => {
-  await open(1);
-  writeFileSync(join(folder, "file"), "");
+  await openPool(1);
+  writeFileSync(join(directory, "file"), "");
   const wrong = await run(writeBlock(new Uint8Array(5), 0, "00".repeat(32)));
   expect(wrong).toEqual({ ok: false, code: "block_hash_mismatch", detail: "file" });
-  expect(readFileSync(join(folder, "file")).length).toBe(0);
+  expect(readFileSync(join(directory, "file")).length).toBe(0);
   const missing = await run(readBlock(0, 1, "absent"));
   expect(missing).toEqual({
     ok: false,
@@ -94,7 +98,7 @@ test("returns errors of the storage routine and of the disk as error codes", asy
 });
 
 test("returns an index's typed arrays intact, and passes the startup context to the routine", async () => {
-  await open(1);
+  await openPool(1);
   const result = await run({ kind: "load_index", image });
   expect(result).toEqual({
     ok: true,
@@ -103,9 +107,9 @@ test("returns an index's typed arrays intact, and passes the startup context to 
 });
 
 test("a long storage routine yields to reads on the same thread at its checkpoints", async () => {
-  await open(1);
-  writeFileSync(join(folder, "file"), "abc");
-  const other: Place = { path: "/site/b" as VPath, root: place.root };
+  await openPool(1);
+  writeFileSync(join(directory, "file"), "abc");
+  const other: ImageLocation = { path: "/site/b" as VPath, root: location.root };
   let longEnded = false;
   const long = run({ kind: "delete_old", place: other, stage: "s" }).then(() => {
     longEnded = true;
@@ -116,60 +120,62 @@ test("a long storage routine yields to reads on the same thread at its checkpoin
 });
 
 test("serialises conflicting requests for the same path", async () => {
-  await open(3);
+  await openPool(3);
   const order: string[] = [];
-  writeFileSync(join(folder, "file"), "abc");
+  writeFileSync(join(directory, "file"), "abc");
   await Promise.all([
-    run({ kind: "delete_old", place, stage: "s" }).then(() => order.push("alone")),
+    run({ kind: "delete_old", place: location, stage: "s" }).then(() => order.push("alone")),
     run(readBlock(0, 3)).then(() => order.push("read, which waited")),
   ]);
   expect(order).toEqual(["alone", "read, which waited"]);
 });
 
 test("rejects a request immediately when the queue is full, and completes the queued ones", async () => {
-  await open(2);
-  writeFileSync(join(folder, "file"), "abc");
-  const answers = Array.from({ length: STORAGE_QUEUE_MAX }, () => run(readBlock(0, 3)));
+  await openPool(2);
+  writeFileSync(join(directory, "file"), "abc");
+  const results = Array.from({ length: STORAGE_QUEUE_MAX }, () => run(readBlock(0, 3)));
   expect(await run(readBlock(0, 3))).toMatchObject({ ok: false, code: "queue_full" });
-  expect((await Promise.all(answers)).every((result) => result.ok)).toBe(true);
+  expect((await Promise.all(results)).every((result) => result.ok)).toBe(true);
 });
 
 test("starts a second thread only for concurrent requests, and never exceeds the thread limit", async () => {
-  await open(2);
-  const where = async () => {
+  await openPool(2);
+  const threadOfRequest = async () => {
     const result = await run({ kind: "list_index_folders" });
     return result.ok ? "" : result.detail;
   };
   const seen = new Set<string>();
-  for (let each = 0; each < 20; each++) seen.add(await where());
+  for (let each = 0; each < 20; each++) seen.add(await threadOfRequest());
   expect(seen.size).toBe(1);
-  while (seen.size < 2) for (const thread of await Promise.all([where(), where()])) seen.add(thread);
+  while (seen.size < 2)
+    for (const thread of await Promise.all([threadOfRequest(), threadOfRequest()])) seen.add(thread);
   for (let each = 0; each < 20; each++)
-    for (const thread of await Promise.all([where(), where(), where()])) seen.add(thread);
+    for (const thread of await Promise.all([threadOfRequest(), threadOfRequest(), threadOfRequest()]))
+      seen.add(thread);
   expect(seen.size).toBe(2);
 });
 
 test("reports progress for a long request, but not for a short one", async () => {
-  await open(1);
-  const moves: string[] = [];
-  const long = { kind: "delete_old", place, stage: "s" } as const;
+  await openPool(1);
+  const progress: string[] = [];
+  const long = { kind: "delete_old", place: location, stage: "s" } as const;
   const ended = [1, 2].map(
-    (each) => new Promise((done) => storage.run(long, done, () => moves.push(`long ${each}`))),
+    (each) => new Promise((done) => storage.run(long, done, () => progress.push(`long ${each}`))),
   );
-  await new Promise((done) => storage.run({ kind: "load_index", image }, done, () => moves.push("short")));
+  await new Promise((done) => storage.run({ kind: "load_index", image }, done, () => progress.push("short")));
   await Promise.all(ended);
-  expect(moves.length).toBeGreaterThan(0);
-  expect(moves).not.toContain("short");
+  expect(progress.length).toBeGreaterThan(0);
+  expect(progress).not.toContain("short");
 });
 
 test("a thread keeps serving reads after a read from a deleted stage", async () => {
   let died: (error: Error) => void = () => {};
-  const death = new Promise<Error>((done) => (died = done));
-  storage = await openStorageThreads({ threads: 1, context: {}, died });
-  plant(join(folder, "a"), { file: "x" });
+  const crash = new Promise<Error>((done) => (died = done));
+  storage = await openStorageThreadPool({ threads: 1, context: {}, died });
+  writeFileTree(join(directory, "a"), { file: "x" });
   const blocks = { files: ["file" as ByteString], offsets: [0], lengths: [1] };
   for (const stage of ["gone", null, "gone", null]) {
-    const read = await Promise.race([run({ kind: "read_blocks", place, stage, ...blocks }), death]);
+    const read = await Promise.race([run({ kind: "read_blocks", place: location, stage, ...blocks }), crash]);
     const bytes = stage === null ? Uint8Array.of(120) : new Uint8Array();
     expect(read).toEqual({ ok: true, value: { kind: "bytes", bytes } });
   }
@@ -177,39 +183,44 @@ test("a thread keeps serving reads after a read from a deleted stage", async () 
 
 test("closing the pool while another thread is starting does not abort the process", async () => {
   for (let waitMs = 0; waitMs <= 120; waitMs += 15) {
-    await open(2);
+    await openPool(2);
     for (let nth = 0; nth < 2; nth++) storage.run({ kind: "list_index_folders" }, () => {});
     await new Promise((done) => setTimeout(done, waitMs));
     await storage.close();
-    expect(deaths).toEqual([]);
+    expect(crashes).toEqual([]);
   }
 });
 
 test("keeps working on the first thread when an additional thread fails to start", async () => {
-  const program = join(folder, "removed-program.mjs");
-  const tiny = fileURLToPath(new URL("./tiny-program.mjs", import.meta.url));
-  symlinkSync(tiny, program);
-  deaths.length = 0;
-  const died = (error: Error): void => void deaths.push(error);
-  storage = await openStorageThreads({ threads: 2, program: pathToFileURL(program).href, context: {}, died });
+  const program = join(directory, "removed-program.mjs");
+  const stubModule = fileURLToPath(new URL("./tiny-program.mjs", import.meta.url));
+  symlinkSync(stubModule, program);
+  crashes.length = 0;
+  const died = (error: Error): void => void crashes.push(error);
+  storage = await openStorageThreadPool({
+    threads: 2,
+    program: pathToFileURL(program).href,
+    context: {},
+    died,
+  });
   rmSync(program);
   const failure = once(process, "worker").then(([worker]) => once(worker as Worker, "error"));
   const list = (): Promise<DiskResult> => run({ kind: "list_index_folders" });
   await Promise.all([list(), list(), failure]);
   expect(await run({ kind: "load_index", image })).toMatchObject({ ok: true });
-  expect(deaths).toEqual([]);
+  expect(crashes).toEqual([]);
 });
 
 test("reports an exception in a thread, so that the process can exit", async () => {
-  await open(1);
+  await openPool(1);
   storage.run({ kind: "seal_index", tree: {} as never }, () => {});
-  while (deaths.length === 0) await new Promise((done) => setTimeout(done, 5));
+  while (crashes.length === 0) await new Promise((done) => setTimeout(done, 5));
   await storage.close();
-  expect(deaths.map(({ message }) => message)).toEqual(["planted bug"]);
+  expect(crashes.map(({ message }) => message)).toEqual(["planted bug"]);
 });
 
 test("fails to start when the storage module cannot be loaded", async () => {
-  const opening = openStorageThreads({
+  const opening = openStorageThreadPool({
     threads: 1,
     program: "file:///absent.mjs",
     context: null,
@@ -219,21 +230,21 @@ test("fails to start when the storage module cannot be loaded", async () => {
 });
 
 test("transfers a large frame to the thread without copying it", async () => {
-  await open(1);
-  writeFileSync(join(folder, "file"), "");
-  const frame = new Uint8Array(3 * BLOCK + 9).fill(7);
+  await openPool(1);
+  writeFileSync(join(directory, "file"), "");
+  const frame = new Uint8Array(3 * BLOCK_BYTES + 9).fill(7);
   const bytes = frame.subarray(9);
   const written = await run({
     kind: "write_blocks",
-    place,
+    place: location,
     stage: "s",
     files: Array.from({ length: 3 }, () => "file" as ByteString),
-    offsets: [0, BLOCK, 2 * BLOCK],
-    lengths: [BLOCK, BLOCK, BLOCK],
+    offsets: [0, BLOCK_BYTES, 2 * BLOCK_BYTES],
+    lengths: [BLOCK_BYTES, BLOCK_BYTES, BLOCK_BYTES],
     hashes: new Uint8Array(96),
     bytes,
   });
   expect(written).toMatchObject({ ok: true });
-  expect(readFileSync(join(folder, "file")).equals(Buffer.alloc(3 * BLOCK, 7))).toBe(true);
+  expect(readFileSync(join(directory, "file")).equals(Buffer.alloc(3 * BLOCK_BYTES, 7))).toBe(true);
   expect(frame.buffer.byteLength).toBe(0);
 });

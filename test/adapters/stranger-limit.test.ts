@@ -6,20 +6,20 @@ import { formatAddress, splitAddress } from "../../adapters/net/address.ts";
 import { openUdp } from "../../adapters/net/udp.ts";
 import { until } from "./until.ts";
 
-const ends: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
-  for (const end of ends.splice(0)) await end();
+  for (const cleanup of cleanups.splice(0)) await cleanup();
 });
 
-async function speaker(from: string): Promise<Socket> {
+async function openSender(from: string): Promise<Socket> {
   const socket = createSocket(from.includes(":") ? "udp6" : "udp4");
-  ends.push(() => socket.close());
+  cleanups.push(() => socket.close());
   socket.bind({ address: from });
   await once(socket, "listening");
   return socket;
 }
 
-const FLOOD = 6_000;
+const FLOOD_DATAGRAMS = 6_000;
 
 test.each([
   { host: "127.0.0.1", peer: "127.0.0.7", peers: ["10.0.0.1", "fe80::1%lo"], from: "127.0.0.66" },
@@ -29,37 +29,37 @@ test.each([
 ])(
   "a server on $host drops a flood from $from, but receives every datagram of the peer $peer",
   async ({ host, peer, peers, from }) => {
-    const heard = new Map<string, number>();
-    const friend = await speaker(peer);
-    const stranger = await speaker(from);
+    const receivedCounts = new Map<string, number>();
+    const peerSocket = await openSender(peer);
+    const flooder = await openSender(from);
     const server = await openUdp({
       host,
       port: 0,
-      peers: () => new Set([...peers, peer].map((each) => formatAddress(each, friend.address().port))),
+      peers: () => new Set([...peers, peer].map((each) => formatAddress(each, peerSocket.address().port))),
       receive(_, bytes) {
-        const who = String(Buffer.from(bytes));
-        heard.set(who, (heard.get(who) ?? 0) + 1);
+        const sender = String(Buffer.from(bytes));
+        receivedCounts.set(sender, (receivedCounts.get(sender) ?? 0) + 1);
       },
     });
-    ends.push(() => server.close());
+    cleanups.push(() => server.close());
     const { port } = splitAddress(server.address);
-    const send = (socket: Socket, what: string) =>
+    const send = (socket: Socket, text: string) =>
       new Promise((sent) =>
-        socket.send(what, port, socket === friend && peer === "::1" ? "::1" : "127.0.0.1", sent),
+        socket.send(text, port, socket === peerSocket && peer === "::1" ? "::1" : "127.0.0.1", sent),
       );
 
-    for (let at = 1; at <= FLOOD; at++) {
-      await send(stranger, "stranger");
+    for (let at = 1; at <= FLOOD_DATAGRAMS; at++) {
+      await send(flooder, "stranger");
       if (at % 100 > 0) continue;
-      await send(friend, "peer");
-      await until(() => heard.get("peer") === at / 100); // so all earlier datagrams were read or dropped
+      await send(peerSocket, "peer");
+      await until(() => receivedCounts.get("peer") === at / 100); // so all earlier datagrams were read or dropped
     }
-    expect(heard.get("stranger")).toBeGreaterThanOrEqual(2_000);
-    expect(heard.get("stranger")).toBeLessThan(FLOOD);
+    expect(receivedCounts.get("stranger")).toBeGreaterThanOrEqual(2_000);
+    expect(receivedCounts.get("stranger")).toBeLessThan(FLOOD_DATAGRAMS);
     // The limit resets every second, so the unlisted host is eventually received again.
     await until(() => {
-      void send(stranger, "again");
-      return heard.has("again");
+      void send(flooder, "again");
+      return receivedCounts.has("again");
     });
   },
 );
@@ -67,9 +67,10 @@ test.each([
 test("applies no rate limit without a peer list", async () => {
   let count = 0;
   const server = await openUdp({ host: "127.0.0.1", port: 0, receive: () => (count += 1) });
-  ends.push(() => server.close());
-  const anybody = await speaker("127.0.0.66");
+  cleanups.push(() => server.close());
+  const unlisted = await openSender("127.0.0.66");
   const { port } = splitAddress(server.address);
-  for (let at = 0; at < FLOOD; at++) await new Promise((sent) => anybody.send("a", port, "127.0.0.1", sent));
-  await until(() => count === FLOOD);
+  for (let at = 0; at < FLOOD_DATAGRAMS; at++)
+    await new Promise((sent) => unlisted.send("a", port, "127.0.0.1", sent));
+  await until(() => count === FLOOD_DATAGRAMS);
 });

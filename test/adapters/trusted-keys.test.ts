@@ -6,30 +6,34 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { printProblem } from "../../adapters/config/problem.ts";
+import { formatConfigProblem } from "../../adapters/config/problem.ts";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
 import { parsePublicKeys } from "../../adapters/keys/public.ts";
 import { readKnownClusters } from "../../adapters/trust/known-clusters.ts";
-import { addTrustedKey, readTrustedKeys, type Scope } from "../../adapters/trust/trusted-keys.ts";
+import { addTrustedKey, readTrustedKeys, type TrustScope } from "../../adapters/trust/trusted-keys.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 
-const folder = mkdtempSync(join(tmpdir(), "ciruela-trusted-"));
-afterAll(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(join(tmpdir(), "ciruela-trusted-"));
+afterAll(() => rmSync(directory, { recursive: true }));
 
 const LINE = newKeyPair("ci@build").public.trim();
 const KEY = parsePublicKeys("", Buffer.from(LINE)).keys[0] as PublicKey;
-const FILE = join(folder, "trusted_keys");
-const KNOWN = join(folder, "known_clusters");
-const [ONE, OTHER] = ["A", "B"].map((letter) => `SHA256:${letter.repeat(43)}`);
-writeFileSync(KNOWN, `web1:24783 ${ONE}\nweb2:24783 ${ONE}\nstaging:24783 ${OTHER}\n`);
+const FILE = join(directory, "trusted_keys");
+const KNOWN_CLUSTERS_FILE = join(directory, "known_clusters");
+const [CLUSTER_ID, OTHER_CLUSTER_ID] = ["A", "B"].map((letter) => `SHA256:${letter.repeat(43)}`);
+writeFileSync(
+  KNOWN_CLUSTERS_FILE,
+  `web1:24783 ${CLUSTER_ID}\nweb2:24783 ${CLUSTER_ID}\nstaging:24783 ${OTHER_CLUSTER_ID}\n`,
+);
 
-const scopeOf = (host: string): Scope => ({
+const scopeOf = (host: string): TrustScope => ({
   entryPoints: [host],
   port: 24783,
   path: "/site/current" as VPath,
 });
-const read = (host: string) => readTrustedKeys(FILE, scopeOf(host), () => readKnownClusters(KNOWN));
+const read = (host: string) =>
+  readTrustedKeys(FILE, scopeOf(host), () => readKnownClusters(KNOWN_CLUSTERS_FILE));
 function withFile(text: string | Buffer, host = "node1") {
   writeFileSync(FILE, text);
   return read(host);
@@ -53,8 +57,8 @@ test.each([
   ["ab*ba /site", "aba", false],
   ["node1 /si", "node1", false],
   ["node1 /site/other", "node1", false],
-])('the scope "%s" matches /site/current on %s: %s', (head, host, counts) => {
-  expect(withFile(`${head} ${LINE}\n`, host)).toMatchObject({ keys: counts ? [KEY] : [], problems: [] });
+])('the scope "%s" matches /site/current on %s: %s', (head, host, matches) => {
+  expect(withFile(`${head} ${LINE}\n`, host)).toMatchObject({ keys: matches ? [KEY] : [], problems: [] });
 });
 
 test.each([
@@ -80,9 +84,9 @@ test.each([
   ["\nnode1 /site ssh-ed25519 AAAA", ":2:25: the key is truncated"],
   [`node1 /site expiry-time="soon" ${LINE}`, ":1:13: expiry-time is not a valid date"],
   [Buffer.from(`\ufeffnode1 /site ${LINE}`, "utf16le"), "encoded as UTF-16"],
-])("reports the invalid line %s, and trusts no key from it", (text, said) => {
+])("reports the invalid line %s, and trusts no key from it", (text, message) => {
   const { keys, problems } = withFile(text);
-  expect([keys, problems.map(printProblem)]).toEqual([[], [expect.stringContaining(said)]]);
+  expect([keys, problems.map(formatConfigProblem)]).toEqual([[], [expect.stringContaining(message)]]);
 });
 
 test("an invalid line does not affect the other lines", () => {
@@ -97,13 +101,13 @@ test("appends a key on its own line, and sanitises the comment supplied by the s
 });
 
 test("creates the file with mode 600, and refuses to append to a UTF-16 file", () => {
-  const fresh = join(folder, "new", "trusted_keys");
+  const fresh = join(directory, "new", "trusted_keys");
   expect(addTrustedKey(fresh, scopeOf("node1"), KEY, "")).toBeNull();
   expect(statSync(fresh).mode & 0o777).toBe(0o600);
-  const wide = Buffer.from("\ufeff# keys\n", "utf16le");
-  writeFileSync(FILE, wide);
+  const utf16 = Buffer.from("\ufeff# keys\n", "utf16le");
+  writeFileSync(FILE, utf16);
   expect(addTrustedKey(FILE, scopeOf("node1"), KEY, "")).toContain("UTF-16");
-  expect(readFileSync(FILE)).toEqual(wide);
+  expect(readFileSync(FILE)).toEqual(utf16);
 });
 
 test.each(["node1", "node2"])("reports a missing newline after the entry for %s", (first) => {

@@ -2,10 +2,10 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { expect, test } from "vitest";
-import { admitAll } from "../../adapters/net/accept.ts";
-import { normalHost } from "../../adapters/net/address.ts";
-import { createAdmission } from "../../adapters/net/admission.ts";
-import { createPages } from "../../adapters/net/pages.ts";
+import { acceptInBatches } from "../../adapters/net/accept.ts";
+import { normaliseHost } from "../../adapters/net/address.ts";
+import { createConnectionLimiter } from "../../adapters/net/admission.ts";
+import { createPageClient } from "../../adapters/net/pages.ts";
 import { openUdp } from "../../adapters/net/udp.ts";
 import { connectTls } from "../../adapters/trust/connect-tls.ts";
 import type { Address } from "../../kernel/ids.ts";
@@ -21,7 +21,7 @@ test("counts a datagram to an out-of-range port as refused", async () => {
 
 test("fails an HTTP request to an out-of-range port without throwing", async () => {
   const address = `${HOST}:65536` as Address;
-  const pages = createPages({ localHost: HOST });
+  const pages = createPageClient({ localHost: HOST });
   expect(await new Promise((done) => pages.get(address, "/status/", done))).toBeNull();
 });
 
@@ -32,16 +32,16 @@ test("rejects a TLS connection to an out-of-range port", async () => {
 });
 
 test("normalises the longest form of an IPv6 address with a zone ID", () => {
-  expect(normalHost("fe80:0000:0000:0000:0000:ffff:255.255.255.255%lo")).toBe("fe80::ffff:ffff:ffff%lo");
+  expect(normaliseHost("fe80:0000:0000:0000:0000:ffff:255.255.255.255%lo")).toBe("fe80::ffff:ffff:ffff%lo");
 });
 
 test("an accepted socket survives an error before any protocol handler is attached", async () => {
   const server = createServer();
   const accepted: Socket[] = [];
   const all = new Promise<void>((done) => {
-    admitAll(
+    acceptInBatches(
       server,
-      createAdmission({ connectionsMax: 10, perAddressMax: 10, isPeer: undefined }),
+      createConnectionLimiter({ connectionsMax: 10, perAddressMax: 10, isPeer: undefined }),
       (socket) => {
         if (accepted.push(socket) === 3) done();
       },

@@ -17,13 +17,13 @@ import { createFileWatch } from "../../adapters/daemon/file-watch.ts";
 import { createPeerWatch, type PeerWatch } from "../../adapters/daemon/peer-watch.ts";
 import { createSpaceWatch } from "../../adapters/daemon/space-watch.ts";
 import { createLineSink } from "../../adapters/line-sink.ts";
-import type { Space } from "../../kernel/event.ts";
+import type { DiskSpace } from "../../kernel/event.ts";
 import type { Address } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { until } from "./until.ts";
 
-const folder = mkdtempSync(join(tmpdir(), "ciruela-watch-"));
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), "ciruela-watch-"));
+afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 let watch: PeerWatch | null = null;
 afterEach(() => watch?.close());
@@ -32,9 +32,9 @@ const entry = (host: string, port: number | null = null): PeerEntry => ({ text: 
 
 test("the peer resolver retries a failed name within seconds, and keeps the last addresses of a name that stops resolving", async () => {
   const clock = { mono: 0 };
-  const answers = new Map<string, readonly string[]>([["a:1", ["10.0.0.1:1"]]]);
-  const asked: string[] = [];
-  const told: string[] = [];
+  const records = new Map<string, readonly string[]>([["a:1", ["10.0.0.1:1"]]]);
+  const lookups: string[] = [];
+  const updates: string[] = [];
   let version = "";
   watch = createPeerWatch({
     port: 1,
@@ -42,65 +42,69 @@ test("the peer resolver retries a failed name within seconds, and keeps the last
     names: {
       version: () => version,
       resolve(name, done) {
-        asked.push(name);
-        done((answers.get(name) ?? []) as readonly Address[]);
+        lookups.push(name);
+        done((records.get(name) ?? []) as readonly Address[]);
       },
     },
-    resolved: ({ peers }) => told.push(peers.map((peer) => `${peer.name}=${peer.address}`).join(" ")),
+    resolved: ({ peers }) => updates.push(peers.map((peer) => `${peer.name}=${peer.address}`).join(" ")),
   });
   watch.replace([entry("a"), entry("::1", 7), entry("b")]);
-  expect(asked).toEqual(["a:1", "[::1]:7", "b:1"]);
-  expect(told).toEqual(["a=10.0.0.1:1"]);
+  expect(lookups).toEqual(["a:1", "[::1]:7", "b:1"]);
+  expect(updates).toEqual(["a=10.0.0.1:1"]);
 
-  answers.set("b:1", ["10.0.0.1:1", "10.0.0.2:1"]);
+  records.set("b:1", ["10.0.0.1:1", "10.0.0.2:1"]);
   clock.mono = 2_000;
-  await until(() => told.length === 2);
-  expect(asked.slice(3)).toEqual(["[::1]:7", "b:1"]);
-  expect(told[1]).toBe("a=10.0.0.1:1 b=10.0.0.2:1"); // a duplicate address belongs to the first name
+  await until(() => updates.length === 2);
+  expect(lookups.slice(3)).toEqual(["[::1]:7", "b:1"]);
+  expect(updates[1]).toBe("a=10.0.0.1:1 b=10.0.0.2:1"); // a duplicate address belongs to the first name
 
-  answers.delete("a:1");
+  records.delete("a:1");
   clock.mono = 61_000;
-  await until(() => asked.filter((name) => name === "a:1").length === 2);
-  expect(told[2]).toBe(told[1]); // the failing name keeps its last address
+  await until(() => lookups.filter((name) => name === "a:1").length === 2);
+  expect(updates[2]).toBe(updates[1]); // the failing name keeps its last address
   watch.replace([entry("b")]);
-  expect(told[3]).toBe("b=10.0.0.1:1 b=10.0.0.2:1");
+  expect(updates[3]).toBe("b=10.0.0.1:1 b=10.0.0.2:1");
 
-  answers.set("b:1", ["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"]);
+  records.set("b:1", ["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"]);
   version = "other name servers";
-  await until(() => told.length === 5);
-  expect(told[4]).toContain("b=10.0.0.3:1");
+  await until(() => updates.length === 5);
+  expect(updates[4]).toContain("b=10.0.0.3:1");
 });
 
 test("the file watcher notices a file replaced by a rename without waiting for its timer", async () => {
-  let looks = 0;
-  const files = createFileWatch([folder, join(folder, "absent")], () => {
-    looks += 1;
+  let polls = 0;
+  const files = createFileWatch([directory, join(directory, "absent")], () => {
+    polls += 1;
   });
   const from = performance.now();
-  writeFileSync(join(folder, "master.key.new"), "x");
-  renameSync(join(folder, "master.key.new"), join(folder, "master.key"));
-  await until(() => looks === 1);
+  writeFileSync(join(directory, "master.key.new"), "x");
+  renameSync(join(directory, "master.key.new"), join(directory, "master.key"));
+  await until(() => polls === 1);
   expect(performance.now() - from).toBeLessThan(3_000);
   files.close();
 });
 
 test("the disk space poller reports the database and every base directory, including a missing one", async () => {
-  const told: (readonly Space[])[] = [];
-  const [db, root] = [folder as RootName, join(folder, "absent") as RootName];
-  const space = createSpaceWatch({ db, roots: () => [root, db, db], onMeasured: (places) => told.push(places) });
-  await until(() => told.length === 1);
+  const updates: (readonly DiskSpace[])[] = [];
+  const [db, root] = [directory as RootName, join(directory, "absent") as RootName];
+  const space = createSpaceWatch({
+    db,
+    roots: () => [root, db, db],
+    onMeasured: (volumes) => updates.push(volumes),
+  });
+  await until(() => updates.length === 1);
   space.close();
-  expect(told[0]?.map((each) => [each.root, each.refusal?.code])).toEqual([
+  expect(updates[0]?.map((each) => [each.root, each.refusal?.code])).toEqual([
     [null, undefined],
     [root, "missing"],
     [db, undefined],
   ]);
-  const { bsize, blocks } = statfsSync(folder);
-  expect(told[0]?.[0]).toMatchObject({ totalBytes: bsize * blocks, freeBytes: expect.any(Number) });
+  const { bsize, blocks } = statfsSync(directory);
+  expect(updates[0]?.[0]).toMatchObject({ totalBytes: bsize * blocks, freeBytes: expect.any(Number) });
 });
 
 test("the line sink writes lines in order, and does not throw when the disk is full", () => {
-  const file = join(folder, "log");
+  const file = join(directory, "log");
   const fd = openSync(file, "w");
   const sink = createLineSink(fd);
   sink.write("one\n");

@@ -2,10 +2,10 @@
  * The catalogue of bad-input cases. A case ID is a section prefix and a number: BC25 is case 25 of section BC. This
  * table gives the name and the number of cases of each section.
  *
- * A case counts as tested if a test title or table row in this directory starts with its ID, or if `ELSEWHERE` lists
+ * A case counts as tested if a test title or table row in this directory starts with its ID, or if `TESTED_ELSEWHERE` lists
  * it.
  */
-export const SECTIONS: Readonly<Record<string, readonly [name: string, entries: number]>> = {
+export const CASE_SECTIONS: Readonly<Record<string, readonly [name: string, entries: number]>> = {
   BI: ["index files", 30],
   BC: ["CBOR on the WebSocket", 28],
   BG: ["datagrams", 17],
@@ -19,25 +19,25 @@ export const SECTIONS: Readonly<Record<string, readonly [name: string, entries: 
   BE: ["environment", 6],
 };
 
-const DIRECTORY = "test/adapters/config-directory.test.ts";
-const FOLDER = "test/adapters/config-folder.test.ts";
-const OPTIONS = "test/adapters/config-options.test.ts";
-const VALUES = "test/adapters/config-values.test.ts";
-const PUBLIC = "test/adapters/keys-public.test.ts";
-const PRIVATE = "test/adapters/keys-private.test.ts";
-const WORDS = "test/cli/command-line.test.ts";
-const CLIENT = "test/cli/client.test.ts";
-const PROGRAM = "test/e2e/program.test.ts";
-const SOCKETS = "test/adapters/sockets.test.ts";
-const NAMES = "test/storage/names.test.ts";
-const SYSTEM_NAMES = "test/system/names/names.system.ts";
+const DIRECTORY_FILE_TESTS = "test/adapters/config-directory.test.ts";
+const CONFIG_DIRECTORY_TESTS = "test/adapters/config-folder.test.ts";
+const OPTION_TESTS = "test/adapters/config-options.test.ts";
+const VALUE_TESTS = "test/adapters/config-values.test.ts";
+const PUBLIC_KEY_TESTS = "test/adapters/keys-public.test.ts";
+const PRIVATE_KEY_TESTS = "test/adapters/keys-private.test.ts";
+const COMMAND_LINE_TESTS = "test/cli/command-line.test.ts";
+const CLIENT_TESTS = "test/cli/client.test.ts";
+const SERVER_PROCESS_TESTS = "test/e2e/program.test.ts";
+const SOCKET_TESTS = "test/adapters/sockets.test.ts";
+const NAME_TESTS = "test/storage/names.test.ts";
+const NAME_SYSTEM_TESTS = "test/system/names/names.system.ts";
 
-const ENVIRONMENT = "test/system/environment.system.ts";
+const ENVIRONMENT_TESTS = "test/system/environment.system.ts";
 /**
  * Cases that are tested in other directories. Each entry gives the file and a substring that must occur in it, usually
  * a test title.
  */
-export const ELSEWHERE: readonly (readonly [id: string, file: string, text: string])[] = [
+export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, text: string])[] = [
   [
     "BC17",
     "test/kernel/signature/signature-verify.test.ts",
@@ -48,55 +48,67 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
     "test/kernel/problems/disk-problems.story",
     "does not report a block hash mismatch as a disk problem",
   ],
-  ["BC28", SOCKETS, "drops a peer that never reads, and discards its queued messages"],
+  ["BC28", SOCKET_TESTS, "drops a peer that never reads, and discards its queued messages"],
   [
     "BH1",
     "test/adapters/http-server.test.ts",
     "closes a connection whose headers are incomplete after five seconds",
   ],
-  ["BH5", SOCKETS, "an origin without the slash"],
-  ["BY1", DIRECTORY, "two documents"],
-  ["BY2", DIRECTORY, "a missing required option"],
-  ["BY3", DIRECTORY, "a fractional number of levels"],
-  ["BY4", DIRECTORY, "1 for a boolean"],
-  ["BY5", VALUES, "2 days 10 parsecs"],
-  ["BY6", DIRECTORY, "min above max"],
-  ["BY7", FOLDER, "warns about nested base directories in either order, but not about a shared name prefix"],
-  ["BY8", DIRECTORY, "a misspelt option"],
-  ["BY9", DIRECTORY, "a key name that contains a slash"],
-  ["BY10", DIRECTORY, "a duplicate option"],
-  ["BY11", DIRECTORY, "rejects a YAML alias bomb quickly with at most ten errors"],
-  ["BY12", DIRECTORY, "reports the line of invalid UTF-8, and accepts a BOM"],
-  ["BY13", FOLDER, "reports the errors of all files in one pass"],
+  ["BH5", SOCKET_TESTS, "an origin without the slash"],
+  ["BY1", DIRECTORY_FILE_TESTS, "two documents"],
+  ["BY2", DIRECTORY_FILE_TESTS, "a missing required option"],
+  ["BY3", DIRECTORY_FILE_TESTS, "a fractional number of levels"],
+  ["BY4", DIRECTORY_FILE_TESTS, "1 for a boolean"],
+  ["BY5", VALUE_TESTS, "2 days 10 parsecs"],
+  ["BY6", DIRECTORY_FILE_TESTS, "min above max"],
+  [
+    "BY7",
+    CONFIG_DIRECTORY_TESTS,
+    "warns about nested base directories in either order, but not about a shared name prefix",
+  ],
+  ["BY8", DIRECTORY_FILE_TESTS, "a misspelt option"],
+  ["BY9", DIRECTORY_FILE_TESTS, "a key name that contains a slash"],
+  ["BY10", DIRECTORY_FILE_TESTS, "a duplicate option"],
+  ["BY11", DIRECTORY_FILE_TESTS, "rejects a YAML alias bomb quickly with at most ten errors"],
+  ["BY12", DIRECTORY_FILE_TESTS, "reports the line of invalid UTF-8, and accepts a BOM"],
+  ["BY13", CONFIG_DIRECTORY_TESTS, "reports the errors of all files in one pass"],
   ["BY14", "test/e2e/cleanup.test.ts", "keep list of old"],
   ["BY15", "test/storage/no-exchange.test.ts", "exchange"],
-  ["BK1", PUBLIC, "warns about RSA keys, and rejects other key types than Ed25519"],
-  ["BK2", PUBLIC, "reports the invalid line %j, and still reads the next line"],
-  ["BK3", PUBLIC, "tolerates comments, blank lines, CRLF, a BOM, non-UTF-8 comments, options and duplicates"],
-  ["BK4", PUBLIC, "tolerates comments, blank lines, CRLF, a BOM, non-UTF-8 comments, options and duplicates"],
-  ["BK5", PUBLIC, "an unsafe key (small order)"],
-  ["BK7", PUBLIC, "rejects a private key, and warns that it is compromised"],
-  ["BK8", PRIVATE, "reports the exact error and remedy for %s"],
-  ["BK9", FOLDER, "reports the errors of all files in one pass"],
+  ["BK1", PUBLIC_KEY_TESTS, "warns about RSA keys, and rejects other key types than Ed25519"],
+  ["BK2", PUBLIC_KEY_TESTS, "reports the invalid line %j, and still reads the next line"],
+  [
+    "BK3",
+    PUBLIC_KEY_TESTS,
+    "tolerates comments, blank lines, CRLF, a BOM, non-UTF-8 comments, options and duplicates",
+  ],
+  [
+    "BK4",
+    PUBLIC_KEY_TESTS,
+    "tolerates comments, blank lines, CRLF, a BOM, non-UTF-8 comments, options and duplicates",
+  ],
+  ["BK5", PUBLIC_KEY_TESTS, "an unsafe key (small order)"],
+  ["BK7", PUBLIC_KEY_TESTS, "rejects a private key, and warns that it is compromised"],
+  ["BK8", PRIVATE_KEY_TESTS, "reports the exact error and remedy for %s"],
+  ["BK9", CONFIG_DIRECTORY_TESTS, "reports the errors of all files in one pass"],
   [
     "BK9",
-    PRIVATE,
+    PRIVATE_KEY_TESTS,
     "warns about a key that other users can read, and rejects a directory or FIFO without blocking",
   ],
-  ["BL1", WORDS, "the destination is missing"],
-  ["BL3", WORDS, "--early-fraction"],
-  ["BL4", WORDS, "two uploads"],
-  ["BL5", WORDS, "is not an image ID"],
-  ["BL6", CLIENT, "fails quickly and names the servers when none is reachable"],
+  ["BL1", COMMAND_LINE_TESTS, "the destination is missing"],
+  ["BL3", COMMAND_LINE_TESTS, "--early-fraction"],
+  ["BL4", COMMAND_LINE_TESTS, "two uploads"],
+  ["BL5", COMMAND_LINE_TESTS, "is not an image ID"],
+  ["BL6", CLIENT_TESTS, "fails quickly and names the servers when none is reachable"],
   ["BL7", "test/cli/text.test.ts", "removes all terminal control characters from printable and quoted text"],
-  ["BL8", CLIENT, "completes the upload when the reader closes stdout"],
+  ["BL8", CLIENT_TESTS, "completes the upload when the reader closes stdout"],
   [
     "BL9",
-    PROGRAM,
+    SERVER_PROCESS_TESTS,
     "exits with distinct statuses when the port or the database is in use, without disturbing the first server",
   ],
-  ["BP1", VALUES, "peers.txt: parses names, IPv4, IPv6 and ports among comments, blank lines and CRLF"],
-  ["BP2", VALUES, "peers.txt: skips the invalid line %j with a warning, and reads the next line"],
+  ["BP1", VALUE_TESTS, "peers.txt: parses names, IPv4, IPv6 and ports among comments, blank lines and CRLF"],
+  ["BP2", VALUE_TESTS, "peers.txt: skips the invalid line %j with a warning, and reads the next line"],
   [
     "BP3",
     "test/kernel/catalog/bounds.test.ts",
@@ -114,7 +126,7 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ],
   [
     "BP7",
-    PROGRAM,
+    SERVER_PROCESS_TESTS,
     "applies added and removed keys without a restart, and keeps the old keys when the file has an error",
   ],
   [
@@ -122,10 +134,10 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
     "test/storage/upload.test.ts",
     "a second image hard-links unchanged files and reuses the unchanged blocks of changed files",
   ],
-  ["BI19", NAMES, "two forms of a letter"],
-  ["BI19", NAMES, "rejects an image with %s before creating a stage, and leaves nothing behind"],
-  ["BF10", NAMES, "rejects an image with %s before creating a stage, and leaves nothing behind"],
-  ["BF10", NAMES, "rejects an image whose own name is too long for the file system, and aborts cleanly"],
+  ["BI19", NAME_TESTS, "two forms of a letter"],
+  ["BI19", NAME_TESTS, "rejects an image with %s before creating a stage, and leaves nothing behind"],
+  ["BF10", NAME_TESTS, "rejects an image with %s before creating a stage, and leaves nothing behind"],
+  ["BF10", NAME_TESTS, "rejects an image whose own name is too long for the file system, and aborts cleanly"],
   [
     "BF10",
     "test/kernel/problems/disk-problems.story",
@@ -138,17 +150,21 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ],
   [
     "BI19",
-    SYSTEM_NAMES,
+    NAME_SYSTEM_TESTS,
     "BI19 BF10 rejects and reports names that collide on a case-insensitive file system, while other servers store the image",
   ],
   [
     "BF10",
-    SYSTEM_NAMES,
+    NAME_SYSTEM_TESTS,
     "BF10 rejects and reports a name that is too long for the file system, while other servers store the image",
   ],
   ["BF11", "test/sim/sweep.test.ts", "recovers from sampled power cuts"],
   ["BF11", "test/sim/scripts/disk-refuses-once.sim", "disk"],
-  ["BE1", OPTIONS, "exits with status 78 when the machine ID file contains %j, unless the ID is overridden"],
+  [
+    "BE1",
+    OPTION_TESTS,
+    "exits with status 78 when the machine ID file contains %j, unless the ID is overridden",
+  ],
   [
     "BE3",
     "test/adapters/log.test.ts",
@@ -166,31 +182,35 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ],
   [
     "BS13",
-    ENVIRONMENT,
+    ENVIRONMENT_TESTS,
     "BF13 BS13 reports a read-only image file system, and resumes downloads once it is writable",
   ],
   [
     "BF7",
-    ENVIRONMENT,
+    ENVIRONMENT_TESTS,
     "BF7 reports an unmounted image directory, does not treat its images as removed, and recovers once it is mounted",
   ],
-  ["BF12", ENVIRONMENT, "BF12 reports inode exhaustion, and resumes the download once inodes are available"],
+  [
+    "BF12",
+    ENVIRONMENT_TESTS,
+    "BF12 reports inode exhaustion, and resumes the download once inodes are available",
+  ],
   [
     "BF13",
-    ENVIRONMENT,
+    ENVIRONMENT_TESTS,
     "BF13 BS13 reports a read-only image file system, and resumes downloads once it is writable",
   ],
   [
     "BE5",
-    ENVIRONMENT,
+    ENVIRONMENT_TESTS,
     "BE5 downloads an image despite a limit of 64 file descriptors and 100 idle connections",
   ],
   [
     "BE5",
-    ENVIRONMENT,
+    ENVIRONMENT_TESTS,
     "BE5 refuses to start and explains why when /proc or atomic rename exchange is missing",
   ],
-  ["BE6", ENVIRONMENT, "BE6 catches up after being suspended for longer than the connection timeout"],
+  ["BE6", ENVIRONMENT_TESTS, "BE6 catches up after being suspended for longer than the connection timeout"],
   ["BG16", "test/hostile/datagrams.system.ts", "drops a datagram flood and still completes an upload"],
   [
     "BL7",
@@ -205,7 +225,7 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ["BF2", "test/storage/scrub.test.ts", "is not in the index"],
   [
     "BF9",
-    ENVIRONMENT,
+    ENVIRONMENT_TESTS,
     "BF9 reports a tree deeper than the file descriptor limit, and still completes other uploads",
   ],
   [
@@ -213,8 +233,8 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
     "test/storage/remove.test.ts",
     "startup keeps a removed version that 0.6.12 has restored despite the tombstone",
   ],
-  ["BS12", ENVIRONMENT, "BS12 downloads newer uploads again after being restored from a backup"],
-  ["BL2", ENVIRONMENT, "BL2 names an unreadable source directory and uploads nothing"],
+  ["BS12", ENVIRONMENT_TESTS, "BS12 downloads newer uploads again after being restored from a backup"],
+  ["BL2", ENVIRONMENT_TESTS, "BL2 names an unreadable source directory and uploads nothing"],
   [
     "BF4",
     "test/system/paths/races.system.ts",
@@ -222,7 +242,7 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ],
   [
     "BF5",
-    ENVIRONMENT,
+    ENVIRONMENT_TESTS,
     "BF5 does not hard-link a file into a new image if it is immutable or has another owner",
   ],
   [
@@ -236,7 +256,7 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
  * Cases withdrawn from the catalogue, with the reason. Version 0.6.12 accepts these inputs, so we must not reject them.
  * Our actual behaviour is still tested.
  */
-export const STRUCK: Readonly<Record<string, string>> = {
+export const WITHDRAWN_CASES: Readonly<Record<string, string>> = {
   BC10: "timestamp_too_old: a signature of any age is accepted, because a new server must be able to fetch old images",
   BI5: "additional header keys are accepted, and are not part of the digest",
   BY3: "numbers parse as in 0.6.12 (1_0 is ten, quotes are ignored); 0 or more than 16 levels are rejected",
@@ -246,6 +266,6 @@ export const STRUCK: Readonly<Record<string, string>> = {
   BP2: "HOST:PORT and IPv6 entries are supported as an extension",
 };
 
-export const ALL_IDS: readonly string[] = Object.entries(SECTIONS).flatMap(([section, [, entries]]) =>
-  Array.from({ length: entries }, (_, at) => `${section}${at + 1}`),
+export const ALL_CASE_IDS: readonly string[] = Object.entries(CASE_SECTIONS).flatMap(
+  ([section, [, entries]]) => Array.from({ length: entries }, (_, at) => `${section}${at + 1}`),
 );

@@ -22,46 +22,52 @@ import { PEER_ENTRIES_MAX, parsePeers } from "../../adapters/config/peers-file.t
 import { parsePublicKeys } from "../../adapters/keys/public.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { directoryConfig } from "../../kernel/config.ts";
-import { createPeerList, dueNames, learned, newsOf, setNames } from "../../kernel/peer-list.ts";
-import { keysOf } from "../../kernel/publish/publish.ts";
+import {
+  createPeerList,
+  dueNames,
+  recordResolution,
+  takePeerListUpdate,
+  setPeerNames,
+} from "../../kernel/peer-list.ts";
+import { authorisedKeysFor } from "../../kernel/publish/publish.ts";
 import { stageName } from "../../kernel/storage/names.ts";
 import type { Address, ImageId, MonoMs, UnixMs } from "../../kernel/ids.ts";
 import { DEPTH_MAX } from "../../kernel/index/limits.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import {
-  codeOf,
-  done,
+  resultCodeOf,
+  mustRun,
   PATH,
-  placeAt,
-  plant,
-  realWorld,
-  started,
-  run,
-  seal,
-  upload,
-  type World,
+  locationAt,
+  populateTree,
+  createRealWorld,
+  runStartup,
+  runDiskRequest,
+  sealSource,
+  runUpload,
+  type StorageWorld,
 } from "../storage/world.ts";
 
-let world: World;
+let world: StorageWorld;
 beforeEach(async () => {
-  world = await realWorld();
+  world = await createRealWorld();
 });
 afterEach(() => {
   world.restart();
   world.end();
 });
 const source = (path: string) => `${world.roots.source}/${path}`;
-const walk = () => done(world, "tree", { kind: "walk", root: world.roots.source });
+const walk = () => mustRun(world, "tree", { kind: "walk", root: world.roots.source });
 
 test("BL2 skips and reports a special file in the upload source", () => {
-  plant(world, world.roots.source, { file: "1" });
+  populateTree(world, world.roots.source, { file: "1" });
   execFileSync("mkfifo", [source("pipe")]);
   const { tree, skipped } = walk();
   expect([tree.entryCount, skipped]).toEqual([2, ["/pipe"]]);
 });
 
 test("BL2 accepts file names that contain a newline or invalid UTF-8", () => {
-  plant(world, world.roots.source, { "a\nb": "1", "\u00ff": "2" });
+  populateTree(world, world.roots.source, { "a\nb": "1", "\u00ff": "2" });
   expect(walk()).toMatchObject({ tree: { entryCount: 3 }, skipped: [] });
 });
 
@@ -76,30 +82,34 @@ test.each([
     },
   ],
 ])("BL2 fails the upload if a source file %s between the directory walk and hashing", (_, change) => {
-  plant(world, world.roots.source, { file: "12345", other: "1" });
+  populateTree(world, world.roots.source, { file: "12345", other: "1" });
   const { tree } = walk();
   change();
-  const digests = run(world, {
+  const digests = runDiskRequest(world, {
     kind: "digest_files",
     root: world.roots.source,
     tree,
     from: 0,
     to: tree.entryCount,
   });
-  expect(["source_changed", "is_a_link"]).toContain(codeOf(digests));
+  expect(["source_changed", "is_a_link"]).toContain(resultCodeOf(digests));
 });
 
 test("BL2 rejects an upload source that is missing or is not a directory", () => {
   writeFileSync(source("file"), "");
-  expect(codeOf(run(world, { kind: "walk", root: source("file") as RootName }))).toBe("not_a_directory");
-  expect(codeOf(run(world, { kind: "walk", root: source("none") as RootName }))).toBe("missing");
+  expect(resultCodeOf(runDiskRequest(world, { kind: "walk", root: source("file") as RootName }))).toBe(
+    "not_a_directory",
+  );
+  expect(resultCodeOf(runDiskRequest(world, { kind: "walk", root: source("none") as RootName }))).toBe(
+    "missing",
+  );
 });
 
 test("BL2 rejects a file that is too large for an index before reading it, and reports its path", () => {
-  plant(world, world.roots.source, { small: "1", sparse: "" });
+  populateTree(world, world.roots.source, { small: "1", sparse: "" });
   truncateSync(source("sparse"), 15 * 2 ** 40);
-  const refused = run(world, { kind: "walk", root: world.roots.source });
-  expect(refused).toMatchObject({ code: "index_too_large", detail: expect.stringMatching(/^\/sparse /) });
+  const result = runDiskRequest(world, { kind: "walk", root: world.roots.source });
+  expect(result).toMatchObject({ code: "index_too_large", detail: expect.stringMatching(/^\/sparse /) });
 });
 
 const KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDdGOdLwJln5NYwm6UNXx3chmQSVTG4";
@@ -127,16 +137,16 @@ test("BK6 deduplicates a key that appears twice in one file or in two files", ()
   const version = { timestamp: 1, image: "00" as ImageId, signatures: [] };
   const arrival = { origin: { kind: "peer", address: "a:1" as Address, listing: "" }, version } as const;
   const now = { mono: 0 as MonoMs, wall: 1 as UnixMs };
-  expect(keysOf({ master: [key], named, ending }, directory, arrival, now)).toEqual([key]);
+  expect(authorisedKeysFor({ master: [key], named, ending }, directory, arrival, now)).toEqual([key]);
 });
 
 test("BP4 treats two host names that resolve to the same address as one peer", () => {
   const list = createPeerList();
   const names = ["one", "two"].map((text) => ({ text, name: `${text}:1` }));
-  setNames(list, names, 0 as MonoMs);
+  setPeerNames(list, names, 0 as MonoMs);
   dueNames(list, 0 as MonoMs);
-  for (const text of ["one", "two"]) learned(list, text, ["10.0.0.1:1" as Address], 0 as MonoMs);
-  expect(newsOf(list, 0 as MonoMs)?.peers).toEqual([{ address: "10.0.0.1:1", name: "one" }]);
+  for (const text of ["one", "two"]) recordResolution(list, text, ["10.0.0.1:1" as Address], 0 as MonoMs);
+  expect(takePeerListUpdate(list, 0 as MonoMs)?.peers).toEqual([{ address: "10.0.0.1:1", name: "one" }]);
 });
 
 test("BP6 truncates a peers.txt of 100,000 lines to the limit, with a single warning", () => {
@@ -167,12 +177,12 @@ const expectOutsideUntouched = () => {
 
 test("BF3 replaces a symlink at the image's path without touching its target", () => {
   makeOutside();
-  plant(world, world.roots.source, { file: "1" });
-  upload(world, { place: placeAt(world), sealed: seal(world), stage: "s1", mode: "append" });
+  populateTree(world, world.roots.source, { file: "1" });
+  runUpload(world, { place: locationAt(world), sealed: sealSource(world), stage: "s1", mode: "append" });
   rmSync(app(), { recursive: true });
   symlinkSync(outside(), app());
-  plant(world, world.roots.source, { file: "2" });
-  upload(world, { place: placeAt(world), sealed: seal(world), stage: "s2", mode: "replace" });
+  populateTree(world, world.roots.source, { file: "2" });
+  runUpload(world, { place: locationAt(world), sealed: sealSource(world), stage: "s2", mode: "replace" });
   expect([lstatSync(app()).isDirectory(), readFileSync(`${app()}/file`, "utf8")]).toEqual([true, "2"]);
   expectOutsideUntouched();
 });
@@ -189,12 +199,12 @@ test.each<readonly [what: string, make: (stage: string) => void]>([
   ],
 ])("BF8 never writes outside the image root when it finds %s at the staging path", (_, make) => {
   makeOutside();
-  plant(world, world.roots.source, { file: "1" });
-  const sealed = seal(world);
+  populateTree(world, world.roots.source, { file: "1" });
+  const sealed = sealSource(world);
   mkdirSync(`${world.roots.images}/group`);
   make(`${world.roots.images}/group/${stageName("app", "s1")}`);
   try {
-    upload(world, { place: placeAt(world), sealed, stage: "s1", mode: "append" });
+    runUpload(world, { place: locationAt(world), sealed, stage: "s1", mode: "append" });
     expect(readFileSync(`${app()}/file`, "utf8")).toBe("1");
   } catch (error) {
     expect(String(error)).toMatch(/not_a_directory|exists|is_a_link/);
@@ -204,48 +214,54 @@ test.each<readonly [what: string, make: (stage: string) => void]>([
 
 test("BF9 removes a leftover stage of maximum depth at the next startup", () => {
   mkdirSync(`${world.roots.images}/group/.tmp.app.s1${"/d".repeat(DEPTH_MAX)}`, { recursive: true });
-  plant(world, world.roots.source, { file: "1" });
-  upload(world, { place: placeAt(world), sealed: seal(world), stage: "s2", mode: "append" });
+  populateTree(world, world.roots.source, { file: "1" });
+  runUpload(world, { place: locationAt(world), sealed: sealSource(world), stage: "s2", mode: "append" });
   world.restart();
-  const { problems } = started(world);
+  const { problems } = runStartup(world);
   expect(problems).toEqual([]);
   expect(readdirSync(`${world.roots.images}/group`)).toEqual(["app"]);
 });
 
-const BIG = "block ".repeat(20_000); // Spans several blocks.
+const LARGE_CONTENT = "block ".repeat(20_000); // Spans several blocks.
 
 /**
  * Uploads an image, applies `change` to one of its files, and uploads a second image that contains the same file.
  * Returns true if the file was reused through a hard link.
  */
-function linkedFrom(change: (file: string) => void, watched: World = world): boolean {
-  plant(world, world.roots.source, { big: BIG });
-  const first = seal(world);
-  upload(world, { place: placeAt(world), sealed: first, stage: "s1", mode: "append" });
+function isHardLinkedAfter(change: (file: string) => void, uploadWorld: StorageWorld = world): boolean {
+  populateTree(world, world.roots.source, { big: LARGE_CONTENT });
+  const first = sealSource(world);
+  runUpload(world, { place: locationAt(world), sealed: first, stage: "s1", mode: "append" });
   const file = `${app()}/big`;
   change(file);
-  plant(world, world.roots.source, { big: BIG, more: "m" });
+  populateTree(world, world.roots.source, { big: LARGE_CONTENT, more: "m" });
   const sources = [{ path: PATH, image: first.index.image }];
-  upload(watched, { place: placeAt(world), sealed: seal(world), stage: "s2", mode: "replace", sources });
-  expect(readFileSync(file, "utf8")).toBe(BIG);
+  runUpload(uploadWorld, {
+    place: locationAt(world),
+    sealed: sealSource(world),
+    stage: "s2",
+    mode: "replace",
+    sources,
+  });
+  expect(readFileSync(file, "utf8")).toBe(LARGE_CONTENT);
   expect(statSync(file).mode & 0o7777).toBe(0o644);
   return statSync(file).nlink > 1;
 }
 
 test("BF5 hard-links an unmodified file into the next image", () => {
-  expect(linkedFrom(() => {})).toBe(true);
+  expect(isHardLinkedAfter(() => {})).toBe(true);
 });
 
 test.each<readonly [what: string, change: (file: string) => void]>([
   ["that is world-writable", (file) => chmodSync(file, 0o666)],
   ["that is setuid", (file) => chmodSync(file, 0o4644)],
   ["whose size has changed", (file) => truncateSync(file, 1)],
-  ["whose content has changed", (file) => writeFileSync(file, BIG.replace("block", "stock"))],
+  ["whose content has changed", (file) => writeFileSync(file, LARGE_CONTENT.replace("block", "stock"))],
   [
     "with holes",
     (file) => {
       truncateSync(file, 0);
-      truncateSync(file, BIG.length);
+      truncateSync(file, LARGE_CONTENT.length);
     },
   ],
   [
@@ -256,33 +272,34 @@ test.each<readonly [what: string, change: (file: string) => void]>([
     },
   ],
 ])("BF5 does not hard-link a file %s into the next image, and writes a correct copy instead", (_, change) => {
-  expect(linkedFrom(change)).toBe(false);
+  expect(isHardLinkedAfter(change)).toBe(false);
 });
 
 test("BF6 does not hard-link a file that grows and shrinks while it is being verified", () => {
   let file = "";
   let digests = 0;
-  const restless: World = {
+  const racingWorld: StorageWorld = {
     ...world,
     fs: {
       perform(call) {
         const value = world.fs.perform(call);
-        if (call.call !== "digest_blocks" || call.length !== BIG.length || ++digests > 3) return value;
+        if (call.call !== "digest_blocks" || call.length !== LARGE_CONTENT.length || ++digests > 3)
+          return value;
         appendFileSync(file, "x");
-        truncateSync(file, BIG.length);
+        truncateSync(file, LARGE_CONTENT.length);
         return value;
       },
     },
   };
-  expect(linkedFrom((path) => void (file = path), restless)).toBe(false);
+  expect(isHardLinkedAfter((path) => void (file = path), racingWorld)).toBe(false);
   expect(digests).toBeGreaterThan(0);
 });
 
 test("BF14 applies the modes from the index even under a setgid directory", () => {
-  plant(world, world.roots.source, { "in/file": "1", run: { run: "2" } });
+  populateTree(world, world.roots.source, { "in/file": "1", run: { run: "2" } });
   mkdirSync(`${world.roots.images}/group`);
   chmodSync(`${world.roots.images}/group`, 0o2775);
-  upload(world, { place: placeAt(world), sealed: seal(world), stage: "s1", mode: "append" });
+  runUpload(world, { place: locationAt(world), sealed: sealSource(world), stage: "s1", mode: "append" });
   const modes = ["", "/in", "/in/file", "/run"].map((path) => statSync(`${app()}${path}`).mode & 0o7777);
   expect(modes.map((mode) => mode.toString(8))).toEqual(["755", "755", "644", "755"]);
 });

@@ -6,84 +6,127 @@ import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import type { ConnId, VPath } from "../../kernel/ids.ts";
-import { REFUSALS_MAX } from "../../kernel/rpc/links.ts";
+import { MALFORMED_FRAMES_MAX } from "../../kernel/rpc/links.ts";
 import { type Cbor, encodeCbor } from "../../kernel/wire/cbor.ts";
-import { decodeFrame, type FrameRefusal } from "../../kernel/wire/frame.ts";
-import { createRig, hashOfNumber, imageOf, pathOf, type Rig, sentFrames, WALL } from "../kernel/rig.ts";
+import { decodeFrame, type FrameError } from "../../kernel/wire/frame.ts";
+import {
+  createRig,
+  hashOfNumber,
+  imageOf,
+  pathOf,
+  type Rig,
+  sentFrames,
+  START_WALL_MS,
+} from "../kernel/rig.ts";
 
 const hex = (text: string) => Uint8Array.from(Buffer.from(text, "hex"));
-const joined = (...parts: readonly Uint8Array[]) => Uint8Array.from(Buffer.concat(parts));
+const concatBytes = (...parts: readonly Uint8Array[]) => Uint8Array.from(Buffer.concat(parts));
 const repeated = (text: string, times: number) => hex(text.repeat(times));
-type Members = Readonly<Record<string, Cbor>>;
-const mapOf = (members: Members): Cbor => new Map(Object.entries(members));
+type Fields = Readonly<Record<string, Cbor>>;
+const mapOf = (fields: Fields): Cbor => new Map(Object.entries(fields));
 
 const IMAGE = new Uint8Array(32).fill(1);
 const SIGNATURE: Cbor = ["ssh-ed25519", new Uint8Array(64)];
-const UPLOAD: Members = { path: "/site/x", image: IMAGE, timestamp: WALL, signatures: [SIGNATURE] };
-const request = (type: string, members: Members) => encodeCbor([1, type, 7, mapOf(members)]);
-const append = (changes: Members) => request("AppendDir", { ...UPLOAD, ...changes });
-const response = (type: string, body: Members) => encodeCbor([2, type, 7, mapOf(body)]);
+const UPLOAD: Fields = { path: "/site/x", image: IMAGE, timestamp: START_WALL_MS, signatures: [SIGNATURE] };
+const request = (type: string, fields: Fields) => encodeCbor([1, type, 7, mapOf(fields)]);
+const append = (changes: Fields) => request("AppendDir", { ...UPLOAD, ...changes });
+const response = (type: string, body: Fields) => encodeCbor([2, type, 7, mapOf(body)]);
 /** Builds a `GetBaseDir` request whose `path` field is the given raw CBOR item. */
-const around = (item: Uint8Array) =>
-  joined(hex("84"), encodeCbor([1, "GetBaseDir", 7]).subarray(1), hex("a1"), encodeCbor("path"), item);
-const without = (name: string) => {
+const requestWithRawPath = (item: Uint8Array) =>
+  concatBytes(hex("84"), encodeCbor([1, "GetBaseDir", 7]).subarray(1), hex("a1"), encodeCbor("path"), item);
+const uploadWithoutField = (name: string) => {
   const { [name]: _, ...rest } = UPLOAD;
   return request("AppendDir", rest);
 };
 
-const TWICE = joined(
+const DUPLICATE_FIELD_FRAME = concatBytes(
   hex("84"),
   encodeCbor([1, "GetBaseDir", 7]).subarray(1),
   hex("a2"),
   ...["/site", "/other"].flatMap((path) => [encodeCbor("path"), encodeCbor(path)]),
 );
 
-type Row = readonly [id: string, what: string, frame: Uint8Array, code: FrameRefusal];
+type Row = readonly [id: string, what: string, frame: Uint8Array, code: FrameError];
 const { appendixF } = JSON.parse(readFileSync("test/vectors/rfc8949.json", "utf8")) as {
   readonly appendixF: readonly { readonly kind: string; readonly hex: readonly string[] }[];
 };
 
-const ROWS: readonly Row[] = [
+const MALFORMED_FRAMES: readonly Row[] = [
   ["BC1", "an empty frame", hex(""), "cbor_truncated"],
   ["BC1", "a lone break code", hex("ff"), "cbor_malformed"],
-  ["BC3", "nesting of 12,000 arrays", around(joined(repeated("81", 12_000), hex("00"))), "cbor_too_deep"],
-  ["BC3", "nesting of 12,000 maps", around(joined(repeated("a100", 12_000), hex("00"))), "cbor_too_deep"],
-  ["BC3", "nesting of 12,000 tags", around(joined(repeated("c1", 12_000), hex("00"))), "cbor_malformed"],
-  ["BC3", "nesting of 12,000 indefinite-length strings", around(repeated("7f", 12_000)), "cbor_malformed"],
-  ["BC3", "nesting of 12,000 indefinite-length arrays", around(repeated("9f", 12_000)), "cbor_too_deep"],
-  ["BC4", "an array length of 2^32 - 1", around(hex("9affffffff00000000000000000000")), "cbor_truncated"],
+  [
+    "BC3",
+    "nesting of 12,000 arrays",
+    requestWithRawPath(concatBytes(repeated("81", 12_000), hex("00"))),
+    "cbor_too_deep",
+  ],
+  [
+    "BC3",
+    "nesting of 12,000 maps",
+    requestWithRawPath(concatBytes(repeated("a100", 12_000), hex("00"))),
+    "cbor_too_deep",
+  ],
+  [
+    "BC3",
+    "nesting of 12,000 tags",
+    requestWithRawPath(concatBytes(repeated("c1", 12_000), hex("00"))),
+    "cbor_malformed",
+  ],
+  [
+    "BC3",
+    "nesting of 12,000 indefinite-length strings",
+    requestWithRawPath(repeated("7f", 12_000)),
+    "cbor_malformed",
+  ],
+  [
+    "BC3",
+    "nesting of 12,000 indefinite-length arrays",
+    requestWithRawPath(repeated("9f", 12_000)),
+    "cbor_too_deep",
+  ],
+  [
+    "BC4",
+    "an array length of 2^32 - 1",
+    requestWithRawPath(hex("9affffffff00000000000000000000")),
+    "cbor_truncated",
+  ],
   [
     "BC4",
     "a map length of 2^64 - 1",
-    around(hex("bbffffffffffffffff00000000000000000000")),
+    requestWithRawPath(hex("bbffffffffffffffff00000000000000000000")),
     "cbor_truncated",
   ],
   [
     "BC4",
     "a byte string length of 2^63",
-    around(hex("5b800000000000000000000000000000000000")),
+    requestWithRawPath(hex("5b800000000000000000000000000000000000")),
     "cbor_truncated",
   ],
-  ["BC4", "a text length of 2^32", around(hex("7b000000010000000061616161616161616161")), "cbor_truncated"],
-  ["BC5", "an unterminated array", around(hex("9f00")), "cbor_truncated"],
+  [
+    "BC4",
+    "a text length of 2^32",
+    requestWithRawPath(hex("7b000000010000000061616161616161616161")),
+    "cbor_truncated",
+  ],
+  ["BC5", "an unterminated array", requestWithRawPath(hex("9f00")), "cbor_truncated"],
   [
     "BC5",
     "a string of a million empty chunks",
-    around(joined(hex("7f"), repeated("60", 1_000_000), hex("ff"))),
+    requestWithRawPath(concatBytes(hex("7f"), repeated("60", 1_000_000), hex("ff"))),
     "cbor_too_many_items",
   ],
-  ["BC6", "a truncated UTF-8 sequence", around(hex("62c328")), "cbor_bad_utf8"],
-  ["BC6", "a lone surrogate", around(hex("63eda080")), "cbor_bad_utf8"],
-  ["BC6", "an overlong UTF-8 sequence", around(hex("62c0af")), "cbor_bad_utf8"],
-  ["BC7", "a trailing byte", joined(append({}), hex("00")), "cbor_trailing"],
-  ["BC8", "a duplicate field", TWICE, "cbor_duplicate_key"],
+  ["BC6", "a truncated UTF-8 sequence", requestWithRawPath(hex("62c328")), "cbor_bad_utf8"],
+  ["BC6", "a lone surrogate", requestWithRawPath(hex("63eda080")), "cbor_bad_utf8"],
+  ["BC6", "an overlong UTF-8 sequence", requestWithRawPath(hex("62c0af")), "cbor_bad_utf8"],
+  ["BC7", "a trailing byte", concatBytes(append({}), hex("00")), "cbor_trailing"],
+  ["BC8", "a duplicate field", DUPLICATE_FIELD_FRAME, "cbor_duplicate_key"],
   ["BC9", "a number as a path", append({ path: 5 }), "bad_path"],
   ["BC9", "a string as a timestamp", append({ timestamp: "now" }), "bad_field"],
-  ["BC9", "a missing timestamp", without("timestamp"), "bad_field"],
+  ["BC9", "a missing timestamp", uploadWithoutField("timestamp"), "bad_field"],
   ["BC9", "null as a timestamp", append({ timestamp: null }), "bad_field"],
-  ["BC9", "a float", around(hex("fb41d9000000000000")), "cbor_malformed"],
-  ["BC9", "a negative number", around(hex("20")), "cbor_malformed"],
-  ["BC9", "a bignum", around(hex("c249010000000000000000")), "cbor_malformed"],
+  ["BC9", "a float", requestWithRawPath(hex("fb41d9000000000000")), "cbor_malformed"],
+  ["BC9", "a negative number", requestWithRawPath(hex("20")), "cbor_malformed"],
+  ["BC9", "a bignum", requestWithRawPath(hex("c249010000000000000000")), "cbor_malformed"],
   ...["1b0020000000000000", "1b8000000000000000", "1bffffffffffffffff"].map(
     (timestamp): Row => ["BC10", `a timestamp of ${timestamp}`, withTimestamp(timestamp), "bad_field"],
   ),
@@ -140,7 +183,7 @@ const ROWS: readonly Row[] = [
   [
     "BC18",
     "message kind 2^64 - 1",
-    joined(hex("841bffffffffffffffff"), encodeCbor("GetIndex"), hex("07a0")),
+    concatBytes(hex("841bffffffffffffffff"), encodeCbor("GetIndex"), hex("07a0")),
     "unknown_message",
   ],
   [
@@ -177,8 +220,13 @@ function withTimestamp(item: string): Uint8Array {
     encodeCbor([1, "AppendDir", 7]),
     encodeCbor(mapOf({ path: "/site/x", image: IMAGE })),
   ];
-  const rest = joined(encodeCbor("signatures"), encodeCbor([SIGNATURE]), encodeCbor("timestamp"), hex(item));
-  return joined(hex("84"), before.subarray(1), hex("a4"), after.subarray(1), rest);
+  const rest = concatBytes(
+    encodeCbor("signatures"),
+    encodeCbor([SIGNATURE]),
+    encodeCbor("timestamp"),
+    hex(item),
+  );
+  return concatBytes(hex("84"), before.subarray(1), hex("a4"), after.subarray(1), rest);
 }
 
 function blockRequest(path: string): Uint8Array {
@@ -186,59 +234,69 @@ function blockRequest(path: string): Uint8Array {
 }
 
 function stateOf(): Cbor {
-  return mapOf({ image: IMAGE, signatures: [[WALL, SIGNATURE]] });
+  return mapOf({ image: IMAGE, signatures: [[START_WALL_MS, SIGNATURE]] });
 }
 
-function manyStates(): Members {
+function manyStates(): Fields {
   const state = mapOf({ image: IMAGE, signatures: [] });
   return Object.fromEntries(Array.from({ length: 10_001 }, (_, at) => [`a${at}`, state]));
 }
 
-function listing(dirs: Members): Uint8Array {
+function listing(dirs: Fields): Uint8Array {
   const hash = new Uint8Array(32);
   return response("GetBaseDir", { config_hash: hash, keep_list_hash: hash, dirs: mapOf(dirs) });
 }
 
-test.each(ROWS)("%s %s is rejected by the frame decoder", (_, __, frame, code) => {
+test.each(MALFORMED_FRAMES)("%s %s is rejected by the frame decoder", (_, __, frame, code) => {
   const decoded = decodeFrame(frame);
   expect(decoded.ok ? null : decoded.code).toBe(code);
 });
 
 describe.each(appendixF)("BC2 malformed CBOR from RFC 8949: $kind", ({ hex: items }) => {
   test.each(items)("rejects a message that contains the malformed CBOR item %s", (item) => {
-    expect(decodeFrame(around(hex(item))).ok).toBe(false);
+    expect(decodeFrame(requestWithRawPath(hex(item))).ok).toBe(false);
   });
 });
 
 /** Serialises the node's protocol state and pending disk requests, so that tests can detect any change. */
-function stateText({ node, pending, verifies }: Rig): string {
-  const { catalog, admission: publish, receipts: watch, antiEntropy: reconcile, downloads } = node;
+function serializeState({ node, pending, verifies }: Rig): string {
+  const { catalog, admission, receipts, antiEntropy, downloads } = node;
   const { view } = node.gossip;
   const { waiting } = node.runtime.operations;
-  const plain = (_: string, value: unknown): unknown =>
+  const replacer = (_: string, value: unknown): unknown =>
     value instanceof Map ? [...value] : value instanceof Set ? [...value] : value;
   return JSON.stringify(
-    { catalog, view, publish, watch, reconcile, downloads, waiting, pending, verifies },
-    plain,
+    {
+      catalog,
+      view,
+      publish: admission,
+      watch: receipts,
+      reconcile: antiEntropy,
+      downloads,
+      waiting,
+      pending,
+      verifies,
+    },
+    replacer,
   );
 }
 
 test("malformed frames get at most an error response, and change neither the node's state nor its disk", () => {
   const rig = createRig();
   rig.start();
-  for (const [at, [id, what, bytes]] of ROWS.entries()) {
+  for (const [at, [id, description, bytes]] of MALFORMED_FRAMES.entries()) {
     const conn = (at + 1) * 2;
     rig.open(conn);
-    const before = stateText(rig);
+    const before = serializeState(rig);
     const effects = rig.feed({ kind: "frame", conn: conn as ConnId, bytes });
     expect([
       id,
-      what,
+      description,
       effects.map(({ kind }) => kind).filter((kind) => !/^(trace|send_frame)$/.test(kind)),
-    ]).toEqual([id, what, []]);
+    ]).toEqual([id, description, []]);
     for (const message of sentFrames(effects))
       expect(message).toMatchObject({ kind: "response", response: { type: "Error" } });
-    expect(stateText(rig)).toBe(before);
+    expect(serializeState(rig)).toBe(before);
   }
 });
 
@@ -246,17 +304,17 @@ test("BC1 closes a connection that sends only malformed frames", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
-  const effects = Array.from({ length: REFUSALS_MAX }, () =>
+  const effects = Array.from({ length: MALFORMED_FRAMES_MAX }, () =>
     rig.feed({ kind: "frame", conn: 2 as ConnId, bytes: hex("ff") }),
   );
   expect(effects.map((each) => each.filter(({ kind }) => kind === "close").length)).toEqual([
-    ...Array.from({ length: REFUSALS_MAX - 1 }, () => 0),
+    ...Array.from({ length: MALFORMED_FRAMES_MAX - 1 }, () => 0),
     1,
   ]);
 });
 
 /** Sends an upload request with the given fields overridden, and returns the reason code of the response. */
-function ask(rig: Rig, changes: Members): unknown {
+function sendUpload(rig: Rig, changes: Fields): unknown {
   rig.open(2);
   const effects = rig.feed({ kind: "frame", conn: 2 as ConnId, bytes: append(changes) });
   const [message] = sentFrames(effects.some(({ kind }) => kind === "verify") ? rig.verify() : effects);
@@ -265,8 +323,13 @@ function ask(rig: Rig, changes: Members): unknown {
     : message;
 }
 
-test.each<readonly [id: string, what: string, changes: Members, reason: string]>([
-  ["BC10", "a timestamp an hour in the future", { timestamp: WALL + 3_600_000 }, "timestamp_in_future"],
+test.each<readonly [id: string, what: string, changes: Fields, reason: string]>([
+  [
+    "BC10",
+    "a timestamp an hour in the future",
+    { timestamp: START_WALL_MS + 3_600_000 },
+    "timestamp_in_future",
+  ],
   ["BC12", "a path with too few levels", { path: "/site" }, "config_level_mismatch"],
   ["BC13", "an unconfigured directory", { path: "/other/x" }, "no_config"],
   ["BC13", "a directory named __proto__", { path: "/__proto__/x" }, "no_config"],
@@ -281,7 +344,7 @@ test.each<readonly [id: string, what: string, changes: Members, reason: string]>
   const rig = createRig();
   rig.start();
   const before = rig.pending.length;
-  expect(ask(rig, changes)).toBe(reason);
+  expect(sendUpload(rig, changes)).toBe(reason);
   expect(rig.pending.length).toBe(before);
 });
 
@@ -304,20 +367,20 @@ test("BC19 ignores unsolicited responses, including duplicates", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
-  const before = stateText(rig);
+  const before = serializeState(rig);
   for (const type of ["GetIndex", "GetIndex", "GetBlock"] as const)
     expect(rig.respond(2, 7, { type, data: new Uint8Array(1) })).toEqual([]);
-  expect(stateText(rig)).toBe(before);
+  expect(serializeState(rig)).toBe(before);
 });
 
 test("BC20 responds to both of two requests that use the same ID", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
-  const answers = [1, 2].flatMap(() =>
+  const responses = [1, 2].flatMap(() =>
     sentFrames(rig.request(2, 7, { type: "GetIndexAt", path: pathOf("x") })),
   );
-  expect(answers.map((each) => (each.kind === "response" ? each.id : null))).toEqual([7, 7]);
+  expect(responses.map((each) => (each.kind === "response" ? each.id : null))).toEqual([7, 7]);
 });
 
 test.each([
@@ -367,7 +430,7 @@ test("BC23 limits the paths that a connection watches through unsigned uploads, 
         type: "AppendDir",
         path: pathOf(`x${at}`),
         image: imageOf(1),
-        timestamp: WALL,
+        timestamp: START_WALL_MS,
         signatures: [],
       }),
     ),
@@ -402,11 +465,11 @@ test("BC25 verifies the signatures in a listing that does not match its gossiped
   const [dialled] = rig.all.filter((each) => each.kind === "dial");
   if (dialled?.kind !== "dial") throw new Error("the node did not dial the peer");
   rig.feed({ kind: "conn_open", conn: dialled.conn, address: dialled.address, side: "dialled" });
-  const asked = sentFrames(rig.all, dialled.conn).find((each) => each.kind === "request");
-  if (asked?.kind !== "request") throw new Error("the node sent no request");
+  const listingRequest = sentFrames(rig.all, dialled.conn).find((each) => each.kind === "request");
+  if (listingRequest?.kind !== "request") throw new Error("the node sent no request");
   const zero = "00".repeat(32) as never;
-  const state = { image: imageOf(5), signatures: [{ timestamp: WALL, bytes: new Uint8Array(64) }] };
-  rig.respond(dialled.conn, asked.id, {
+  const state = { image: imageOf(5), signatures: [{ timestamp: START_WALL_MS, bytes: new Uint8Array(64) }] };
+  rig.respond(dialled.conn, listingRequest.id, {
     type: "GetBaseDir",
     configHash: zero,
     keepListHash: zero,

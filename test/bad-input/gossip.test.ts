@@ -9,7 +9,7 @@ import type { Effect } from "../../kernel/effect.ts";
 import type { Address, Digest, VPath } from "../../kernel/ids.ts";
 import { type Cbor, encodeCbor } from "../../kernel/wire/cbor.ts";
 import type { BaseDirs } from "../../kernel/wire/packet.ts";
-import { oldStatus } from "../rig/old-pages.ts";
+import { legacyStatus } from "../rig/old-pages.ts";
 import {
   addressOf,
   createRig,
@@ -20,11 +20,11 @@ import {
   SELF,
   sentFrames,
   sentPackets,
-  NOTHING,
+  EMPTY_GOSSIP,
 } from "../kernel/rig.ts";
 
 const hex = (text: string) => Uint8Array.from(Buffer.from(text, "hex"));
-const mapOf = (members: Readonly<Record<string, Cbor>>): Cbor => new Map(Object.entries(members));
+const mapOf = (fields: Readonly<Record<string, Cbor>>): Cbor => new Map(Object.entries(fields));
 const ID = new Uint8Array(16).fill(7);
 const EMPTY = {
   in_progress: mapOf({}),
@@ -39,22 +39,37 @@ const packet = (
   body: Readonly<Record<string, Cbor>>,
   more: Readonly<Record<string, Cbor>> = {},
 ) => encodeCbor(mapOf({ machine_id: machine, your_config: null, message: [type, mapOf(body)], ...more }));
-const GOOD = packet(ID, "BaseDirs", EMPTY);
+const VALID_PACKET = packet(ID, "BaseDirs", EMPTY);
 
-function started(): Rig {
+function startRig(): Rig {
   const rig = createRig();
   rig.start();
   return rig;
 }
 
 /** Serialises the node's view of its peers and its protocol state, excluding the counters of dropped packets. */
-function beliefs({ node, pending }: Rig): string {
+function serializeState({ node, pending }: Rig): string {
   const { peers, listed, selfAt } = node.gossip.view;
-  const there = Array.from(listed.values(), ({ address, currentPeer: occupant }) => [address, occupant?.machine]);
-  const plain = (_: string, value: unknown): unknown =>
+  const currentPeers = Array.from(listed.values(), ({ address, currentPeer }) => [
+    address,
+    currentPeer?.machine,
+  ]);
+  const replacer = (_: string, value: unknown): unknown =>
     value instanceof Map ? [...value] : value instanceof Set ? [...value] : value;
-  const { catalog, antiEntropy: reconcile, downloads, receipts: watch } = node;
-  return JSON.stringify({ peers, there, selfAt, catalog, reconcile, downloads, watch, pending }, plain);
+  const { catalog, antiEntropy, downloads, receipts } = node;
+  return JSON.stringify(
+    {
+      peers,
+      there: currentPeers,
+      selfAt,
+      catalog,
+      reconcile: antiEntropy,
+      downloads,
+      watch: receipts,
+      pending,
+    },
+    replacer,
+  );
 }
 
 test.each<readonly [id: string, what: string, bytes: Uint8Array]>([
@@ -72,19 +87,19 @@ test.each<readonly [id: string, what: string, bytes: Uint8Array]>([
   ["BG13", "an unknown message type", packet(ID, "Rumour", EMPTY)],
   ["BG13", "a message without its fields", packet(ID, "BaseDirs", {})],
 ])("%s drops and counts a datagram that contains %s, without responding", (_, __, bytes) => {
-  const rig = started();
-  const before = beliefs(rig);
+  const rig = startRig();
+  const before = serializeState(rig);
   expect(rig.feed({ kind: "datagram", from: addressOf(1), bytes })).toEqual([]);
   expect(rig.node.gossip.view.undecodable).toBe(1);
-  expect(beliefs(rig)).toBe(before);
+  expect(serializeState(rig)).toBe(before);
 });
 
 test.each<readonly [id: string, what: string, bytes: Uint8Array]>([
   ["BG5", "a machine id of 32 digits", packet("ab".repeat(16), "BaseDirs", EMPTY)],
-  ["BG12", "trailing bytes", Uint8Array.from([...GOOD, 1, 2, 3])],
+  ["BG12", "trailing bytes", Uint8Array.from([...VALID_PACKET, 1, 2, 3])],
   ["BG13", "unknown fields", packet(ID, "BaseDirs", { ...EMPTY, more: 1 }, { more: "x" })],
 ])("%s accepts a packet with %s, as 0.6.12 does", (_, __, bytes) => {
-  const rig = started();
+  const rig = startRig();
   rig.feed({ kind: "datagram", from: addressOf(1), bytes });
   expect([rig.node.gossip.view.undecodable, rig.node.gossip.view.peers.size]).toEqual([0, 1]);
 });
@@ -97,120 +112,121 @@ const UNLISTED = [
   "127.0.0.1:24783",
 ].concat(["10.0.0.1:0", "10.0.0.1:7", "10.0.0.1:19", "10.0.0.1:53"]) as Address[];
 test.each(UNLISTED)("BG2 BG17 drops a valid packet from the unlisted address %s", (from) => {
-  const rig = started();
-  const before = beliefs(rig);
-  expect(rig.feed({ kind: "datagram", from, bytes: GOOD })).toEqual([]);
+  const rig = startRig();
+  const before = serializeState(rig);
+  expect(rig.feed({ kind: "datagram", from, bytes: VALID_PACKET })).toEqual([]);
   expect([rig.node.gossip.view.unlisted, rig.node.gossip.view.undecodable]).toEqual([1, 0]);
-  expect(beliefs(rig)).toBe(before);
+  expect(serializeState(rig)).toBe(before);
 });
 
 test("BG3 logs a packet that carries this server's own machine ID once, and ignores its content", () => {
-  const rig = started();
-  const tell = () => rig.gossip(1, { ...NOTHING, complete: new Map([[pathOf("x"), imageOf(1)]]) }, SELF);
-  expect(tell()).toEqual([
+  const rig = startRig();
+  const sendOwnId = () =>
+    rig.gossip(1, { ...EMPTY_GOSSIP, complete: new Map([[pathOf("x"), imageOf(1)]]) }, SELF);
+  expect(sendOwnId()).toEqual([
     { kind: "http_get", op: expect.any(Number), address: addressOf(1), path: "/status/" },
     { kind: "trace", mark: "own_machine_id_heard", fields: expect.objectContaining({ from: addressOf(1) }) },
   ]);
-  expect(tell()).toEqual([]);
+  expect(sendOwnId()).toEqual([]);
   expect(rig.node.gossip.view.peers.size).toBe(0);
   // A server that is in its own peer list periodically rechecks that address, which must not be logged again.
   rig.wait(DEFAULT_LIMITS.recordExpiryMs);
-  expect(tell()).toMatchObject([{ kind: "http_get" }]);
-  rig.gossip(1, NOTHING, machineOf(9));
+  expect(sendOwnId()).toMatchObject([{ kind: "http_get" }]);
+  rig.gossip(1, EMPTY_GOSSIP, machineOf(9));
   rig.wait(DEFAULT_LIMITS.recordExpiryMs);
-  expect(tell()).toMatchObject([{ kind: "http_get" }, { kind: "trace", mark: "own_machine_id_heard" }]);
+  expect(sendOwnId()).toMatchObject([{ kind: "http_get" }, { kind: "trace", mark: "own_machine_id_heard" }]);
 });
 
 describe("BG3 identity check of a listed address that sends this server's own machine ID", () => {
-  const heard = () => {
-    const rig = started();
-    const [asked] = rig.gossip(1, NOTHING, SELF);
-    const say = (page: object) =>
-      asked?.kind === "http_get" &&
-      rig.feed({ kind: "http_got", op: asked.op, body: Buffer.from(JSON.stringify(page)) });
-    return { rig, say, problem: () => rig.node.problems.list.get("machine id") };
+  const receiveOwnId = () => {
+    const rig = startRig();
+    const [requests] = rig.gossip(1, EMPTY_GOSSIP, SELF);
+    const respond = (page: object) =>
+      requests?.kind === "http_get" &&
+      rig.feed({ kind: "http_got", op: requests.op, body: Buffer.from(JSON.stringify(page)) });
+    return { rig, say: respond, problem: () => rig.node.problems.list.get("machine id") };
   };
   test("reports no problem and never checks again if the address is this server itself", () => {
-    const { rig, say, problem } = heard();
-    say({ machine_id: SELF, run: rig.node.membership.incarnationId });
+    const { rig, say: respond, problem } = receiveOwnId();
+    respond({ machine_id: SELF, run: rig.node.membership.incarnationId });
     rig.wait(DEFAULT_LIMITS.recordExpiryMs);
-    expect(rig.gossip(1, NOTHING, SELF)).toEqual([]);
+    expect(rig.gossip(1, EMPTY_GOSSIP, SELF)).toEqual([]);
     expect(problem()).toBeUndefined();
   });
-  test.each([{ machine_id: SELF, run: "another" }, oldStatus({ machine_id: SELF })])(
+  test.each([{ machine_id: SELF, run: "another" }, legacyStatus({ machine_id: SELF })])(
     "reports a cloned machine as a problem until the clone gets its own machine ID: %o",
     (page) => {
-      const { rig, say, problem } = heard();
-      say(page);
+      const { rig, say: respond, problem } = receiveOwnId();
+      respond(page);
       expect(problem()).toContain(addressOf(1));
-      rig.gossip(1, NOTHING, machineOf(9));
+      rig.gossip(1, EMPTY_GOSSIP, machineOf(9));
       rig.wait(DEFAULT_LIMITS.gossipIntervalMs);
       expect(problem()).toBeUndefined();
     },
   );
   test("clears the duplicate-ID problem after the cloned machine goes silent", () => {
-    const { rig, say, problem } = heard();
-    say({ machine_id: SELF, run: "another" });
+    const { rig, say: respond, problem } = receiveOwnId();
+    respond({ machine_id: SELF, run: "another" });
     rig.wait(DEFAULT_LIMITS.recordExpiryMs - 1);
     expect(problem()).toBeDefined();
     rig.wait(DEFAULT_LIMITS.gossipIntervalMs);
     expect(problem()).toBeUndefined();
   });
   test("reports no problem if the status page shows that the packet's machine ID was forged", () => {
-    const { say, problem } = heard();
-    say({ machine_id: machineOf(1), run: "another" });
+    const { say: respond, problem } = receiveOwnId();
+    respond({ machine_id: machineOf(1), run: "another" });
     expect(problem()).toBeUndefined();
   });
 });
 
 describe("BG4 a new machine ID at a known peer's address", () => {
-  const saysMore: BaseDirs = { ...NOTHING, complete: new Map([[pathOf("x"), imageOf(1)]]) };
-  const questions = (effects: readonly Effect[]) => effects.filter((each) => each.kind === "http_get");
-  const answer = (rig: Rig, effects: readonly Effect[], body: string | null) =>
-    questions(effects).flatMap(({ op }) =>
+  const gossipWithImage: BaseDirs = { ...EMPTY_GOSSIP, complete: new Map([[pathOf("x"), imageOf(1)]]) };
+  const statusRequests = (effects: readonly Effect[]) => effects.filter((each) => each.kind === "http_get");
+  const respondToAll = (rig: Rig, effects: readonly Effect[], body: string | null) =>
+    statusRequests(effects).flatMap(({ op }) =>
       rig.feed({ kind: "http_got", op, body: body === null ? null : Buffer.from(body) }),
     );
-  const statusOf = (machine: string) => JSON.stringify(oldStatus({ machine_id: machine }));
+  const statusOf = (machine: string) => JSON.stringify(legacyStatus({ machine_id: machine }));
 
-  function known(): Rig {
-    const rig = started();
-    rig.gossip(1, NOTHING);
+  function rigWithKnownPeer(): Rig {
+    const rig = startRig();
+    rig.gossip(1, EMPTY_GOSSIP);
     return rig;
   }
 
   test("ignores the new machine ID and checks it with a rate-limited status request over TCP", () => {
-    const rig = known();
-    const before = beliefs(rig);
-    const asked = rig.gossip(1, saysMore, machineOf(9));
-    expect(asked).toEqual([
+    const rig = rigWithKnownPeer();
+    const before = serializeState(rig);
+    const requests = rig.gossip(1, gossipWithImage, machineOf(9));
+    expect(requests).toEqual([
       { kind: "http_get", op: expect.any(Number), address: addressOf(1), path: "/status/" },
     ]);
-    expect(beliefs(rig)).toBe(before);
-    expect(rig.gossip(1, saysMore, machineOf(9))).toEqual([]);
-    expect(answer(rig, asked, null)).toEqual([]);
-    expect(rig.gossip(1, saysMore, machineOf(9))).toEqual([]);
-    expect(beliefs(rig)).toBe(before);
+    expect(serializeState(rig)).toBe(before);
+    expect(rig.gossip(1, gossipWithImage, machineOf(9))).toEqual([]);
+    expect(respondToAll(rig, requests, null)).toEqual([]);
+    expect(rig.gossip(1, gossipWithImage, machineOf(9))).toEqual([]);
+    expect(serializeState(rig)).toBe(before);
     rig.wait(DEFAULT_LIMITS.identityAskMs);
-    expect(questions(rig.gossip(1, saysMore, machineOf(9)))).toHaveLength(1);
+    expect(statusRequests(rig.gossip(1, gossipWithImage, machineOf(9)))).toHaveLength(1);
   });
 
   test("replaces the peer and forgets its old state once the status page confirms the new machine ID", () => {
     // A reinstalled server has a new machine ID. No persistent state depends on the old one.
-    const rig = started();
-    rig.gossip(1, saysMore);
-    const asked = rig.gossip(1, NOTHING, machineOf(9));
-    expect(answer(rig, asked, statusOf(machineOf(9).toUpperCase()))).toEqual([
+    const rig = startRig();
+    rig.gossip(1, gossipWithImage);
+    const requests = rig.gossip(1, EMPTY_GOSSIP, machineOf(9));
+    expect(respondToAll(rig, requests, statusOf(machineOf(9).toUpperCase()))).toEqual([
       {
         kind: "trace",
         mark: "peer_id_changed",
         fields: { address: addressOf(1), before: machineOf(1), machine: machineOf(9) },
       },
     ]);
-    rig.gossip(1, NOTHING, machineOf(9));
+    rig.gossip(1, EMPTY_GOSSIP, machineOf(9));
     expect([...rig.node.gossip.view.peers.keys()]).toEqual([machineOf(9)]);
     expect(rig.node.gossip.view.peers.get(machineOf(9))?.complete.size).toBe(0);
     // The server may be reinstalled again immediately, so the next check is not rate-limited.
-    expect(questions(rig.gossip(1, NOTHING, machineOf(8)))).toHaveLength(1);
+    expect(statusRequests(rig.gossip(1, EMPTY_GOSSIP, machineOf(8)))).toHaveLength(1);
   });
 
   test.each([
@@ -222,18 +238,18 @@ describe("BG4 a new machine ID at a known peer's address", () => {
     ["not JSON", "<html>"],
     ["empty", ""],
   ])("keeps the known peer if the status response is %s", (_, body) => {
-    const rig = known();
-    const before = beliefs(rig);
-    expect(answer(rig, rig.gossip(1, saysMore, machineOf(9)), body)).toEqual([]);
-    expect(beliefs(rig)).toBe(before);
+    const rig = rigWithKnownPeer();
+    const before = serializeState(rig);
+    expect(respondToAll(rig, rig.gossip(1, gossipWithImage, machineOf(9)), body)).toEqual([]);
+    expect(serializeState(rig)).toBe(before);
   });
 
   test("does not move a known peer to another address that claims its machine ID", () => {
-    const rig = known();
-    rig.gossip(2, NOTHING);
-    const before = beliefs(rig);
-    expect(questions(rig.gossip(2, saysMore, machineOf(1)))).toHaveLength(1);
-    expect(beliefs(rig)).toBe(before);
+    const rig = rigWithKnownPeer();
+    rig.gossip(2, EMPTY_GOSSIP);
+    const before = serializeState(rig);
+    expect(statusRequests(rig.gossip(2, gossipWithImage, machineOf(1)))).toHaveLength(1);
+    expect(serializeState(rig)).toBe(before);
   });
 
   test("limits concurrent identity checks when many addresses change their machine ID at once", () => {
@@ -241,19 +257,19 @@ describe("BG4 a new machine ID at a known peer's address", () => {
     const numbers = Array.from({ length: many }, (_, at) => at + 1);
     const rig = createRig({ peers: many });
     rig.start();
-    for (const number of numbers) rig.gossip(number, NOTHING);
-    const asked = numbers.flatMap((number) => rig.gossip(number, NOTHING, machineOf(100 + number)));
-    expect(questions(asked)).toHaveLength(DEFAULT_LIMITS.identityAsksMax);
-    answer(rig, asked.slice(0, 1), null);
-    expect(questions(rig.gossip(many, NOTHING, machineOf(200)))).toHaveLength(1);
-    expect(questions(rig.gossip(many - 1, NOTHING, machineOf(200)))).toHaveLength(0);
+    for (const number of numbers) rig.gossip(number, EMPTY_GOSSIP);
+    const requests = numbers.flatMap((number) => rig.gossip(number, EMPTY_GOSSIP, machineOf(100 + number)));
+    expect(statusRequests(requests)).toHaveLength(DEFAULT_LIMITS.identityAsksMax);
+    respondToAll(rig, requests.slice(0, 1), null);
+    expect(statusRequests(rig.gossip(many, EMPTY_GOSSIP, machineOf(200)))).toHaveLength(1);
+    expect(statusRequests(rig.gossip(many - 1, EMPTY_GOSSIP, machineOf(200)))).toHaveLength(0);
   });
 });
 
 test("BG6 drops invalid watched paths individually, and limits the number of paths stored per peer", () => {
-  const rig = started();
+  const rig = startRig();
   const many = Array.from({ length: DEFAULT_LIMITS.recordPathsMax + 500 }, (_, at) => pathOf(`x${at}`));
-  rig.gossip(1, { ...NOTHING, watching: ["/a" as VPath, ...many] });
+  rig.gossip(1, { ...EMPTY_GOSSIP, watching: ["/a" as VPath, ...many] });
   const { watching } = rig.node.gossip.view.peers.get(machineOf(1)) ?? { watching: new Set() };
   expect(watching.size).toBe(DEFAULT_LIMITS.recordPathsMax);
   expect(watching.has("/a" as VPath)).toBe(false);
@@ -263,8 +279,8 @@ test("BG6 drops invalid watched paths individually, and limits the number of pat
 });
 
 /** Returns a rig whose node has accepted a client's upload and is downloading it. */
-function uploading(): Rig {
-  const rig = started();
+function rigWithActiveDownload(): Rig {
+  const rig = startRig();
   rig.open(2);
   rig.frame(2, { kind: "notification", notification: { type: "PublishImage", image: imageOf(1) } });
   rig.upload(2, 1, "x", imageOf(1));
@@ -297,15 +313,15 @@ test.each<readonly [id: string, what: string, forged: Partial<BaseDirs>]>([
 ])(
   "%s a forged packet that reports %s does not complete or abort a download, or touch the disk",
   (_, __, forged) => {
-    const rig = uploading();
+    const rig = rigWithActiveDownload();
     const before = rig.pending.length;
-    const effects = rig.gossip(1, { ...NOTHING, ...forged });
-    const told = sentFrames(effects, 2).flatMap((each) =>
+    const effects = rig.gossip(1, { ...EMPTY_GOSSIP, ...forged });
+    const notifications = sentFrames(effects, 2).flatMap((each) =>
       each.kind === "notification" ? [each.notification] : [],
     );
     // The node may forward the peer's receipt for a different image. This is harmless: the receipt names the peer, and
     // the client checks the image ID.
-    for (const each of told)
+    for (const each of notifications)
       expect(each).toMatchObject({
         type: "ReceivedImage",
         image: imageOf(9),
@@ -318,11 +334,11 @@ test.each<readonly [id: string, what: string, forged: Partial<BaseDirs>]>([
 );
 
 test("BG9 starts no reconciliation for digests of unconfigured directories or of the wrong length", () => {
-  const rig = started();
+  const rig = startRig();
   const digest = "ab".repeat(32) as Digest;
   const many = new Map(Array.from({ length: 1_000 }, (_, at) => [`/other${at}` as VPath, digest]));
   const before = rig.all.length;
-  rig.gossip(1, { ...NOTHING, baseDirs: many });
+  rig.gossip(1, { ...EMPTY_GOSSIP, baseDirs: many });
   const short = packet(machineBytes(1), "BaseDirs", {
     ...EMPTY,
     base_dirs: mapOf({ "/site": new Uint8Array(31) }),
@@ -336,7 +352,7 @@ function machineBytes(number: number): Uint8Array {
 }
 
 test("BG10 truncates a ConfigSync of 5,000 directories, and applies an empty one only to its sender", () => {
-  const rig = started();
+  const rig = startRig();
   rig.gossip(2, { type: "ConfigSync", paths: ["/site" as VPath] });
   rig.gossip(1, { type: "ConfigSync", paths: Array.from({ length: 5_000 }, (_, at) => `/k${at}` as VPath) });
   expect(rig.node.gossip.view.peers.get(machineOf(1))?.configs.size).toBe(DEFAULT_LIMITS.configListMax);
@@ -346,30 +362,30 @@ test("BG10 truncates a ConfigSync of 5,000 directories, and applies an empty one
 });
 
 test("BG14 a replayed packet changes no stored state, whether it arrives immediately, a minute or a day later", () => {
-  const rig = uploading();
-  const say = () => rig.gossip(1, { ...NOTHING, complete: new Map([[pathOf("y"), imageOf(5)]]) });
-  say();
+  const rig = rigWithActiveDownload();
+  const respond = () => rig.gossip(1, { ...EMPTY_GOSSIP, complete: new Map([[pathOf("y"), imageOf(5)]]) });
+  respond();
   const stored = () =>
     JSON.stringify([[...rig.node.downloads.running.keys()], rig.node.catalog.images, rig.pending.length]);
   for (const ms of [1, 60_000, 86_400_000]) {
     rig.wait(ms);
     const before = stored();
-    say();
+    respond();
     expect(stored()).toBe(before);
   }
   expect(rig.node.gossip.view.peers.size).toBe(1);
 });
 
 test("BG16 drops 100,000 malformed or unlisted-sender packets without changing state, and continues to gossip", () => {
-  const rig = started();
-  const before = beliefs(rig);
+  const rig = startRig();
+  const before = serializeState(rig);
   const garbage = hex("a1616281");
   for (let at = 0; at < 50_000; at++) {
-    rig.feed({ kind: "datagram", from: `10.1.${at >> 8}.${at & 255}:9` as Address, bytes: GOOD });
+    rig.feed({ kind: "datagram", from: `10.1.${at >> 8}.${at & 255}:9` as Address, bytes: VALID_PACKET });
     rig.feed({ kind: "datagram", from: addressOf(1), bytes: garbage });
   }
   expect([rig.node.gossip.view.unlisted, rig.node.gossip.view.undecodable]).toEqual([50_000, 50_000]);
-  expect(beliefs(rig)).toBe(before);
-  rig.gossip(2, NOTHING);
+  expect(serializeState(rig)).toBe(before);
+  rig.gossip(2, EMPTY_GOSSIP);
   expect(sentPackets(rig.wait(2_000)).map(({ to }) => to)).toContain(addressOf(2));
 });

@@ -7,51 +7,51 @@ import { mkdirSync } from "node:fs";
 import { get as getPage } from "node:http";
 import { type Socket, connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { readTree } from "../../adapters/demo/tree.ts";
+import { digestTree } from "../../adapters/demo/tree.ts";
 import { decodeFrame, encodeFrame } from "../../kernel/wire/frame.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import { build } from "../adapters/built.ts";
-import { endOf, until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
-import { CLIENT } from "../rig/server.ts";
+import { collectOutput, until } from "../rig/process.ts";
+import { ClusterRig } from "../rig/rig.ts";
+import { CLIENT_PROGRAM } from "../rig/server.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 let before = "";
-const disk = () => readTree(rig.path("server-1")).digest;
+const diskDigest = () => digestTree(rig.path("server-1")).digest;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.68");
+  rig = await ClusterRig.create("127.0.68");
   await rig.startAll(1);
   await until("the server has stopped writing", async () => {
-    before = disk();
+    before = diskDigest();
     await new Promise((done) => setTimeout(done, 500));
-    return before === disk();
+    return before === diskDigest();
   });
 });
 afterAll(() => rig.close());
 
-const PATIENCE_MS = 3_000;
+const RESPONSE_TIMEOUT_MS = 3_000;
 
 /**
- * Sends `bytes` and collects the response until the server closes the connection, the text matches `enough`, or the
+ * Sends `bytes` and collects the response until the server closes the connection, the text matches `stopPattern`, or the
  * timeout expires.
  */
-async function say(
+async function sendRaw(
   bytes: string | Uint8Array,
-  enough: RegExp = /never/,
+  stopPattern: RegExp = /never/,
 ): Promise<{ text: string; ended: boolean }> {
   const socket = connect(rig.port, rig.addressOf(1));
   socket.write(typeof bytes === "string" ? Buffer.from(bytes, "latin1") : bytes);
   let text = "";
   const ended = await new Promise<boolean>((done) => {
-    const timer = setTimeout(() => done(false), PATIENCE_MS);
+    const timer = setTimeout(() => done(false), RESPONSE_TIMEOUT_MS);
     const finish = (closed: boolean) => {
       clearTimeout(timer);
       done(closed);
     };
     socket.on("data", (part) => {
       text += part.toString("latin1");
-      if (enough.test(text)) finish(false);
+      if (stopPattern.test(text)) finish(false);
     });
     socket.on("error", () => {});
     socket.on("close", () => finish(true));
@@ -60,9 +60,9 @@ async function say(
   return { text, ended };
 }
 
-async function expectUnharmed(): Promise<void> {
+async function expectServerUnaffected(): Promise<void> {
   expect(await rig.page(1)).toMatchObject({ state: "running" });
-  expect(disk()).toBe(before);
+  expect(diskDigest()).toBe(before);
 }
 
 const HOST = "Host: x\r\nConnection: close\r\n";
@@ -97,9 +97,9 @@ test.each<readonly [id: string, what: string, request: string, status: number]>(
   ["BH8", "another server's URL", get("http://evil.example/status/"), 421],
   ["BH8", "a target of *", `OPTIONS * HTTP/1.1\r\n${HOST}\r\n`, 400],
 ])("%s rejects an HTTP request with %s and closes the connection", async (_, __, request, status) => {
-  const { text, ended } = await say(request);
+  const { text, ended } = await sendRaw(request);
   expect([text.slice(0, 12), ended]).toEqual([`HTTP/1.1 ${status}`, true]);
-  await expectUnharmed();
+  await expectServerUnaffected();
 });
 
 test.each<readonly [host: string, status: number]>([
@@ -113,20 +113,20 @@ test.each<readonly [host: string, status: number]>([
   ["localhost", 200],
   ["N1:24783", 200],
 ])("BH6 a status request with the Host header %s gets HTTP status %i", async (host, status) => {
-  const { text } = await say(`GET /status/ HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n\r\n`);
+  const { text } = await sendRaw(`GET /status/ HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n\r\n`);
   expect(text.slice(0, 12)).toBe(`HTTP/1.1 ${status}`);
   if (status === 421) expect(text).not.toContain("machine_id");
 });
 
 test("BH8 closes the connection on a CONNECT request", async () => {
-  expect((await say(`CONNECT evil.example:443 HTTP/1.1\r\n${HOST}\r\n`)).ended).toBe(true);
-  await expectUnharmed();
+  expect((await sendRaw(`CONNECT evil.example:443 HTTP/1.1\r\n${HOST}\r\n`)).ended).toBe(true);
+  await expectServerUnaffected();
 });
 
 const KEY = "Sec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==\r\n";
 const upgrade = (headers: string, host = "Host: ciruela\r\n") =>
   `GET / HTTP/1.1\r\n${host}Connection: Upgrade\r\n${headers}\r\n`;
-const SOUND = upgrade(`Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n${KEY}`);
+const VALID_UPGRADE = upgrade(`Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n${KEY}`);
 
 test.each<readonly [id: string, what: string, request: string, status: number]>([
   ["BH4", "version 7", upgrade(`Upgrade: websocket\r\nSec-WebSocket-Version: 7\r\n${KEY}`), 400],
@@ -174,9 +174,9 @@ test.each<readonly [id: string, what: string, request: string, status: number]>(
     403,
   ],
 ])("%s rejects a WebSocket upgrade with %s", async (_, __, request, status) => {
-  const { text, ended } = await say(request);
+  const { text, ended } = await sendRaw(request);
   expect([text.slice(0, 12), ended]).toEqual([`HTTP/1.1 ${status}`, true]);
-  await expectUnharmed();
+  await expectServerUnaffected();
 });
 
 /** Builds a client-to-server WebSocket frame with an all-zero masking key. */
@@ -198,25 +198,28 @@ const TEXT = 1;
 const BINARY = 2;
 const PING = 9;
 const none = Buffer.alloc(0);
-const ask = encodeFrame({
+const indexRequest = encodeFrame({
   kind: "request",
   id: 5,
   request: { type: "GetIndexAt", path: "/site/none" as VPath },
 });
 
 test("BH12 responds to a frame that arrives together with the WebSocket upgrade request", async () => {
-  const { text } = await say(Buffer.concat([Buffer.from(SOUND), frameOf(BINARY, ask)]), /GetIndexAt/);
+  const { text } = await sendRaw(
+    Buffer.concat([Buffer.from(VALID_UPGRADE), frameOf(BINARY, indexRequest)]),
+    /GetIndexAt/,
+  );
   expect(text).toMatch(/^HTTP\/1\.1 101 /);
   const frame = Buffer.from(text.slice(text.indexOf("\r\n\r\n") + 6), "latin1");
   expect(decodeFrame(frame)).toMatchObject({ ok: true, message: { kind: "response", id: 5 } });
-  await expectUnharmed();
+  await expectServerUnaffected();
 });
 
 describe("BC27 WebSocket frames that violate RFC 6455", () => {
   test.each<readonly [what: string, frames: readonly Buffer[], code: number]>([
     ["a ping of 126 bytes", [frameOf(PING, Buffer.alloc(126))], 1002],
-    ["a reserved bit", [frameOf(BINARY, ask, { rsv: 0x40 })], 1002],
-    ["an unmasked frame", [frameOf(BINARY, ask, { masked: false })], 1002],
+    ["a reserved bit", [frameOf(BINARY, indexRequest, { rsv: 0x40 })], 1002],
+    ["an unmasked frame", [frameOf(BINARY, indexRequest, { masked: false })], 1002],
     ["an unexpected continuation frame", [frameOf(CONTINUATION, none)], 1002],
     ["an unknown opcode", [frameOf(3, none)], 1002],
     ["text that is not UTF-8", [frameOf(TEXT, Buffer.from([0xff]))], 1007],
@@ -229,27 +232,27 @@ describe("BC27 WebSocket frames that violate RFC 6455", () => {
       1008,
     ],
   ])("closes the connection with the expected close code after %s", async (_, frames, code) => {
-    const { text, ended } = await say(Buffer.concat([Buffer.from(SOUND), ...frames]));
+    const { text, ended } = await sendRaw(Buffer.concat([Buffer.from(VALID_UPGRADE), ...frames]));
     const sent = Buffer.from(text.slice(text.indexOf("\r\n\r\n") + 4), "latin1");
     const close = sent.lastIndexOf(Buffer.from([0x88, 0x02]));
     expect([close < 0 ? null : sent.readUInt16BE(close + 2), ended]).toEqual([code, true]);
-    await expectUnharmed();
+    await expectServerUnaffected();
   });
 
   test("BC26 closes the connection on an oversized frame header, before any payload arrives", async () => {
     const head = Buffer.from("82ff000000000fffffff00000000", "hex");
-    const { text, ended } = await say(Buffer.concat([Buffer.from(SOUND), head]));
+    const { text, ended } = await sendRaw(Buffer.concat([Buffer.from(VALID_UPGRADE), head]));
     // Close code 1009: message too big.
     expect([text.includes("\u0088\u0002\u0003\u00f1"), ended]).toEqual([true, true]);
-    await expectUnharmed();
+    await expectServerUnaffected();
   });
 
   test("ignores a text frame and responds to the next binary frame", async () => {
-    const frames = [frameOf(TEXT, Buffer.from("hello")), frameOf(BINARY, ask)];
-    expect((await say(Buffer.concat([Buffer.from(SOUND), ...frames]), /GetIndexAt/)).text).toContain(
-      "GetIndexAt",
-    );
-    await expectUnharmed();
+    const frames = [frameOf(TEXT, Buffer.from("hello")), frameOf(BINARY, indexRequest)];
+    expect(
+      (await sendRaw(Buffer.concat([Buffer.from(VALID_UPGRADE), ...frames]), /GetIndexAt/)).text,
+    ).toContain("GetIndexAt");
+    await expectServerUnaffected();
   });
 });
 
@@ -264,14 +267,17 @@ test("BK10 the client warns when it has no private key, and the server rejects t
     rig.addressOf(1),
   ];
   const env = { ...process.env, HOME: rig.path("nobody"), CIRUELA_KEY: undefined };
-  const client = spawn(process.execPath, [CLIENT, ...args], { env, stdio: ["ignore", "pipe", "pipe"] });
-  const { status, stderr } = await endOf(client);
+  const client = spawn(process.execPath, [CLIENT_PROGRAM, ...args], {
+    env,
+    stdio: ["ignore", "pipe", "pipe"],
+  });
+  const { status, stderr } = await collectOutput(client);
   expect([status, stderr.split("\n")[0]]).toEqual([
     3,
     "warning: no private key was found, so servers will reject the upload: create one with `ssh-keygen -t ed25519`, or specify one with -i",
   ]);
   expect(stderr).toContain("signature_mismatch");
-  await expectUnharmed();
+  await expectServerUnaffected();
 });
 
 /** Returns true if a request from `localAddress` gets the status page. */
@@ -290,22 +296,22 @@ test("BH9 still serves new clients while 2,000 connections are idle, even from t
   const idle: Socket[] = [];
   // Connect from one address at a time. If the listen backlog overflows, Linux delays each connection by seconds.
   for (const at of [81, 82, 83, 84, 85, 86, 87, 88]) {
-    const some = Array.from({ length: 250 }, () => {
+    const batch = Array.from({ length: 250 }, () => {
       const socket = connect({ host: rig.addressOf(1), port: rig.port, localAddress: rig.addressOf(at) });
       socket.on("error", () => {});
       return socket;
     });
-    await until("all sockets from the address are connected", () => some.every(({ pending }) => !pending));
-    idle.push(...some);
+    await until("all sockets from the address are connected", () => batch.every(({ pending }) => !pending));
+    idle.push(...batch);
   }
   for (const at of [1, 81, 95]) await until("a new client is served", () => isServed(rig.addressOf(at)));
   expect(idle.filter(({ destroyed }) => !destroyed).length).toBeGreaterThan(1_900);
   for (const socket of idle) socket.destroy();
-  await expectUnharmed();
+  await expectServerUnaffected();
 }, 60_000);
 
 test("BC1 closes a WebSocket connection that sends only malformed frames", async () => {
-  const rubbish = Array.from({ length: 20 }, () => frameOf(BINARY, Buffer.from([0xff])));
-  expect((await say(Buffer.concat([Buffer.from(SOUND), ...rubbish]))).ended).toBe(true);
-  await expectUnharmed();
+  const malformedFrames = Array.from({ length: 20 }, () => frameOf(BINARY, Buffer.from([0xff])));
+  expect((await sendRaw(Buffer.concat([Buffer.from(VALID_UPGRADE), ...malformedFrames]))).ended).toBe(true);
+  await expectServerUnaffected();
 });

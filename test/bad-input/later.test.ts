@@ -9,23 +9,23 @@ import { connect as connectPlain } from "node:net";
 import { connect, type ConnectionOptions } from "node:tls";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parseDirectoryFile } from "../../adapters/config/directory-file.ts";
-import { printProblem } from "../../adapters/config/problem.ts";
+import { formatConfigProblem } from "../../adapters/config/problem.ts";
 import { encodePacket } from "../../kernel/wire/packet.ts";
 import { build } from "../adapters/built.ts";
-import { endOf } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
-import { SERVER } from "../rig/server.ts";
-import { addressOf, createRig, machineOf, NOTHING } from "../kernel/rig.ts";
+import { collectOutput } from "../rig/process.ts";
+import { ClusterRig } from "../rig/rig.ts";
+import { SERVER_PROGRAM } from "../rig/server.ts";
+import { addressOf, createRig, machineOf, EMPTY_GOSSIP } from "../kernel/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.83");
+  rig = await ClusterRig.create("127.0.83");
   await rig.startAll(1);
 });
 afterAll(() => rig.close());
 
-const ENDED_MS = 6_000; // The server's five-second timeout, plus a margin for slow machines.
+const CLOSE_TIMEOUT_MS = 6_000; // The server's five-second timeout, plus a margin for slow machines.
 
 async function expectAlive(): Promise<void> {
   expect(await rig.page(1)).toMatchObject({ state: "running" });
@@ -55,12 +55,12 @@ describe("TLS connections to a server without TLS", () => {
     const socket = connectPlain(rig.port, rig.addressOf(1));
     socket.on("error", () => {});
     socket.write(Buffer.alloc(16 * 1024, 0x16));
-    const ended = new Promise<boolean>((done) => {
+    const closed = new Promise<boolean>((done) => {
       socket.on("close", () => done(true));
-      setTimeout(done, ENDED_MS, false).unref();
+      setTimeout(done, CLOSE_TIMEOUT_MS, false).unref();
     });
     socket.resume();
-    expect(await ended).toBe(true);
+    expect(await closed).toBe(true);
     await expectAlive();
   }, 10_000);
 });
@@ -68,7 +68,7 @@ describe("TLS connections to a server without TLS", () => {
 test("BH11 reports `tls: required` in a directory's configuration file as an error in that file", () => {
   const text = "directory: /srv/a\nappend-only: true\nnum-levels: 1\ntls: required\n";
   const parsed = parseDirectoryFile("a.yaml", "a", Buffer.from(text));
-  expect(parsed.ok ? [] : parsed.problems.map(printProblem)).toEqual([
+  expect(parsed.ok ? [] : parsed.problems.map(formatConfigProblem)).toEqual([
     expect.stringMatching(/^a\.yaml:4:1: .*tls/),
   ]);
 });
@@ -79,8 +79,8 @@ test.each([
   ["BG15 a server started with --verify-incoming", ["--verify-incoming"]],
   ["BG15 a server started with --cluster-key", ["--cluster-key", "/dev/null"]],
 ])("%s exits with a usage error", async (_, options) => {
-  const child = spawn(process.execPath, [SERVER, "-c", rig.path("server-1/config"), ...options]);
-  const { status, stderr } = await endOf(child);
+  const child = spawn(process.execPath, [SERVER_PROGRAM, "-c", rig.path("server-1/config"), ...options]);
+  const { status, stderr } = await collectOutput(child);
   expect([status, stderr]).toEqual([64, expect.stringContaining(options[0] ?? "")]);
 });
 
@@ -97,13 +97,13 @@ test("BK11 the client rejects --tls-pins as an unknown option", async () => {
 });
 
 describe("encrypted gossip packets sent to a server without a cluster key", () => {
-  const plain = encodePacket({ machine: machineOf(1), yourConfig: null, message: NOTHING });
+  const plaintext = encodePacket({ machine: machineOf(1), yourConfig: null, message: EMPTY_GOSSIP });
 
   /**
    * Builds an encrypted packet: a plaintext header (version, label, sender, per-start salt, counter), the ciphertext,
    * and the authentication tag.
    */
-  function sealed(key: number, label = "cluster"): Uint8Array {
+  function encryptPacket(key: number, label = "cluster"): Uint8Array {
     const head = Buffer.concat([
       Buffer.from([1]),
       Buffer.from(label),
@@ -114,33 +114,33 @@ describe("encrypted gossip packets sent to a server without a cluster key", () =
     const cipher = createCipheriv("chacha20-poly1305", Buffer.alloc(32, key), Buffer.alloc(12), {
       authTagLength: 16,
     });
-    cipher.setAAD(head, { plaintextLength: plain.length });
-    const body = Buffer.concat([cipher.update(plain), cipher.final()]);
+    cipher.setAAD(head, { plaintextLength: plaintext.length });
+    const body = Buffer.concat([cipher.update(plaintext), cipher.final()]);
     return Buffer.concat([head, body, cipher.getAuthTag()]);
   }
 
   function expectDropped(packets: readonly Uint8Array[]): void {
-    const own = createRig();
-    own.start();
+    const kernelRig = createRig();
+    kernelRig.start();
     for (const bytes of packets)
-      expect(own.feed({ kind: "datagram", from: addressOf(1), bytes })).toEqual([]);
-    const { undecodable, peers } = own.node.gossip.view;
+      expect(kernelRig.feed({ kind: "datagram", from: addressOf(1), bytes })).toEqual([]);
+    const { undecodable, peers } = kernelRig.node.gossip.view;
     expect([undecodable, peers.size]).toEqual([packets.length, 0]);
   }
 
   test.each<readonly [what: string, bytes: Uint8Array]>([
-    ["BG15 an encrypted packet", sealed(1)],
-    ["BG15 a packet encrypted with another key", sealed(2)],
-    ["BG15 a packet from another cluster", sealed(1, "other")],
-    ["BG15 a packet with a truncated tag", sealed(1).subarray(0, -8)],
+    ["BG15 an encrypted packet", encryptPacket(1)],
+    ["BG15 a packet encrypted with another key", encryptPacket(2)],
+    ["BG15 a packet from another cluster", encryptPacket(1, "other")],
+    ["BG15 a packet with a truncated tag", encryptPacket(1).subarray(0, -8)],
   ])("%s is dropped without a response", (_, bytes) => {
     expectDropped([bytes]);
   });
 
   test("BG15 drops an encrypted packet with a bit flipped at any position, without a response", () => {
-    const whole = sealed(1);
+    const packet = encryptPacket(1);
     expectDropped(
-      Array.from(whole, (byte, at) => Buffer.from(whole).fill(byte ^ (1 << (at % 8)), at, at + 1)),
+      Array.from(packet, (byte, at) => Buffer.from(packet).fill(byte ^ (1 << (at % 8)), at, at + 1)),
     );
   });
 });

@@ -15,35 +15,35 @@ import {
 import { createServer } from "node:net";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
-import { encodePromise } from "../../kernel/storage/promise.ts";
+import { encodeUploadRecord } from "../../kernel/storage/promise.ts";
 import { encodeCbor } from "../../kernel/wire/cbor.ts";
 import { decodeState, encodeState } from "../../kernel/wire/state-file.ts";
 import {
   PATH,
-  placeAt,
-  plant,
-  realWorld,
+  locationAt,
+  populateTree,
+  createRealWorld,
   recoverRequest,
-  started,
-  run,
-  seal,
-  type Sealed,
-  stateOf,
-  upload,
-  type World,
+  runStartup,
+  runDiskRequest,
+  sealSource,
+  type SealedSource,
+  signedStateOf,
+  runUpload,
+  type StorageWorld,
 } from "../storage/world.ts";
 
-const STATE = "signatures/key/group/app.state";
-const PROMISE = "signatures/key/group/app.new.state";
-const OTHER = "ab".repeat(32) as ImageId;
+const STATE_FILE = "signatures/key/group/app.state";
+const UPLOAD_RECORD = "signatures/key/group/app.new.state";
+const OTHER_IMAGE = "ab".repeat(32) as ImageId;
 
-let world: World;
-let sealed: Sealed;
+let world: StorageWorld;
+let sealed: SealedSource;
 beforeEach(async () => {
-  world = await realWorld();
-  plant(world, world.roots.source, { file: "1", "sub/other": "2" });
-  sealed = seal(world);
-  upload(world, { place: placeAt(world), sealed, stage: "s1", mode: "append" });
+  world = await createRealWorld();
+  populateTree(world, world.roots.source, { file: "1", "sub/other": "2" });
+  sealed = sealSource(world);
+  runUpload(world, { place: locationAt(world), sealed, stage: "s1", mode: "append" });
 });
 afterEach(() => {
   world.restart();
@@ -51,39 +51,39 @@ afterEach(() => {
 });
 
 /** Leaves a Unix socket file at `path`. The file is renamed before closing, because Node unlinks the original name. */
-function socketAt(path: string): void {
+function createSocketFile(path: string): void {
   const server = createServer().listen(`${path}.1`);
   renameSync(`${path}.1`, path);
   server.close();
 }
 
-const at = (path: string) => `${world.roots.db}/${path}`;
-const start = () => started(world);
+const dbPath = (path: string) => `${world.roots.db}/${path}`;
+const recover = () => runStartup(world);
 /**
  * Runs recovery, and expects that it renames the file out of the way, reports a problem, and leaves the image's tree
  * untouched.
  */
-function expectSetAside(path: string): void {
+function expectQuarantined(path: string): void {
   const trees = world.tree(world.roots.images);
-  const { found, problems } = start();
+  const { found, problems } = recover();
   expect(problems).toEqual([
     expect.stringMatching(
       /^\/key\/group\/app: app\.(new\.)?state (cannot be read as (a state|an upload record)|belongs to .+); kept as \.app/,
     ),
   ]);
-  const kept = / kept as (\S+)$/.exec(problems[0] ?? "")?.[1] ?? "";
-  const names = readdirSync(at("signatures/key/group"));
-  expect(names).toContain(kept);
+  const quarantineName = / kept as (\S+)$/.exec(problems[0] ?? "")?.[1] ?? "";
+  const names = readdirSync(dbPath("signatures/key/group"));
+  expect(names).toContain(quarantineName);
   expect(names).not.toContain(path.slice(path.lastIndexOf("/") + 1));
-  expect(found.filter(({ committed }) => committed !== null).length).toBe(path === STATE ? 0 : 1);
+  expect(found.filter(({ committed }) => committed !== null).length).toBe(path === STATE_FILE ? 0 : 1);
   expect(world.tree(world.roots.images)).toEqual(trees);
 }
 
-const whole = () => encodeState(PATH, stateOf(sealed.index.image, 7));
-const SHAPES: readonly (readonly [id: string, what: string, bytes: () => Uint8Array])[] = [
+const validState = () => encodeState(PATH, signedStateOf(sealed.index.image, 7));
+const CORRUPT_STATES: readonly (readonly [id: string, what: string, bytes: () => Uint8Array])[] = [
   ["BS1", "nothing, as on ext4 after a power cut", () => new Uint8Array()],
-  ["BS2", "all but the last byte", () => whole().slice(0, -1)],
-  ["BS2", "only the first byte", () => whole().slice(0, 1)],
+  ["BS2", "all but the last byte", () => validState().slice(0, -1)],
+  ["BS2", "only the first byte", () => validState().slice(0, 1)],
   ["BS4", "a different CBOR structure", () => encodeCbor(["image", "signatures"])],
   [
     "BS4",
@@ -113,7 +113,7 @@ const SHAPES: readonly (readonly [id: string, what: string, bytes: () => Uint8Ar
     () =>
       Uint8Array.from(
         Buffer.from(
-          Buffer.from(whole())
+          Buffer.from(validState())
             .toString("hex")
             .replace("82820782", "82821bffffffffffffffff82")
             .replace("81820782", "81821bffffffffffffffff82"),
@@ -122,13 +122,13 @@ const SHAPES: readonly (readonly [id: string, what: string, bytes: () => Uint8Ar
       ),
   ],
 ];
-test.each(SHAPES)("%s quarantines a state file that contains %s", (_, __, bytes) => {
-  writeFileSync(at(STATE), bytes());
-  expectSetAside(STATE);
+test.each(CORRUPT_STATES)("%s quarantines a state file that contains %s", (_, __, bytes) => {
+  writeFileSync(dbPath(STATE_FILE), bytes());
+  expectQuarantined(STATE_FILE);
 });
 
 test("BS2 fails to decode a state file that is truncated at any offset", () => {
-  const bytes = whole();
+  const bytes = validState();
   for (let end = 0; end < bytes.length; end++) expect(decodeState(bytes.subarray(0, end)).ok).toBe(false);
 });
 
@@ -136,30 +136,30 @@ test.each([0, 8, 20, 60, 90, 120, 150])(
   "BS3 quarantines a state file with a flipped bit in byte %d",
   (byte) => {
     writeFileSync(
-      at(STATE),
-      whole().map((each, index) => (index === byte ? each ^ 8 : each)),
+      dbPath(STATE_FILE),
+      validState().map((each, index) => (index === byte ? each ^ 8 : each)),
     );
-    expectSetAside(STATE);
+    expectQuarantined(STATE_FILE);
   },
 );
 
 test("BS3 accepts a state file from 0.6.12, which has no checksum", () => {
-  const { image, signatures } = stateOf(sealed.index.image, 7);
-  const bare = new Map<string, Uint8Array | [number, [string, Uint8Array]][]>([
+  const { image, signatures } = signedStateOf(sealed.index.image, 7);
+  const legacyState = new Map<string, Uint8Array | [number, [string, Uint8Array]][]>([
     ["image", Uint8Array.from(Buffer.from(image, "hex"))],
     ["signatures", signatures.map((each) => [each.timestamp, ["ssh-ed25519", each.bytes]])],
   ]);
-  writeFileSync(at(STATE), encodeCbor(bare));
-  const found = start().found.map(({ committed }) => committed && encodeState(PATH, committed));
-  expect(found).toEqual([whole()]);
+  writeFileSync(dbPath(STATE_FILE), encodeCbor(legacyState));
+  const found = recover().found.map(({ committed }) => committed && encodeState(PATH, committed));
+  expect(found).toEqual([validState()]);
 });
 
-type Strange = readonly [id: string, what: string, make: (path: string) => void];
-const STRANGE: readonly Strange[] = [
+type SpecialFile = readonly [id: string, what: string, make: (path: string) => void];
+const SPECIAL_FILES: readonly SpecialFile[] = [
   ["BS10", "a directory", (path) => mkdirSync(path)],
   ["BS10", "a link", (path) => symlinkSync("/etc/hostname", path)],
   ["BS10", "a pipe", (path) => execFileSync("mkfifo", [path])],
-  ["BS10", "a socket", socketAt],
+  ["BS10", "a socket", createSocketFile],
   [
     "BS10",
     "a 1 GiB file",
@@ -170,15 +170,15 @@ const STRANGE: readonly Strange[] = [
   ],
 ];
 describe.each([
-  ["state file", STATE],
-  ["upload record", PROMISE],
+  ["state file", STATE_FILE],
+  ["upload record", UPLOAD_RECORD],
 ])("unexpected file type in place of the %s", (_, path) => {
-  test.each(STRANGE)("%s quarantines %s without blocking", (__, ___, make) => {
-    rmSync(at(path), { force: true, recursive: true });
-    make(at(path));
-    const began = performance.now();
-    expectSetAside(path);
-    expect(performance.now() - began).toBeLessThan(2_000);
+  test.each(SPECIAL_FILES)("%s quarantines %s without blocking", (__, ___, make) => {
+    rmSync(dbPath(path), { force: true, recursive: true });
+    make(dbPath(path));
+    const startMs = performance.now();
+    expectQuarantined(path);
+    expect(performance.now() - startMs).toBeLessThan(2_000);
   });
 });
 
@@ -202,62 +202,65 @@ test.each<readonly [what: string, change: (image: string) => void, missing: bool
   ],
 ])("BS5 reports an image as missing if its tree %s", (_, change, missing) => {
   change(`${world.roots.images}/group/app`);
-  expect(start().found).toMatchObject([{ path: "/key/group/app", missing }]);
+  expect(recover().found).toMatchObject([{ path: "/key/group/app", missing }]);
 });
 
 test("BS6 recovers an upload record with or without a state file, and deletes temporary files", () => {
-  writeFileSync(at(PROMISE), encodePromise(PATH, stateOf(OTHER, 9), "s9", "replace"));
-  writeFileSync(at("signatures/key/group/.tmp.app.state.x"), "x");
-  expect(start().found).toMatchObject([
+  writeFileSync(
+    dbPath(UPLOAD_RECORD),
+    encodeUploadRecord(PATH, signedStateOf(OTHER_IMAGE, 9), "s9", "replace"),
+  );
+  writeFileSync(dbPath("signatures/key/group/.tmp.app.state.x"), "x");
+  expect(recover().found).toMatchObject([
     {
       committed: { image: sealed.index.image },
-      promised: { stage: "s9", mode: "replace", state: { image: OTHER } },
+      promised: { stage: "s9", mode: "replace", state: { image: OTHER_IMAGE } },
     },
   ]);
   expect([...world.tree(world.roots.db).keys()].filter((name) => name.includes(".tmp."))).toEqual([]);
   world.restart();
-  rmSync(at(STATE));
-  expect(start().found).toMatchObject([{ committed: null, promised: { stage: "s9" } }]);
+  rmSync(dbPath(STATE_FILE));
+  expect(recover().found).toMatchObject([{ committed: null, promised: { stage: "s9" } }]);
 });
 
 test("BS7 leaves a directory without a state file untouched", () => {
   mkdirSync(`${world.roots.images}/group/theirs/sub`, { recursive: true });
-  const { found, problems } = start();
+  const { found, problems } = recover();
   expect([found.map(({ path }) => path), problems]).toEqual([["/key/group/app"], []]);
   expect([...world.tree(world.roots.images).keys()]).toContain("group/theirs/sub");
 });
 
 test("BS8 quarantines an unreadable NAME.floor file and keeps the state file", () => {
-  writeFileSync(at("signatures/key/group/app.floor"), "x");
-  const { found, problems } = start();
+  writeFileSync(dbPath("signatures/key/group/app.floor"), "x");
+  const { found, problems } = recover();
   expect(found).toMatchObject([{ committed: { image: sealed.index.image }, missing: false }]);
   expect(problems).toEqual([expect.stringMatching(/app\.floor cannot be read as a floor; kept as \./)]);
 });
 
 test("BS9 reads foo.new.state as the upload record of foo, as 0.6.12 does", () => {
   writeFileSync(
-    at("signatures/key/group/foo.new.state"),
-    encodeState("/key/group/foo" as VPath, stateOf(OTHER, 9)),
+    dbPath("signatures/key/group/foo.new.state"),
+    encodeState("/key/group/foo" as VPath, signedStateOf(OTHER_IMAGE, 9)),
   );
-  expect(start().found.map(({ path, promised }) => [path, promised?.state.image])).toContainEqual([
+  expect(recover().found.map(({ path, promised }) => [path, promised?.state.image])).toContainEqual([
     "/key/group/foo",
-    OTHER,
+    OTHER_IMAGE,
   ]);
 });
 
 test("BS11 fails recovery with a lock error while another server uses the database", () => {
-  start();
-  expect(run(world, recoverRequest("r2"))).toMatchObject({ ok: false, code: "locked" });
+  recover();
+  expect(runDiskRequest(world, recoverRequest("r2"))).toMatchObject({ ok: false, code: "locked" });
 });
 
 test("BS14 reports state files with invalid image names and loads the others", () => {
-  const folder = at("signatures/key/group");
+  const directory = dbPath("signatures/key/group");
   writeFileSync(
-    Buffer.concat([Buffer.from(`${folder}/`), Buffer.from([0xff]), Buffer.from(".state")]),
-    whole(),
+    Buffer.concat([Buffer.from(`${directory}/`), Buffer.from([0xff]), Buffer.from(".state")]),
+    validState(),
   );
-  writeFileSync(`${folder}/.state`, whole());
-  const { found, problems } = start();
+  writeFileSync(`${directory}/.state`, validState());
+  const { found, problems } = recover();
   expect(found.map(({ path }) => path)).toEqual(["/key/group/app" as VPath]);
   expect(problems).toEqual([expect.stringContaining("does not belong to a valid path")]);
 });
@@ -266,19 +269,19 @@ test.each(["a directory", "a link", "a socket"])(
   "fails startup and names the lock file if it is %s",
   (what) => {
     world.restart();
-    rmSync(at("lock"), { force: true });
-    if (what === "a directory") mkdirSync(at("lock"));
-    else if (what === "a link") symlinkSync("/etc/hostname", at("lock"));
-    else socketAt(at("lock"));
-    const result = run(world, recoverRequest());
+    rmSync(dbPath("lock"), { force: true });
+    if (what === "a directory") mkdirSync(dbPath("lock"));
+    else if (what === "a link") symlinkSync("/etc/hostname", dbPath("lock"));
+    else createSocketFile(dbPath("lock"));
+    const result = runDiskRequest(world, recoverRequest());
     expect(result).toMatchObject({ ok: false, detail: expect.stringContaining("`lock` in the database") });
   },
 );
 
 test("quarantines a socket in place of the transfer counters file, and continues startup", () => {
-  rmSync(at("transfer"), { force: true });
-  socketAt(at("transfer"));
-  expect(start()).toMatchObject({
+  rmSync(dbPath("transfer"), { force: true });
+  createSocketFile(dbPath("transfer"));
+  expect(recover()).toMatchObject({
     transfer: { served: { bytes: 0 } },
     problems: [expect.stringContaining("transfer counters unreadable")],
   });

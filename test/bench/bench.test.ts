@@ -4,11 +4,18 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { expect, test } from "vitest";
-import { torrentOf } from "./lines/torrent.ts";
+import { buildTorrent } from "./lines/torrent.ts";
 import { parseOptions } from "./options.ts";
-import { measuredText, withMeasured } from "./page.ts";
-import { headlineOf, targetsOf } from "./print.ts";
-import { type Check, Costs, isReached, measuredOf, OURS, type Row } from "./row.ts";
+import { formatResultsSection, replaceResultsSection } from "./page.ts";
+import { formatHeadlineTable, formatTargetsTable } from "./print.ts";
+import {
+  type TargetCheck,
+  CostsByTool,
+  meetsTarget,
+  aggregateValue,
+  CIRUELA_TOOL,
+  type BenchmarkResult,
+} from "./row.ts";
 
 const cost = (seconds: number) => ({
   seconds,
@@ -24,26 +31,31 @@ const optionsOf = (...args: readonly string[]) => {
 };
 
 test("computes a ratio for each round and reports the median of the ratios", () => {
-  const costs = new Costs();
+  const costs = new CostsByTool();
   for (const seconds of [2, 40, 9]) costs.add("ours", cost(seconds));
   for (const seconds of [1, 10, 3]) costs.add("peer", cost(seconds));
   const values = costs.compareByRound("ours", "peer", (a, b) => a.seconds / b.seconds);
   expect(values).toEqual([2, 4, 3]);
-  const check: Check = { what: "time", unit: "x", most: 3, values };
-  expect([measuredOf(check), isReached(check)]).toEqual([3, true]);
-  expect(isReached({ ...check, most: 2.9 })).toBe(false);
+  const check: TargetCheck = { what: "time", unit: "x", most: 3, values };
+  expect([aggregateValue(check), meetsTarget(check)]).toEqual([3, true]);
+  expect(meetsTarget({ ...check, most: 2.9 })).toBe(false);
 });
 
 test("reports the maximum of all rounds for a memory check", () => {
-  expect(measuredOf({ what: "memory", unit: "MiB", most: 150, values: [90, 160, 80] })).toBe(160);
+  expect(aggregateValue({ what: "memory", unit: "MiB", most: 150, values: [90, 160, 80] })).toBe(160);
 });
 
 test("prints a ratio as not measured when the baseline tool did not run", () => {
-  const costs = new Costs();
+  const costs = new CostsByTool();
   costs.add("ours", cost(1));
   const values = costs.compareByRound("ours", "rsync", (a, b) => a.seconds / b.seconds);
-  const row: Row = { id: "x", title: "work", costs, checks: [{ what: "time", unit: "x", most: 2, values }] };
-  expect(targetsOf([row])).toMatch(/\| work +\| time +\| 2 x +\| +\| not measured \|/);
+  const row: BenchmarkResult = {
+    id: "x",
+    title: "work",
+    costs,
+    checks: [{ what: "time", unit: "x", most: 2, values }],
+  };
+  expect(formatTargetsTable([row])).toMatch(/\| work +\| time +\| 2 x +\| +\| not measured \|/);
 });
 
 test("--only selects benchmarks by ID or by a substring of the title", () => {
@@ -79,7 +91,7 @@ test("the generated section of docs/performance.md has the format that --write-d
   const [table = ""] = /^\| Workload [^]*?\n(?=\n)/m.exec(page) ?? [];
   const rounds = Number(/--rounds (\d+)/.exec(page)?.[1]);
   expect(machine).toMatch(/GiB of memory/);
-  expect(withMeasured(page, measuredText({ machine, rounds, table }))).toBe(page);
+  expect(replaceResultsSection(page, formatResultsSection({ machine, rounds, table }))).toBe(page);
 });
 
 test("--write-docs uses the same options as the command shown in docs/performance.md", () => {
@@ -88,12 +100,15 @@ test("--write-docs uses the same options as the command shown in docs/performanc
 });
 
 test("the headline table compares Ciruela with rsync only, including the time to flush", () => {
-  const costs = new Costs();
+  const costs = new CostsByTool();
   costs.add("cp -a", cost(1));
   costs.add("rsync -a", { ...cost(2), durableSeconds: 3 });
   for (const seconds of [4, 9, 5])
-    costs.add(OURS, { ...cost(seconds), servers: { processorSeconds: seconds + 2, peakMiB: seconds * 10 } });
-  const [, , ...lines] = headlineOf([{ id: "x", title: "work", costs, checks: [] }]).split("\n");
+    costs.add(CIRUELA_TOOL, {
+      ...cost(seconds),
+      servers: { processorSeconds: seconds + 2, peakMiB: seconds * 10 },
+    });
+  const [, , ...lines] = formatHeadlineTable([{ id: "x", title: "work", costs, checks: [] }]).split("\n");
   expect(lines.map((line) => line.replaceAll(/ +/g, " "))).toEqual([
     "| work | ciruela sync | 5.00 | 5.00 | 7.00 | 90 |",
     "| | rsync -a | 3.00 | 2.00 | | |",
@@ -103,30 +118,30 @@ test("the headline table compares Ciruela with rsync only, including the time to
 
 test("replaces the text between the markers in docs/performance.md, and throws if a marker is missing", () => {
   const page = readFileSync("docs/performance.md", "utf8");
-  const once = withMeasured(page, "first");
+  const once = replaceResultsSection(page, "first");
   expect(once).toContain("\nfirst\n");
-  expect(withMeasured(once, "second")).toBe(withMeasured(page, "second"));
-  expect(() => withMeasured("no marks", "x")).toThrow("docs/performance.md lacks the line");
+  expect(replaceResultsSection(once, "second")).toBe(replaceResultsSection(page, "second"));
+  expect(() => replaceResultsSection("no marks", "x")).toThrow("docs/performance.md lacks the line");
 });
 
 test("prints neither a target nor a verdict for a measurement that has no target", () => {
-  const check: Check = { what: "time of aria2c", unit: "x", most: null, values: [2] };
-  expect(isReached(check)).toBeNull();
-  const row: Row = { id: "x", title: "work", costs: new Costs(), checks: [check] };
-  expect(targetsOf([row])).toMatch(/\| work +\| time of aria2c +\| +\| 2\.00 x +\| +\|/);
+  const check: TargetCheck = { what: "time of aria2c", unit: "x", most: null, values: [2] };
+  expect(meetsTarget(check)).toBeNull();
+  const row: BenchmarkResult = { id: "x", title: "work", costs: new CostsByTool(), checks: [check] };
+  expect(formatTargetsTable([row])).toMatch(/\| work +\| time of aria2c +\| +\| 2\.00 x +\| +\|/);
 });
 
 test("builds a torrent whose pieces are hashed over the concatenation of all files", () => {
-  const folder = mkdtempSync(join(tmpdir(), "ciruela-torrent-"));
+  const directory = mkdtempSync(join(tmpdir(), "ciruela-torrent-"));
   try {
-    writeFileSync(join(folder, "b"), "world");
-    writeFileSync(join(folder, "a"), "hello ");
+    writeFileSync(join(directory, "b"), "world");
+    writeFileSync(join(directory, "a"), "hello ");
     const hash = createHash("sha1").update("hello world").digest().toString("latin1");
-    const name = basename(folder);
-    expect(torrentOf(folder, "http://x/").toString("latin1")).toBe(
+    const name = basename(directory);
+    expect(buildTorrent(directory, "http://x/").toString("latin1")).toBe(
       `d8:announce9:http://x/4:infod5:filesld6:lengthi6e4:pathl1:aeed6:lengthi5e4:pathl1:beee4:name${name.length}:${name}12:piece lengthi65536e6:pieces20:${hash}ee`,
     );
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 });

@@ -4,40 +4,40 @@
  */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { basename, join, relative } from "node:path";
-import { freePort, type Place } from "../rig/place.ts";
+import { freePort, type TestNetwork } from "../rig/place.ts";
 import { pause } from "../rig/process.ts";
-import { PROGRAMS } from "../adapters/built.ts";
-import { closeServer, CLUSTER } from "../rig/closed.ts";
-import { CLIENT, SERVER, serverCommand } from "../rig/server.ts";
-import { Servers } from "../rig/servers.ts";
+import { COMPILED_ADAPTERS } from "../adapters/built.ts";
+import { configureClosedMode, TEST_CLUSTER_KEY } from "../rig/closed.ts";
+import { CLIENT_PROGRAM, SERVER_PROGRAM, serverCommand } from "../rig/server.ts";
+import { ServerProcesses } from "../rig/servers.ts";
 import {
-  type Command,
-  ENVIRONMENT,
-  type Environment,
+  type CommandLine,
+  BASE_ENVIRONMENT,
+  type ProcessEnvironment,
   mainThreadSecondsOf,
   memoryMiBOf,
   processorSecondsOf,
-  run,
+  runMeasured,
 } from "./process.ts";
-import { type Cost, sumOf } from "./row.ts";
+import { type RunCost, sumCosts } from "./row.ts";
 
-const PEERS_MS_MAX = 60_000;
-const IMAGES_MS_MAX = 600_000; // Long enough to start with 100,000 images, or to download several hundred.
-const REST_MS = 300; // Wait this long after the client exits, so that the servers' remaining work is measured too.
+const PEER_DISCOVERY_TIMEOUT_MS = 60_000;
+const IMAGES_TIMEOUT_MS = 600_000; // Long enough to start with 100,000 images, or to download several hundred.
+const SETTLE_MS = 300; // Wait this long after the client exits, so that the servers' remaining work is measured too.
 /** Client flags that treat all servers as one cluster and wait until every server has the image. */
-const WAIT = ["--multiple", "--early-timeout", "1h", "--deadline", "1h"];
+const WAIT_FOR_ALL_FLAGS = ["--multiple", "--early-timeout", "1h", "--deadline", "1h"];
 
 /** The network in which the servers and the client run. */
-export type Network = {
+export type BenchNetwork = {
   readonly addressOf: (server: number) => string;
   /** Returns the command prefix that runs a process on the given host. It is empty for the loopback network. */
   readonly commandPrefix: (where: number | "client") => readonly string[];
 };
 
-const LOOPBACK: Network = { addressOf: (server) => `127.0.0.${server}`, commandPrefix: () => [] };
+const LOOPBACK: BenchNetwork = { addressOf: (server) => `127.0.0.${server}`, commandPrefix: () => [] };
 
-type Setup = {
-  readonly network: Network;
+type ClusterSetup = {
+  readonly network: BenchNetwork;
   readonly isClosed: boolean;
   /** Extra command-line options for the servers. */
   readonly options: readonly string[];
@@ -49,40 +49,44 @@ type Setup = {
   readonly checkout: string | null;
 };
 
-const USUAL: Setup = {
+const DEFAULT_SETUP: ClusterSetup = {
   network: LOOPBACK,
   isClosed: false,
   options: [],
   settings: "",
-  settleMs: REST_MS,
+  settleMs: SETTLE_MS,
   checkout: null,
 };
 
-export class Cluster extends Servers {
-  readonly #setup: Setup;
+export class BenchCluster extends ServerProcesses {
+  readonly #setup: ClusterSetup;
 
-  private constructor(place: Place, folder: string, setup: Setup) {
-    super(place, folder);
+  private constructor(endpoints: TestNetwork, directory: string, setup: ClusterSetup) {
+    super(endpoints, directory);
     this.#setup = setup;
   }
 
   /**
    * Starts a cluster and waits until all servers know each other.
    *
-   * @param folder directory to create for this cluster; it also holds the client's caches
+   * @param directory directory to create for this cluster; it also holds the client's caches
    */
-  static async open(folder: string, servers: number, given: Partial<Setup> = {}): Promise<Cluster> {
-    const setup = { ...USUAL, ...given };
+  static async open(
+    directory: string,
+    servers: number,
+    overrides: Partial<ClusterSetup> = {},
+  ): Promise<BenchCluster> {
+    const setup = { ...DEFAULT_SETUP, ...overrides };
     const { network, isClosed, settings } = setup;
-    mkdirSync(folder, { recursive: true });
-    const place = { ...network, port: await freePort("0.0.0.0"), close: () => undefined };
-    const cluster = new Cluster(place, folder, setup);
+    mkdirSync(directory, { recursive: true });
+    const endpoints = { ...network, port: await freePort("0.0.0.0"), close: () => undefined };
+    const cluster = new BenchCluster(endpoints, directory, setup);
     mkdirSync(cluster.path("home"));
     const numbers = Array.from({ length: servers }, (_, at) => at + 1);
     for (const each of numbers) {
       cluster.writeFiles(each, numbers, { site: {} });
       if (settings !== "") writeFileSync(join(cluster.configOf(each), "server.yaml"), settings);
-      if (isClosed) closeServer(cluster.configOf(each));
+      if (isClosed) configureClosedMode(cluster.configOf(each));
     }
     try {
       await Promise.all(numbers.map((each) => cluster.start(each)));
@@ -102,67 +106,77 @@ export class Cluster extends Servers {
   }
 
   /** Uploads a directory to `/site/NAME` on all servers. */
-  replace(source: string, name: string, hosts?: readonly string[]): Promise<Cost> {
+  replace(source: string, name: string, hosts?: readonly string[]): Promise<RunCost> {
     return this.#measured(
-      ["sync", "-i", this.key.file, ...WAIT, "--replace", `${source}:/site/${name}`],
+      ["sync", "-i", this.key.file, ...WAIT_FOR_ALL_FLAGS, "--replace", `${source}:/site/${name}`],
       hosts,
     );
   }
 
   /** Uploads several directories with one client command, each to `/site/` plus its base name. */
-  replaceAll(sources: readonly string[], ...options: readonly string[]): Promise<Cost> {
+  replaceAll(sources: readonly string[], ...options: readonly string[]): Promise<RunCost> {
     const uploads = sources.flatMap((source) => ["--replace", `${source}:/site/${basename(source)}`]);
-    return this.#measured(["sync", "-i", this.key.file, ...WAIT, ...options, ...uploads]);
+    return this.#measured(["sync", "-i", this.key.file, ...WAIT_FOR_ALL_FLAGS, ...options, ...uploads]);
   }
 
   /** Uploads several directories with one client command each, and returns the total cost. */
-  async replaceEach(sources: readonly string[]): Promise<Cost> {
-    const costs: Cost[] = [];
+  async replaceEach(sources: readonly string[]): Promise<RunCost> {
+    const costs: RunCost[] = [];
     for (const source of sources) costs.push(await this.replaceAll([source]));
-    return sumOf(costs);
+    return sumCosts(costs);
   }
 
   /** Waits until a server has at least `count` images, and returns the seconds elapsed. */
   async waitForImages(server: number, count: number): Promise<number> {
     const begin = performance.now();
     while (((await this.page(server)) as { images: number }).images < count) {
-      if (performance.now() - begin > IMAGES_MS_MAX) throw new Error(`server ${server} lacks images`);
+      if (performance.now() - begin > IMAGES_TIMEOUT_MS) throw new Error(`server ${server} lacks images`);
       await pause(250);
     }
     return (performance.now() - begin) / 1_000;
   }
 
   /** Downloads `/site/NAME` from the first server into a new directory. */
-  get(name: string, into: string): Promise<Cost> {
-    return this.#measured(["get", "-d", `/site/${name}`, "-o", into], [this.addressOf(1)]);
+  get(name: string, destination: string): Promise<RunCost> {
+    return this.#measured(["get", "-d", `/site/${name}`, "-o", destination], [this.addressOf(1)]);
   }
 
-  putFile(source: string, name: string, file: string, hosts?: readonly string[]): Promise<Cost> {
-    const words = ["-i", this.key.file, ...WAIT, "-d", `/site/${name}`, "-s", source, "-f", file];
-    return this.#measured(["put-file", ...words], hosts);
+  putFile(source: string, name: string, file: string, hosts?: readonly string[]): Promise<RunCost> {
+    const args = [
+      "-i",
+      this.key.file,
+      ...WAIT_FOR_ALL_FLAGS,
+      "-d",
+      `/site/${name}`,
+      "-s",
+      source,
+      "-f",
+      file,
+    ];
+    return this.#measured(["put-file", ...args], hosts);
   }
 
   /** Starts a server and returns the seconds until it responds to its first request. */
   async start(server: number): Promise<number> {
     const [config, db, host] = [this.configOf(server), this.dbOf(server), this.addressOf(server)];
     const command = serverCommand({ config, db, host, port: this.port, number: server }).map((word) =>
-      word === SERVER ? this.#program(word) : word,
+      word === SERVER_PROGRAM ? this.#program(word) : word,
     );
     const begin = performance.now();
     await this.run(
       server,
       [...command, ...this.#setup.options],
       {
-        env: { ...ENVIRONMENT, ...this.#home },
+        env: { ...BASE_ENVIRONMENT, ...this.#home },
         group: true,
       },
-      IMAGES_MS_MAX,
+      IMAGES_TIMEOUT_MS,
     );
     return (performance.now() - begin) / 1_000;
   }
 
-  memoryMiBOf(server: number, what: "VmHWM" | "VmRSS"): number {
-    return memoryMiBOf(this.pidOf(server), what);
+  memoryMiBOf(server: number, field: "VmHWM" | "VmRSS"): number {
+    return memoryMiBOf(this.pidOf(server), field);
   }
 
   /** Returns the total CPU time that all servers have used so far. */
@@ -186,47 +200,59 @@ export class Cluster extends Servers {
   }
 
   async #measured(
-    words: readonly string[],
+    args: readonly string[],
     hosts: readonly string[] = this.started.map((each) => this.addressOf(each)),
-  ): Promise<Cost> {
+  ): Promise<RunCost> {
     const pids = this.started.map((each) => this.pidOf(each));
     const before = this.processorSeconds();
-    const used = await this.#client([...words, ...hosts]);
+    const usage = await this.#client([...args, ...hosts]);
     await pause(this.#setup.settleMs);
     const servers = {
       processorSeconds: this.processorSeconds() - before,
       peakMiB: Math.max(...pids.map((each) => memoryMiBOf(each, "VmHWM"))),
     };
-    return { ...used, durableSeconds: used.seconds, servers };
+    return { ...usage, durableSeconds: usage.seconds, servers };
   }
 
   /** Returns the command line and environment that run the client against the first server. */
-  client(...words: readonly string[]): readonly [Command, Environment] {
-    return this.#commandOf([...words, this.addressOf(1)]);
+  client(...args: readonly string[]): readonly [CommandLine, ProcessEnvironment] {
+    return this.#commandOf([...args, this.addressOf(1)]);
   }
 
-  #client(words: readonly string[]): ReturnType<typeof run> {
-    return run(...this.#commandOf(words));
+  #client(args: readonly string[]): ReturnType<typeof runMeasured> {
+    return runMeasured(...this.#commandOf(args));
   }
 
-  #commandOf(words: readonly string[]): readonly [Command, Environment] {
-    const command = [process.execPath, this.#program(CLIENT), "--port", String(this.port), ...words] as const;
-    return [commandOf(this.#setup.network.commandPrefix("client"), command), this.#home];
+  #commandOf(args: readonly string[]): readonly [CommandLine, ProcessEnvironment] {
+    const command = [
+      process.execPath,
+      this.#program(CLIENT_PROGRAM),
+      "--port",
+      String(this.port),
+      ...args,
+    ] as const;
+    return [prefixCommand(this.#setup.network.commandPrefix("client"), command), this.#home];
   }
 
-  #program(own: string): string {
+  #program(programPath: string): string {
     const { checkout } = this.#setup;
-    return checkout === null ? own : join(checkout, "dist/adapters", relative(PROGRAMS, own));
+    return checkout === null
+      ? programPath
+      : join(checkout, "dist/adapters", relative(COMPILED_ADAPTERS, programPath));
   }
 
   /** Environment variables that give this cluster its own home directory, so that clusters share no caches. */
-  get #home(): Environment {
+  get #home(): ProcessEnvironment {
     const home = this.path("home");
-    return { HOME: home, TMPDIR: home, ...(this.#setup.isClosed ? { CIRUELA_CLUSTER: CLUSTER.id } : {}) };
+    return {
+      HOME: home,
+      TMPDIR: home,
+      ...(this.#setup.isClosed ? { CIRUELA_CLUSTER: TEST_CLUSTER_KEY.id } : {}),
+    };
   }
 
   async #knowsPeers(server: number, count: number): Promise<void> {
-    const deadline = performance.now() + PEERS_MS_MAX;
+    const deadline = performance.now() + PEER_DISCOVERY_TIMEOUT_MS;
     for (;;) {
       const page = (await this.page(server)) as { peers?: { known?: number } };
       if ((page.peers?.known ?? 0) >= count) return;
@@ -236,7 +262,7 @@ export class Cluster extends Servers {
   }
 }
 
-export function commandOf(under: readonly string[], command: Command): Command {
-  const [program, ...words] = under;
-  return program === undefined ? command : [program, ...words, ...command];
+export function prefixCommand(prefix: readonly string[], command: CommandLine): CommandLine {
+  const [program, ...args] = prefix;
+  return program === undefined ? command : [program, ...args, ...command];
 }

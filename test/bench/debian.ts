@@ -10,14 +10,14 @@ import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "no
 import { join } from "node:path";
 import { build } from "../adapters/built.ts";
 import { pause, until } from "../rig/process.ts";
-import { resultOf, Rig } from "../rig/rig.ts";
-import { openRelay } from "./relay.ts";
+import { parseJsonResult, ClusterRig } from "../rig/rig.ts";
+import { openCountingRelay } from "./relay.ts";
 
 const [packages = 50_000, meanBytes = 24_000] = process.argv.slice(2).map(Number);
 const PACKAGES_FILE = "dists/stable/main/binary-amd64/Packages";
 const SERVERS = [1, 2, 3];
-const APART_MS = 3_000; // One second longer than the servers keep a replaced tree.
-const say = (text: string): void => void process.stdout.write(`${text}\n`);
+const UPDATE_INTERVAL_MS = 3_000; // One second longer than the servers keep a replaced tree.
+const printLine = (text: string): void => void process.stdout.write(`${text}\n`);
 
 /** Returns an exponentially distributed package size: as in a real archive, most are small and a few are very large. */
 function sizeOf(at: number): number {
@@ -26,28 +26,28 @@ function sizeOf(at: number): number {
 }
 
 const bytes = Buffer.alloc(64 * meanBytes);
-function addPackage(folder: string, name: string, size: number): string {
+function addPackage(directory: string, name: string, size: number): string {
   const content = randomFillSync(bytes.subarray(0, Math.min(size, bytes.length)));
   const path = `pool/main/${name[0]}/${name}/${name}_1.0_amd64.deb`;
-  mkdirSync(join(folder, path, ".."), { recursive: true });
-  writeFileSync(join(folder, path), content);
+  mkdirSync(join(directory, path, ".."), { recursive: true });
+  writeFileSync(join(directory, path), content);
   const digest = createHash("sha256").update(content).digest("hex");
   return `Package: ${name}\nVersion: 1.0\nFilename: ${path}\nSize: ${content.length}\nSHA256: ${digest}\n\n`;
 }
 
-function addRelease(folder: string, list: string): void {
-  mkdirSync(join(folder, PACKAGES_FILE, ".."), { recursive: true });
-  writeFileSync(join(folder, PACKAGES_FILE), list);
+function addRelease(directory: string, list: string): void {
+  mkdirSync(join(directory, PACKAGES_FILE, ".."), { recursive: true });
+  writeFileSync(join(directory, PACKAGES_FILE), list);
   const digest = createHash("sha256").update(list).digest("hex");
   writeFileSync(
-    join(folder, "dists/stable/Release"),
+    join(directory, "dists/stable/Release"),
     `Suite: stable\nSHA256:\n ${digest} ${PACKAGES_FILE}\n`,
   );
 }
 
 await build();
-const rig = await Rig.create("127.0.31");
-const relay = await openRelay(rig.addressOf(9), rig.port, rig.addressOf(1));
+const rig = await ClusterRig.create("127.0.31");
+const relay = await openCountingRelay(rig.addressOf(9), rig.port, rig.addressOf(1));
 try {
   const source = rig.path("repository");
   let list = "";
@@ -59,16 +59,18 @@ try {
   }
   addRelease(source, list);
   total += list.length;
-  say(`repository: ${packages} packages, ${total} bytes, Packages ${list.length} bytes`);
+  printLine(`repository: ${packages} packages, ${total} bytes, Packages ${list.length} bytes`);
   for (const each of SERVERS) rig.configure(each, SERVERS);
   await Promise.all(SERVERS.map((each) => rig.start(each, "--keep-replaced", "2s")));
   const from = performance.now();
   const sent = await rig.sync("--replace", `${source}:/site/debian`, rig.addressOf(1));
   if (sent.status !== 0) throw new Error(sent.stderr);
-  say(`sync, the first time, three servers on this machine: ${Math.round(performance.now() - from)} ms`);
+  printLine(
+    `sync, the first time, three servers on this machine: ${Math.round(performance.now() - from)} ms`,
+  );
 
   for (const name of ["new-package", "next-package"]) {
-    await pause(APART_MS);
+    await pause(UPDATE_INTERVAL_MS);
     const update = rig.path(name);
     list += addPackage(update, name, meanBytes * 4);
     addRelease(update, list);
@@ -83,25 +85,25 @@ async function patch(update: string, deb: string, total: number): Promise<void> 
   const before = { ...relay.counted };
   const start = performance.now();
   const puts = ["pool", "dists"].flatMap((each) => ["--put", `${join(update, each)}:/${each}`]);
-  const words = rig.signed("patch", "-d", "/site/debian", "--json", ...puts, rig.addressOf(9));
-  const ended = await rig.client(words, { XDG_CACHE_HOME: rig.path("caches") });
-  if (ended.status !== 0) throw new Error(ended.stdout);
+  const args = rig.signed("patch", "-d", "/site/debian", "--json", ...puts, rig.addressOf(9));
+  const result = await rig.client(args, { XDG_CACHE_HOME: rig.path("caches") });
+  if (result.status !== 0) throw new Error(result.stdout);
   const at = (server: number, file: string): string => join(rig.rootOf(server), "debian", file);
   await until("all servers have it", () => SERVERS.every((each) => existsSync(at(each, deb))));
   const ms = Math.round(performance.now() - start);
-  const right = SERVERS.every((each) =>
+  const isCorrect = SERVERS.every((each) =>
     [deb, PACKAGES_FILE].every((file) =>
       readFileSync(at(each, file)).equals(readFileSync(join(update, file))),
     ),
   );
   const put = [deb, PACKAGES_FILE].reduce((sum, file) => sum + statSync(join(update, file)).size, 0);
   const [sent, received] = [relay.counted.sent - before.sent, relay.counted.received - before.received];
-  say(`patch: ${ms} ms until all three have it (${right ? "right" : "WRONG"}); put ${put} bytes`);
-  say(
-    `blocks sent ${Number(resultOf(ended)["bytes"])} bytes; over the wire sent ${sent}, received ${received} bytes`,
+  printLine(`patch: ${ms} ms until all three have it (${isCorrect ? "right" : "WRONG"}); put ${put} bytes`);
+  printLine(
+    `blocks sent ${Number(parseJsonResult(result)["bytes"])} bytes; over the wire sent ${sent}, received ${received} bytes`,
   );
-  say(
+  printLine(
     `beside the package: ${sent + received - statSync(join(update, deb)).size} bytes, of ${total} in the repository`,
   );
-  if (!right) process.exitCode = 1;
+  if (!isCorrect) process.exitCode = 1;
 }

@@ -11,29 +11,29 @@ import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, wr
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
 import { build } from "../adapters/built.ts";
-import { type Ended } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { type ProcessResult } from "../rig/process.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
-const [asked = "200"] = process.argv.slice(2);
-if (!/^[1-9][0-9]{0,4}$/.test(asked)) {
-  process.stderr.write(`bench: ${asked} is no number of images from 1 to 99999\n`);
+const [imagesArgument = "200"] = process.argv.slice(2);
+if (!/^[1-9][0-9]{0,4}$/.test(imagesArgument)) {
+  process.stderr.write(`bench: ${imagesArgument} is no number of images from 1 to 99999\n`);
   process.exit(64);
 }
-const images = Number(asked);
+const images = Number(imagesArgument);
 const THREADS = [1, 2, 4, 8];
-const say = (text: string): void => void process.stdout.write(`${text}\n`);
+const printLine = (text: string): void => void process.stdout.write(`${text}\n`);
 
 /** Durably creates the numbered files from `first` up to `end`. Workers run this function from its source text. */
-function makeDurable(folder: string, first: number, end: number): void {
-  mkdirSync(folder, { recursive: true });
-  const dir = openSync(folder, "r");
+function makeDurable(directory: string, first: number, end: number): void {
+  mkdirSync(directory, { recursive: true });
+  const dir = openSync(directory, "r");
   for (let at = first; at < end; at++) {
-    const aside = join(folder, `.tmp.${at}`);
-    const file = openSync(aside, "wx");
+    const temporaryPath = join(directory, `.tmp.${at}`);
+    const file = openSync(temporaryPath, "wx");
     writeSync(file, `content ${at}`);
     fsyncSync(file);
     closeSync(file);
-    renameSync(aside, join(folder, String(at)));
+    renameSync(temporaryPath, join(directory, String(at)));
     fsyncSync(dir);
   }
   closeSync(dir);
@@ -47,13 +47,13 @@ const { workerData } = require("node:worker_threads");
 `;
 
 /** Returns the seconds that `threads` workers need to durably write one file per image, each in its own directory. */
-async function secondsOfDisk(folder: string, threads: number): Promise<number> {
+async function timeDiskBaseline(directory: string, threads: number): Promise<number> {
   const before = performance.now();
   const each = Math.ceil(images / threads);
   await Promise.all(
     Array.from({ length: threads }, (_, nth) => {
       const workerData = {
-        folder: join(folder, `limit-${threads}-${nth}`),
+        folder: join(directory, `limit-${threads}-${nth}`),
         first: nth * each,
         end: Math.min(images, (nth + 1) * each),
       };
@@ -65,13 +65,13 @@ async function secondsOfDisk(folder: string, threads: number): Promise<number> {
 }
 
 /** Returns the seconds that one client command needs to upload all images. */
-async function secondsOfUploads(rig: Rig, name: string): Promise<number> {
-  const words = Array.from({ length: images }, (_, at) => {
-    const source = plant(rig.path(`source-${at}`), { file: `content ${at}` });
+async function timeUploads(rig: ClusterRig, name: string): Promise<number> {
+  const args = Array.from({ length: images }, (_, at) => {
+    const source = writeFileTree(rig.path(`source-${at}`), { file: `content ${at}` });
     return ["--append", `${source}:/site/${name}-${at}`];
   });
   const before = performance.now();
-  const sent: Ended = await rig.sync(...words.flat(), rig.addressOf(1));
+  const sent: ProcessResult = await rig.sync(...args.flat(), rig.addressOf(1));
   if (sent.status !== 0) throw new Error(sent.stderr);
   return (performance.now() - before) / 1_000;
 }
@@ -79,15 +79,19 @@ async function secondsOfUploads(rig: Rig, name: string): Promise<number> {
 /**
  * Counts a process's fsync, fdatasync and syncfs calls while `during` runs. Returns null if strace is not installed.
  */
-async function syncsOf(pid: number, file: string, during: () => Promise<unknown>): Promise<number | null> {
-  const words = ["-f", "-qq", "-p", String(pid), "-e", "trace=fsync,fdatasync,syncfs", "-o", file];
-  const strace = spawn("strace", words, { stdio: ["ignore", "ignore", "inherit"] });
-  const absent = new Promise<boolean>((done) => {
+async function countSyncCalls(
+  pid: number,
+  file: string,
+  during: () => Promise<unknown>,
+): Promise<number | null> {
+  const args = ["-f", "-qq", "-p", String(pid), "-e", "trace=fsync,fdatasync,syncfs", "-o", file];
+  const strace = spawn("strace", args, { stdio: ["ignore", "ignore", "inherit"] });
+  const isStraceMissing = new Promise<boolean>((done) => {
     strace.once("error", () => done(true));
     strace.once("spawn", () => setTimeout(() => done(false), 1_000));
   });
-  if (await absent) {
-    say("strace is not here: syncs are not counted (apt-get install strace)");
+  if (await isStraceMissing) {
+    printLine("strace is not here: syncs are not counted (apt-get install strace)");
     return null;
   }
   const ended = new Promise((done) => strace.once("close", done));
@@ -98,22 +102,22 @@ async function syncsOf(pid: number, file: string, during: () => Promise<unknown>
 }
 
 await build();
-const rig = await Rig.create("127.0.98");
+const rig = await ClusterRig.create("127.0.98");
 try {
-  say(`${images} images of one file`);
-  say("| threads | uploads: s | a second | disk alone: s | ratio |");
+  printLine(`${images} images of one file`);
+  printLine("| threads | uploads: s | a second | disk alone: s | ratio |");
   for (const threads of THREADS) {
-    const disk = await secondsOfDisk(rig.directory, threads);
+    const disk = await timeDiskBaseline(rig.directory, threads);
     rig.configure(1, [1]);
     await rig.start(1, "--disk-threads", String(threads));
-    const seconds = await secondsOfUploads(rig, `t${threads}`);
+    const seconds = await timeUploads(rig, `t${threads}`);
     await rig.stop(1);
     const row = [threads, seconds.toFixed(2), (images / seconds).toFixed(0), disk.toFixed(2)];
-    say(`| ${[...row, (seconds / disk).toFixed(1)].join(" | ")} |`);
+    printLine(`| ${[...row, (seconds / disk).toFixed(1)].join(" | ")} |`);
   }
   await rig.start(1);
-  const syncs = await syncsOf(rig.pidOf(1), rig.path("strace"), () => secondsOfUploads(rig, "counted"));
-  if (syncs !== null) say(`syncs for an image: ${(syncs / images).toFixed(1)}`);
+  const syncs = await countSyncCalls(rig.pidOf(1), rig.path("strace"), () => timeUploads(rig, "counted"));
+  if (syncs !== null) printLine(`syncs for an image: ${(syncs / images).toFixed(1)}`);
   await rig.stop(1);
 } finally {
   await rig.close();

@@ -11,14 +11,14 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { cpus, loadavg } from "node:os";
 import { build } from "../adapters/built.ts";
 import { pause, until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3];
 const IMAGES = 10;
 const SETTLE_MS = 15_000;
 const TICKS_PER_SECOND = 100; // USER_HZ on Linux
 const [seconds = 60] = process.argv.slice(2).map(Number);
-const say = (text: string): void => void process.stdout.write(`${text}\n`);
+const printLine = (text: string): void => void process.stdout.write(`${text}\n`);
 
 /** Returns the user and system CPU time that a process has used, in seconds. */
 function cpuSecondsOf(pid: number): number {
@@ -32,19 +32,25 @@ function residentMiB(pid: number): number {
   return Number(/VmRSS:\s+([0-9]+) kB/.exec(readFileSync(`/proc/${pid}/status`, "latin1"))?.[1]) / 1024;
 }
 
-type Calls = { readonly datagrams: number; readonly connections: number; readonly accepted: number };
+type NetworkCallCounts = {
+  readonly datagrams: number;
+  readonly connections: number;
+  readonly accepted: number;
+};
 
 /**
  * Traces a process for the measurement period, and counts the datagrams it sends and the connections it opens or
  * accepts.
  */
-async function callsOf(pid: number, file: string): Promise<Calls> {
+async function countNetworkCalls(pid: number, file: string): Promise<NetworkCallCounts> {
   const traced = "trace=sendmsg,sendmmsg,sendto,connect,accept4";
   const strace = spawn("strace", ["-f", "-qq", "-p", String(pid), "-e", traced, "-o", file], {
     stdio: ["ignore", "ignore", "inherit"],
   });
   const ended = new Promise((done) => strace.once("close", done));
-  strace.once("error", () => say("strace is not here: datagrams are not counted (apt-get install strace)"));
+  strace.once("error", () =>
+    printLine("strace is not here: datagrams are not counted (apt-get install strace)"),
+  );
   await pause(seconds * 1_000);
   strace.kill("SIGINT");
   await ended;
@@ -58,11 +64,11 @@ async function callsOf(pid: number, file: string): Promise<Calls> {
 }
 
 await build();
-const rig = await Rig.create("127.0.61");
+const rig = await ClusterRig.create("127.0.61");
 try {
   await rig.startAll(SERVERS.length);
   for (let at = 0; at < IMAGES; at++) {
-    const source = plant(rig.path(`source-${at}`), { file: `content ${at}` });
+    const source = writeFileTree(rig.path(`source-${at}`), { file: `content ${at}` });
     const sent = await rig.sync("--append", `${source}:/site/v${at}`, rig.addressOf(1));
     if (sent.status !== 0) throw new Error(sent.stderr);
   }
@@ -86,24 +92,26 @@ try {
   const newLinesOf = (at: number): readonly string[] =>
     (after[at]?.lines ?? []).slice(before[at]?.lines.length ?? 0);
   for (const each of SERVERS) writeFileSync(rig.path(`calls-${each}`), "");
-  const calls = await Promise.all(SERVERS.map((each) => callsOf(rig.pidOf(each), rig.path(`calls-${each}`))));
-  say(
+  const calls = await Promise.all(
+    SERVERS.map((each) => countNetworkCalls(rig.pidOf(each), rig.path(`calls-${each}`))),
+  );
+  printLine(
     `${SERVERS.length} servers at rest, ${IMAGES} images, ${elapsed.toFixed(0)} s and as long again with strace`,
   );
-  say(`${cpus().length} cores, Node ${process.version}, load ${loadavg()[0]?.toFixed(1)}`);
-  say("| Server | Datagrams/s | Connections made | taken | CPU of a core | Log lines | Resident |");
-  say("| --- | --- | --- | --- | --- | --- | --- |");
+  printLine(`${cpus().length} cores, Node ${process.version}, load ${loadavg()[0]?.toFixed(1)}`);
+  printLine("| Server | Datagrams/s | Connections made | taken | CPU of a core | Log lines | Resident |");
+  printLine("| --- | --- | --- | --- | --- | --- | --- |");
   for (const [at, server] of SERVERS.entries()) {
     const { datagrams = 0, connections = 0, accepted = 0 } = calls[at] ?? {};
     const cpu = (((after[at]?.cpu ?? 0) - (before[at]?.cpu ?? 0)) / elapsed) * 100;
     const lines = newLinesOf(at).length;
     const rate = (datagrams / seconds).toFixed(1);
     const memory = residentMiB(rig.pidOf(server)).toFixed(0);
-    say(
+    printLine(
       `| ${server} | ${rate} | ${connections} | ${accepted} | ${cpu.toFixed(2)} % | ${lines} | ${memory} MiB |`,
     );
   }
-  for (const at of SERVERS.keys()) for (const line of newLinesOf(at)) say(line);
+  for (const at of SERVERS.keys()) for (const line of newLinesOf(at)) printLine(line);
 } finally {
   await rig.close();
 }

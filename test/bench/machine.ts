@@ -1,24 +1,24 @@
 /** Describes the hardware and software on which the benchmarks run. */
 import { spawnSync } from "node:child_process";
 import { cpus, loadavg, release, totalmem } from "node:os";
-import { has } from "./process.ts";
+import { isProgramOnPath } from "./process.ts";
 
 const PROGRAMS = ["cp", "tar", "rsync", "b2sum", "casync", "aria2c", "sshfs"];
 
 /**
  * Returns a one-line description of this machine.
  *
- * @param folder any directory on the file system being measured
+ * @param directory any directory on the file system being measured
  */
-export function machineOf(folder: string): string {
+export function describeMachine(directory: string): string {
   const processors = cpus();
-  const [system = "", size = ""] =
-    linesOf("df", "-h", "--output=fstype,size", folder)[1]?.trim().split(/\s+/) ?? [];
-  const rsync = /version (\S+)/.exec(linesOf("rsync", "--version")[0] ?? "")?.[1];
+  const [fileSystem = "", size = ""] =
+    outputLinesOf("df", "-h", "--output=fstype,size", directory)[1]?.trim().split(/\s+/) ?? [];
+  const rsync = /version (\S+)/.exec(outputLinesOf("rsync", "--version")[0] ?? "")?.[1];
   return [
     `${processors.length} x ${processors[0]?.model ?? "processor"}`,
     `${Math.round(totalmem() / 2 ** 30)} GiB of memory`,
-    `${system} of ${size}`,
+    `${fileSystem} of ${size}`,
     `Linux ${release()}`,
     `Node ${process.version}`,
     ...(rsync === undefined ? [] : [`rsync ${rsync}`]),
@@ -27,9 +27,9 @@ export function machineOf(folder: string): string {
 }
 
 export function missingPrograms(): readonly string[] {
-  return PROGRAMS.filter((program) => !has(program));
+  return PROGRAMS.filter((program) => !isProgramOnPath(program));
 }
 
-function linesOf(program: string, ...words: readonly string[]): readonly string[] {
-  return (spawnSync(program, words, { encoding: "utf8" }).stdout ?? "").split("\n");
+function outputLinesOf(program: string, ...args: readonly string[]): readonly string[] {
+  return (spawnSync(program, args, { encoding: "utf8" }).stdout ?? "").split("\n");
 }

@@ -4,14 +4,21 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { wrongUsage } from "../usage.ts";
-import { GROUPS } from "./groups.ts";
-import { machineOf, missingPrograms } from "./machine.ts";
-import { HELP, MINUTES, type Options, parseOptions, ROUNDS, ROUNDS_LEAST } from "./options.ts";
-import { measuredText, writePage } from "./page.ts";
-import { costsOf, headlineOf, objectOf, targetsOf } from "./print.ts";
-import type { Group, Row } from "./row.ts";
-import { openWorkplace } from "./workplace.ts";
+import { reportUsageError } from "../usage.ts";
+import { BENCHMARK_GROUPS } from "./groups.ts";
+import { describeMachine, missingPrograms } from "./machine.ts";
+import {
+  HELP,
+  TIME_BUDGET_MINUTES,
+  type BenchOptions,
+  parseOptions,
+  DEFAULT_ROUNDS,
+  MIN_ROUNDS,
+} from "./options.ts";
+import { formatResultsSection, writePerformanceDoc } from "./page.ts";
+import { formatCostsTable, formatHeadlineTable, resultsToJson, formatTargetsTable } from "./print.ts";
+import type { BenchmarkGroup, BenchmarkResult } from "./row.ts";
+import { createWorkDirectory } from "./workplace.ts";
 
 process.exitCode = await main();
 
@@ -21,29 +28,32 @@ async function main(): Promise<number> {
     process.stdout.write(HELP);
     return 0;
   }
-  if (parsed.kind === "wrong") return wrongUsage("bench", parsed.what);
+  if (parsed.kind === "wrong") return reportUsageError("bench", parsed.what);
   const { options } = parsed;
-  const say = (text: string): void => void (options.json ? process.stderr : process.stdout).write(text);
-  const workplace = openWorkplace(options.parent);
-  if (workplace === null)
-    return wrongUsage("bench", `--dir ${options.parent}: no folder can be made there, choose another place`);
-  const machine = machineOf(workplace);
+  const print = (text: string): void => void (options.json ? process.stderr : process.stdout).write(text);
+  const workDirectory = createWorkDirectory(options.parent);
+  if (workDirectory === null)
+    return reportUsageError(
+      "bench",
+      `--dir ${options.parent}: no folder can be made there, choose another place`,
+    );
+  const machine = describeMachine(workDirectory);
   const missing = missingPrograms();
-  say(`${machine}\n`);
-  if (options.scale > 1) say(`Sizes are divided by ${options.scale}: the figures are only for a look.\n`);
-  if (missing.length > 0) say(`Not installed, so not compared: ${missing.join(", ")}\n`);
+  print(`${machine}\n`);
+  if (options.scale > 1) print(`Sizes are divided by ${options.scale}: the figures are only for a look.\n`);
+  if (missing.length > 0) print(`Not installed, so not compared: ${missing.join(", ")}\n`);
 
-  const rows: Row[] = [];
+  const rows: BenchmarkResult[] = [];
   const failed: string[] = [];
-  for (const [at, group] of GROUPS.entries()) {
+  for (const [at, group] of BENCHMARK_GROUPS.entries()) {
     const ids = Object.keys(group.rows).filter((id) => options.rows.has(id));
     if (ids.length === 0) continue;
     try {
-      const measured = await measure(group, join(workplace, String(at)), options);
+      const measured = await measure(group, join(workDirectory, String(at)), options);
       const wanted = measured.filter(({ id }) => ids.includes(id));
       rows.push(...wanted);
-      const costs = costsOf(wanted);
-      if (costs !== "") say(`\n${costs}`);
+      const costs = formatCostsTable(wanted);
+      if (costs !== "") print(`\n${costs}`);
     } catch (error) {
       failed.push(...ids);
       process.stderr.write(
@@ -51,35 +61,47 @@ async function main(): Promise<number> {
       );
     }
   }
-  const targets = targetsOf(rows);
-  say(`\n${targets}`);
-  if (options.json) process.stdout.write(`${JSON.stringify({ machine, missing, rows: objectOf(rows) })}\n`);
+  const targets = formatTargetsTable(rows);
+  print(`\n${targets}`);
+  if (options.json)
+    process.stdout.write(`${JSON.stringify({ machine, missing, rows: resultsToJson(rows) })}\n`);
   if (options.writesDocs && failed.length === 0)
-    writePage(measuredText({ machine, rounds: options.rounds ?? ROUNDS, table: headlineOf(rows) }));
+    writePerformanceDoc(
+      formatResultsSection({
+        machine,
+        rounds: options.rounds ?? DEFAULT_ROUNDS,
+        table: formatHeadlineTable(rows),
+      }),
+    );
   return failed.length === 0 ? 0 : 1;
 }
 
-function measure(group: Group, folder: string, options: Options): Promise<readonly Row[]> {
-  mkdirSync(folder);
+function measure(
+  group: BenchmarkGroup,
+  directory: string,
+  options: BenchOptions,
+): Promise<readonly BenchmarkResult[]> {
+  mkdirSync(directory);
   return group.measure({
-    directory: folder,
+    directory,
     scale: options.scale,
     files: options.files,
     megabytes: options.megabytes,
     baselineCheckout: options.before,
     isSelected: (id) => options.rows.has(id),
-    rounds: () => roundsOf(Object.keys(group.rows), options.rounds),
+    rounds: () => roundNumbers(Object.keys(group.rows), options.rounds),
   });
 }
 
 /**
  * Yields round numbers. Without `--rounds`, it skips rounds that would exceed the time budget once the minimum has run.
  */
-function* roundsOf(ids: readonly string[], asked: number | null): Iterable<number> {
+function* roundNumbers(ids: readonly string[], requestedRounds: number | null): Iterable<number> {
   let longestMs = 0;
-  for (let round = 0; round < (asked ?? ROUNDS); round++) {
+  for (let round = 0; round < (requestedRounds ?? DEFAULT_ROUNDS); round++) {
     const start = performance.now(); // Milliseconds since this process started.
-    if (asked === null && round >= ROUNDS_LEAST && start + longestMs > MINUTES * 60_000) return;
+    if (requestedRounds === null && round >= MIN_ROUNDS && start + longestMs > TIME_BUDGET_MINUTES * 60_000)
+      return;
     process.stderr.write(`${ids.join(", ")}: round ${round + 1}\n`);
     yield round;
     longestMs = Math.max(longestMs, performance.now() - start);

@@ -3,18 +3,18 @@ import { existsSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { GROUPS } from "./groups.ts";
+import { BENCHMARK_GROUPS } from "./groups.ts";
 import { HEADLINE_ROUNDS, HEADLINE_ROWS } from "./page.ts";
 import { SWARM_MEGABYTES } from "./rows/swarm.ts";
 import { UPDATE_FILES } from "./rows/update.ts";
 
-export const ROUNDS = 5;
-export const ROUNDS_LEAST = 3;
-export const MINUTES = 20;
-export const QUICK = 40;
+export const DEFAULT_ROUNDS = 5;
+export const MIN_ROUNDS = 3;
+export const TIME_BUDGET_MINUTES = 20;
+export const QUICK_SCALE_DIVISOR = 40;
 
-export type Options = {
-  /** Rounds per benchmark. Null means `ROUNDS`, reduced for slow benchmarks if the run would exceed `MINUTES`. */
+export type BenchOptions = {
+  /** Rounds per benchmark. Null means `DEFAULT_ROUNDS`, reduced for slow benchmarks if the run would exceed `TIME_BUDGET_MINUTES`. */
   readonly rounds: number | null;
   /** IDs of the selected benchmarks. */
   readonly rows: ReadonlySet<string>;
@@ -28,12 +28,12 @@ export type Options = {
   readonly parent: string;
 };
 
-export type Parsed =
-  | { readonly kind: "run"; readonly options: Options }
+export type ParsedBenchOptions =
+  | { readonly kind: "run"; readonly options: BenchOptions }
   | { readonly kind: "help" }
   | { readonly kind: "wrong"; readonly what: string };
 
-const ROWS = GROUPS.flatMap(({ rows }) => Object.entries(rows));
+const ROWS = BENCHMARK_GROUPS.flatMap(({ rows }) => Object.entries(rows));
 
 export const HELP = `Usage: npm run bench [-- OPTIONS]
 
@@ -41,8 +41,8 @@ Compares ciruela with cp, tar, rsync, casync and b2sum, as whole processes on th
 ratios and their targets. Exit status: 0 measured, also when a target is missed; 1 a row failed; 64 options.
 
 Options:
-  --rounds N       rounds of each row, 1 to 100 (default: ${ROUNDS}; long rows stop after ${ROUNDS_LEAST} or more when all
-                   would take longer than ${MINUTES} minutes)
+  --rounds N       rounds of each row, 1 to 100 (default: ${DEFAULT_ROUNDS}; long rows stop after ${MIN_ROUNDS} or more when all
+                   would take longer than ${TIME_BUDGET_MINUTES} minutes)
   --only ROW,...   these rows alone: a name below, or a part of a title
   --quick          a fortieth of each size and one round, to see that it works
   --files N        files of the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
@@ -58,31 +58,31 @@ Rows:
 ${ROWS.map(([id, title]) => `  ${id.padEnd(18)} ${title}`).join("\n")}
 `;
 
-export function parseOptions(args: readonly string[]): Parsed {
-  const values = valuesOf(args);
-  if (typeof values === "string") return wrong(values);
+export function parseOptions(args: readonly string[]): ParsedBenchOptions {
+  const values = parseFlags(args);
+  if (typeof values === "string") return usageError(values);
   if (values.help) return { kind: "help" };
   const writesDocs = values["write-docs"];
   const rounds = values.rounds ?? values.repeat ?? (writesDocs ? String(HEADLINE_ROUNDS) : null);
   if (rounds !== null && !/^([1-9][0-9]?|100)$/.test(rounds))
-    return wrong(`--rounds ${rounds}: give a number from 1 to 100`);
+    return usageError(`--rounds ${rounds}: give a number from 1 to 100`);
   const files = values.files === undefined ? null : Number(values.files);
   if (files !== null && !(Number.isInteger(files) && files >= 100 && files <= 2_000_000))
-    return wrong(`--files ${values.files}: give a number from 100 to 2000000`);
+    return usageError(`--files ${values.files}: give a number from 100 to 2000000`);
   const megabytes = values.megabytes === undefined ? null : Number(values.megabytes);
   if (megabytes !== null && !(Number.isInteger(megabytes) && megabytes >= 1 && megabytes <= 10_000))
-    return wrong(`--megabytes ${values.megabytes}: give a number from 1 to 10000`);
+    return usageError(`--megabytes ${values.megabytes}: give a number from 1 to 10000`);
   const before = values.before === undefined ? null : resolve(values.before);
   if (before !== null && !existsSync(join(before, "dist/adapters/daemon/main.js")))
-    return wrong(`--before ${before}: there is no built checkout, run "npm run build" in one`);
-  const rows = rowsOf(writesDocs ? HEADLINE_ROWS : values.only);
-  if (typeof rows === "string") return wrong(rows);
+    return usageError(`--before ${before}: there is no built checkout, run "npm run build" in one`);
+  const rows = selectRows(writesDocs ? HEADLINE_ROWS : values.only);
+  if (typeof rows === "string") return usageError(rows);
   const parent = resolve(values.dir ?? tmpdir());
   if (!existsSync(parent) || !statSync(parent).isDirectory())
-    return wrong(`--dir ${parent}: there is no such directory`);
+    return usageError(`--dir ${parent}: there is no such directory`);
   const quick = values.quick || values.small;
   if (writesDocs && (quick || files !== null || megabytes !== null || values.only !== undefined))
-    return wrong(
+    return usageError(
       "--write-docs measures fixed rows at full size: leave out --quick, --files, --megabytes and --only",
     );
   return {
@@ -90,7 +90,7 @@ export function parseOptions(args: readonly string[]): Parsed {
     options: {
       rounds: rounds === null ? (quick ? 1 : null) : Number(rounds),
       rows,
-      scale: quick ? QUICK : 1,
+      scale: quick ? QUICK_SCALE_DIVISOR : 1,
       files,
       megabytes,
       before,
@@ -101,11 +101,11 @@ export function parseOptions(args: readonly string[]): Parsed {
   };
 }
 
-function wrong(what: string): Parsed {
-  return { kind: "wrong", what };
+function usageError(message: string): ParsedBenchOptions {
+  return { kind: "wrong", what: message };
 }
 
-function valuesOf(args: readonly string[]) {
+function parseFlags(args: readonly string[]) {
   const text = { type: "string" } as const;
   const flag = { type: "boolean", default: false } as const;
   try {
@@ -132,7 +132,7 @@ function valuesOf(args: readonly string[]) {
 }
 
 /** Returns the IDs of the benchmarks that `--only` selects by ID or title substring, or an error message. */
-function rowsOf(only: string | undefined): ReadonlySet<string> | string {
+function selectRows(only: string | undefined): ReadonlySet<string> | string {
   const words = only === undefined ? [""] : only.split(",").map((each) => each.trim());
   const found = new Set<string>();
   for (const word of words) {

@@ -1,37 +1,45 @@
 /** Formats benchmark results as JSON, and as Markdown tables that are also readable in a terminal. */
-import { type Check, type Cost, isReached, measuredOf, median, OURS, type Row } from "./row.ts";
+import {
+  type TargetCheck,
+  type RunCost,
+  meetsTarget,
+  aggregateValue,
+  median,
+  CIRUELA_TOOL,
+  type BenchmarkResult,
+} from "./row.ts";
 
 type Cells = readonly string[];
 
 /** Formats a table that compares each measurement with its target. */
-export function targetsOf(rows: readonly Row[]): string {
+export function formatTargetsTable(rows: readonly BenchmarkResult[]): string {
   const lines = rows.flatMap(({ title, checks }) =>
     checks.map((check, at): Cells => {
-      const reached = isReached(check);
+      const reached = meetsTarget(check);
       return [
         at === 0 ? title : "",
         check.what,
         check.most === null ? "" : `${check.most} ${check.unit}`,
-        spreadOf(check),
+        formatMeasurement(check),
         check.values.length === 0 ? "not measured" : reached === null ? "" : reached ? "yes" : "no",
       ];
     }),
   );
-  return tableOf(["Work", "What is compared", "At most", "Measured", "Reached"], lines);
+  return formatTable(["Work", "What is compared", "At most", "Measured", "Reached"], lines);
 }
 
 /** Formats a table of each tool's elapsed time, CPU time and peak memory. */
-export function costsOf(rows: readonly Row[]): string {
+export function formatCostsTable(rows: readonly BenchmarkResult[]): string {
   const lines = rows.flatMap(({ title, costs }) =>
     costs.tools.map((tool, at): Cells => {
       const rounds = costs.of(tool);
-      const column = (value: (cost: Cost) => number): string => median(rounds.map(value)).toFixed(2);
+      const column = (value: (cost: RunCost) => number): string => median(rounds.map(value)).toFixed(2);
       const hasServers = rounds.every(({ servers }) => servers !== null);
       return [
         at === 0 ? title : "",
         tool,
         String(rounds.length),
-        `${column((cost) => cost.seconds)} ${rangeOf(
+        `${column((cost) => cost.seconds)} ${formatRange(
           rounds.map((cost) => cost.seconds),
           2,
         )}`,
@@ -45,13 +53,13 @@ export function costsOf(rows: readonly Row[]): string {
   );
   if (lines.length === 0) return "";
   const head = ["Time s", "On disk s", "Processor s", "of servers", "Peak MiB", "of a server"];
-  return tableOf(["Work", "Program", "Rounds", ...head], lines);
+  return formatTable(["Work", "Program", "Rounds", ...head], lines);
 }
 
 /** Formats the comparison of Ciruela and rsync for docs/performance.md. Times include flushing the copy to disk. */
-export function headlineOf(rows: readonly Row[]): string {
+export function formatHeadlineTable(rows: readonly BenchmarkResult[]): string {
   const lines = rows.flatMap(({ title, costs }) =>
-    [OURS, ...costs.tools.filter((tool) => tool.startsWith("rsync"))].map((tool, at): Cells => {
+    [CIRUELA_TOOL, ...costs.tools.filter((tool) => tool.startsWith("rsync"))].map((tool, at): Cells => {
       const rounds = costs.of(tool);
       const servers = rounds.flatMap((cost) => cost.servers ?? []);
       const hasServers = servers.length > 0;
@@ -65,34 +73,38 @@ export function headlineOf(rows: readonly Row[]): string {
       ];
     }),
   );
-  return tableOf(
+  return formatTable(
     ["Workload", "Program", "Time (s)", "CPU (s)", "Server CPU (s)", "Server memory (MiB)"],
     lines,
   );
 }
 
-export function objectOf(rows: readonly Row[]): unknown {
+export function resultsToJson(rows: readonly BenchmarkResult[]): unknown {
   return rows.map(({ id, title, costs, checks }) => ({
     id,
     title,
-    targets: checks.map((check) => ({ ...check, measured: measuredOf(check), reached: isReached(check) })),
+    targets: checks.map((check) => ({
+      ...check,
+      measured: aggregateValue(check),
+      reached: meetsTarget(check),
+    })),
     costs: Object.fromEntries(costs.tools.map((tool) => [tool, costs.of(tool)])),
   }));
 }
 
-function spreadOf(check: Check): string {
-  const measured = measuredOf(check);
+function formatMeasurement(check: TargetCheck): string {
+  const measured = aggregateValue(check);
   if (measured === null) return "";
   const digits = check.unit === "MiB" || check.unit === "calls" ? 0 : 2;
-  return `${measured.toFixed(digits)} ${check.unit} ${rangeOf(check.values, digits)}`;
+  return `${measured.toFixed(digits)} ${check.unit} ${formatRange(check.values, digits)}`;
 }
 
-function rangeOf(values: readonly number[], digits: number): string {
+function formatRange(values: readonly number[], digits: number): string {
   if (values.length === 1) return "";
   return `(${Math.min(...values).toFixed(digits)} to ${Math.max(...values).toFixed(digits)})`;
 }
 
-function tableOf(head: Cells, lines: readonly Cells[]): string {
+function formatTable(head: Cells, lines: readonly Cells[]): string {
   const widths = head.map((_, at) => Math.max(...[head, ...lines].map((line) => (line[at] ?? "").length), 3));
   const print = (line: Cells): string =>
     `| ${widths.map((width, at) => (line[at] ?? "").padEnd(width)).join(" | ")} |\n`;

@@ -5,15 +5,15 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 
 const TICKS_PER_SECOND = 100; // USER_HZ on Linux
-const LOOK_MS = 10; // Initial interval between samples of memory usage.
+const MIN_SAMPLE_INTERVAL_MS = 10; // Initial interval between samples of memory usage.
 /**
  * The sampling interval grows to this fraction of the elapsed time. VmHWM never decreases, so only a peak just before
  * exit is missed.
  */
-const LOOK_SHARE = 0.02;
-const SAID_MAX = 4096; // Number of trailing characters of stderr to include in an error.
+const SAMPLE_INTERVAL_FRACTION = 0.02;
+const STDERR_TAIL_LENGTH = 4096; // Number of trailing characters of stderr to include in an error.
 
-export type Used = {
+export type ResourceUsage = {
   readonly seconds: number;
   /** CPU time of the process and of all descendants that it has waited for. */
   readonly processorSeconds: number;
@@ -21,68 +21,81 @@ export type Used = {
   readonly peakMiB: number;
 };
 
-export type Command = readonly [program: string, ...words: string[]];
-export type Environment = Readonly<Record<string, string | undefined>>;
+export type CommandLine = readonly [program: string, ...words: string[]];
+export type ProcessEnvironment = Readonly<Record<string, string | undefined>>;
 
 /**
  * A minimal environment shared by all measured processes. Variables such as NODE_EXTRA_CA_CERTS would slow down Node's
  * start.
  */
-export const ENVIRONMENT: Environment = { PATH: process.env["PATH"], LC_ALL: "C" };
+export const BASE_ENVIRONMENT: ProcessEnvironment = { PATH: process.env["PATH"], LC_ALL: "C" };
 
 const running = new Set<ChildProcess>();
 
 /**
  * Runs a command and returns its resource usage. Throws an error that includes stderr unless it exits with status 0.
  */
-export async function run(command: Command, more: Environment = {}): Promise<Used> {
-  const [program, ...words] = command;
-  const before = processorSecondsOfEnded();
-  const start = performance.now();
-  const child = spawn(program, words, {
+export async function runMeasured(
+  command: CommandLine,
+  extraEnv: ProcessEnvironment = {},
+): Promise<ResourceUsage> {
+  const [program, ...args] = command;
+  const before = exitedChildrenCpuSeconds();
+  const startBackground = performance.now();
+  const child = spawn(program, args, {
     stdio: ["ignore", "ignore", "pipe"],
     detached: true,
-    env: { ...ENVIRONMENT, ...more },
+    env: { ...BASE_ENVIRONMENT, ...extraEnv },
   });
-  remember(child);
-  let said = "";
-  child.stderr.on("data", (bytes: Buffer) => (said = (said + bytes.toString()).slice(-SAID_MAX)));
+  trackChild(child);
+  let stderr = "";
+  child.stderr.on(
+    "data",
+    (bytes: Buffer) => (stderr = (stderr + bytes.toString()).slice(-STDERR_TAIL_LENGTH)),
+  );
   let peakMiB = 0;
   let next: NodeJS.Timeout | undefined;
-  const look = (): void => {
+  const sampleMemory = (): void => {
     peakMiB = Math.max(peakMiB, peakMiBOfTree(child.pid));
-    next = setTimeout(look, Math.max(LOOK_MS, LOOK_SHARE * (performance.now() - start)));
+    next = setTimeout(
+      sampleMemory,
+      Math.max(MIN_SAMPLE_INTERVAL_MS, SAMPLE_INTERVAL_FRACTION * (performance.now() - startBackground)),
+    );
   };
-  look();
+  sampleMemory();
   const closed = new Promise((done) => child.once("close", done));
   try {
-    const used = await new Promise<Used>((done, fail) => {
+    const usage = await new Promise<ResourceUsage>((done, fail) => {
       child.once("error", fail);
       child.once("exit", (status, signal) => {
-        const seconds = (performance.now() - start) / 1_000;
-        if (status === 0) done({ seconds, processorSeconds: processorSecondsOfEnded() - before, peakMiB });
-        else void closed.then(() => fail(new Error(`${command.join(" ")}: ${status ?? signal}: ${said}`)));
+        const seconds = (performance.now() - startBackground) / 1_000;
+        if (status === 0) done({ seconds, processorSeconds: exitedChildrenCpuSeconds() - before, peakMiB });
+        else void closed.then(() => fail(new Error(`${command.join(" ")}: ${status ?? signal}: ${stderr}`)));
       });
     });
-    return { ...used, peakMiB };
+    return { ...usage, peakMiB };
   } finally {
     clearTimeout(next);
   }
 }
 
-/** Starts a background process whose stderr goes to the file descriptor `log`. Stop it with `end`. */
-export function start(command: Command, log: number, more: Environment): ChildProcess {
-  const [program, ...words] = command;
-  const child = spawn(program, words, {
+/** Starts a background process whose stderr goes to the file descriptor `log`. Stop it with `stopProcess`. */
+export function startBackground(
+  command: CommandLine,
+  log: number,
+  extraEnv: ProcessEnvironment,
+): ChildProcess {
+  const [program, ...args] = command;
+  const child = spawn(program, args, {
     stdio: ["ignore", "ignore", log],
     detached: true,
-    env: { ...ENVIRONMENT, ...more },
+    env: { ...BASE_ENVIRONMENT, ...extraEnv },
   });
-  remember(child);
+  trackChild(child);
   return child;
 }
 
-export async function end(child: ChildProcess, signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
+export async function stopProcess(child: ChildProcess, signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
   const ended = new Promise((done) => child.once("exit", done));
   child.kill(signal);
@@ -90,7 +103,7 @@ export async function end(child: ChildProcess, signal: NodeJS.Signals = "SIGKILL
 }
 
 /** Kills the process group of every child that is still running. */
-export function endAll(): void {
+export function killChildProcesses(): void {
   for (const { pid } of running)
     if (pid !== undefined) {
       try {
@@ -101,34 +114,34 @@ export function endAll(): void {
     }
 }
 
-export function has(program: string): boolean {
+export function isProgramOnPath(program: string): boolean {
   return spawnSync("sh", ["-c", 'command -v "$1"', "sh", program]).status === 0;
 }
 
 /** Returns the CPU time that a running process and its exited children have used so far. */
 export function processorSecondsOf(pid: number): number {
-  return ticksOf(readFileSync(`/proc/${pid}/stat`, "latin1"), 11, 15) / TICKS_PER_SECOND;
+  return sumTicks(readFileSync(`/proc/${pid}/stat`, "latin1"), 11, 15) / TICKS_PER_SECOND;
 }
 
 export function mainThreadSecondsOf(pid: number): number {
-  return ticksOf(readFileSync(`/proc/${pid}/task/${pid}/stat`, "latin1"), 11, 13) / TICKS_PER_SECOND;
+  return sumTicks(readFileSync(`/proc/${pid}/task/${pid}/stat`, "latin1"), 11, 13) / TICKS_PER_SECOND;
 }
 
 /** Returns the peak (VmHWM) or current (VmRSS) resident memory of a running process. */
-export function memoryMiBOf(pid: number, what: "VmHWM" | "VmRSS"): number {
+export function memoryMiBOf(pid: number, field: "VmHWM" | "VmRSS"): number {
   const status = readFileSync(`/proc/${pid}/status`, "latin1");
-  return Number(new RegExp(`${what}:\\s+([0-9]+) kB`).exec(status)?.[1] ?? 0) / 1024;
+  return Number(new RegExp(`${field}:\\s+([0-9]+) kB`).exec(status)?.[1] ?? 0) / 1024;
 }
 
 /** Returns the CPU time of all exited children of this process, including their descendants. */
-function processorSecondsOfEnded(): number {
-  return ticksOf(readFileSync("/proc/self/stat", "latin1"), 13, 15) / TICKS_PER_SECOND;
+function exitedChildrenCpuSeconds(): number {
+  return sumTicks(readFileSync("/proc/self/stat", "latin1"), 13, 15) / TICKS_PER_SECOND;
 }
 
 /**
  * Sums a range of fields of /proc/PID/stat. Fields are counted from after the command name, which may contain spaces.
  */
-function ticksOf(stat: string, from: number, end: number): number {
+function sumTicks(stat: string, from: number, end: number): number {
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return fields.slice(from, end).reduce((sum, each) => sum + Number(each), 0);
 }
@@ -143,7 +156,7 @@ function peakMiBOfTree(pid: number | undefined): number {
   }
 }
 
-function remember(child: ChildProcess): void {
+function trackChild(child: ChildProcess): void {
   running.add(child);
   child.once("exit", () => running.delete(child));
   child.once("error", () => running.delete(child));

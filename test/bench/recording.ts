@@ -12,34 +12,34 @@ import { inflateRawSync } from "node:zlib";
 import { createRecorder } from "../../adapters/recording/recorder.ts";
 import type { Machine } from "../../adapters/port.ts";
 import { createNode, type NodeState, step, wakeAt } from "../../kernel/node.ts";
-import { type Item, nothingBefore, readItems } from "../../kernel/recording.ts";
+import { type RecordingItem, createRecordingReadState, readItems } from "../../kernel/recording.ts";
 import { parseRecording } from "../../sim/cli/recorded.ts";
 import { build } from "../adapters/built.ts";
-import { Cluster } from "./cluster.ts";
+import { BenchCluster } from "./cluster.ts";
 import { median } from "./row.ts";
 import { makeLargeFile, makeSmallFiles } from "./tree.ts";
-import { openWorkplace } from "./workplace.ts";
+import { createWorkDirectory } from "./workplace.ts";
 
 const FILES = 10_000;
 const LARGE_BYTES = 300 * 1024 * 1024;
-const EVENTS_AT_ONCE = 200; // Yield after this many events, so that the recorder's compressed output is consumed.
+const EVENTS_PER_BATCH = 200; // Yield after this many events, so that the recorder's compressed output is consumed.
 
 const [rounds = 9] = process.argv.slice(2).map(Number);
 
 /** Replays the recorded events and returns the CPU time used, in milliseconds. */
-async function timeOf(parts: readonly Uint8Array[], isRecorded: boolean): Promise<number> {
-  const before = nothingBefore();
+async function timeReplay(parts: readonly Uint8Array[], isRecorded: boolean): Promise<number> {
+  const before = createRecordingReadState();
   let machine: Machine | null = null;
   let events = 0;
   let microseconds = 0;
   for (const part of parts) {
-    const items: readonly Item[] = [...readItems(part, before)];
+    const items: readonly RecordingItem[] = [...readItems(part, before)];
     const begin = process.cpuUsage();
     for (const item of items) {
-      if (item.kind === "snapshot") machine ??= machineOf(item.node, item.now, isRecorded);
+      if (item.kind === "snapshot") machine ??= restoreMachine(item.node, item.now, isRecorded);
       if (item.kind !== "event") continue;
       machine?.step(item.event, item.now);
-      if (++events % EVENTS_AT_ONCE === 0) await letOthersRun();
+      if (++events % EVENTS_PER_BATCH === 0) await letOthersRun();
     }
     const { user, system } = process.cpuUsage(begin);
     microseconds += user + system;
@@ -47,26 +47,30 @@ async function timeOf(parts: readonly Uint8Array[], isRecorded: boolean): Promis
   return microseconds / 1_000;
 }
 
-function machineOf(known: NodeState, now: Parameters<typeof createNode>[2], isRecorded: boolean): Machine {
-  const node = { ...createNode(known.config, "", now), ...known };
+function restoreMachine(
+  snapshot: NodeState,
+  now: Parameters<typeof createNode>[2],
+  isRecorded: boolean,
+): Machine {
+  const node = { ...createNode(snapshot.config, "", now), ...snapshot };
   const machine: Machine = { step: (event, at) => step(node, event, at), wakeAt: () => wakeAt(node) };
   return isRecorded ? createRecorder({ machine, node, sink: null }).machine : machine;
 }
 
 await build();
-const folder = openWorkplace("/tmp");
-if (folder === null) throw new Error("/tmp: no folder can be made there");
-const file = join(folder, "run.recording");
-mkdirSync(join(folder, "cluster"));
-const cluster = await Cluster.open(join(folder, "cluster"), 1, {
+const directory = createWorkDirectory("/tmp");
+if (directory === null) throw new Error("/tmp: no folder can be made there");
+const file = join(directory, "run.recording");
+mkdirSync(join(directory, "cluster"));
+const cluster = await BenchCluster.open(join(directory, "cluster"), 1, {
   network: {
     addressOf: (server) => `127.0.0.${server}`,
     commandPrefix: (where) => (where === "client" ? [] : ["sh", "-c", `exec "$@" --record ${file}`, "sh"]),
   },
 });
 const uploads = {
-  [`${FILES} files of 4 KiB`]: makeSmallFiles(join(folder, "small"), FILES),
-  [`a file of ${LARGE_BYTES / 2 ** 20} MiB`]: makeLargeFile(join(folder, "large"), LARGE_BYTES),
+  [`${FILES} files of 4 KiB`]: makeSmallFiles(join(directory, "small"), FILES),
+  [`a file of ${LARGE_BYTES / 2 ** 20} MiB`]: makeLargeFile(join(directory, "large"), LARGE_BYTES),
 };
 let serverMs = 0;
 for (const [at, source] of Object.values(uploads).entries())
@@ -75,10 +79,10 @@ await cluster.stop(1, "SIGTERM"); // SIGTERM makes the server flush the rest of 
 
 const parts = parseRecording(readFileSync(file)).parts.map((part) => inflateRawSync(part));
 const differences: number[] = [];
-await timeOf(parts, true); // Warm up the JIT compiler.
+await timeReplay(parts, true); // Warm up the JIT compiler.
 for (let round = 0; round < rounds; round++) {
-  const first = await timeOf(parts, round % 2 === 0);
-  const second = await timeOf(parts, round % 2 === 1);
+  const first = await timeReplay(parts, round % 2 === 0);
+  const second = await timeReplay(parts, round % 2 === 1);
   differences.push(round % 2 === 0 ? first - second : second - first);
 }
 const ms = median(differences);

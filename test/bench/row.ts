@@ -1,14 +1,14 @@
 /**
  * The data model of the benchmarks. A "row" is one benchmark: each tool's cost in each round, and the measurements that
- * are compared with targets. `Cost` and `Check` appear in the `--json` output, so their field names must not change.
+ * are compared with targets. `RunCost` and `TargetCheck` appear in the `--json` output, so their field names must not change.
  */
-import type { Used } from "./process.ts";
+import type { ResourceUsage } from "./process.ts";
 
-export const OURS = "ciruela sync";
+export const CIRUELA_TOOL = "ciruela sync";
 
-export const BEFORE = "the other checkout";
+export const BASELINE_CHECKOUT = "the other checkout";
 
-export type Cost = {
+export type RunCost = {
   /** Elapsed time until the process exits. */
   readonly seconds: number;
   /** Elapsed time until the copy is durable. Includes a `sync -f` for tools that do not flush to disk themselves. */
@@ -21,7 +21,7 @@ export type Cost = {
 };
 
 /** A measurement, and the target that it is compared with. */
-export type Check = {
+export type TargetCheck = {
   readonly what: string;
   readonly unit: "x" | "s" | "MiB" | "%" | "ms" | "kB" | "calls";
   /** The target, as an upper limit. Null for a measurement that is reported only for comparison. */
@@ -30,15 +30,15 @@ export type Check = {
   readonly values: readonly number[];
 };
 
-export type Row = {
+export type BenchmarkResult = {
   readonly id: string;
   readonly title: string;
-  readonly costs: Costs;
-  readonly checks: readonly Check[];
+  readonly costs: CostsByTool;
+  readonly checks: readonly TargetCheck[];
 };
 
 /** The settings and work directory that a group of benchmarks runs with. */
-export type Place = {
+export type BenchmarkContext = {
   /** The group's private directory, which is deleted when the run ends. */
   readonly directory: string;
   /** Divisor applied to all workload sizes; greater than 1 with `--quick`. */
@@ -56,21 +56,21 @@ export type Place = {
 };
 
 /** Benchmarks that run together because they share their setup. */
-export type Group = {
+export type BenchmarkGroup = {
   /** Maps each benchmark's ID to its title, in display order. */
   readonly rows: Readonly<Record<string, string>>;
-  measure(place: Place): Promise<readonly Row[]>;
+  measure(context: BenchmarkContext): Promise<readonly BenchmarkResult[]>;
 };
 
 /** Collects each tool's cost for every round. */
-export class Costs {
-  readonly #rounds = new Map<string, Cost[]>();
+export class CostsByTool {
+  readonly #rounds = new Map<string, RunCost[]>();
 
-  add(tool: string, cost: Cost): void {
+  add(tool: string, cost: RunCost): void {
     this.#rounds.set(tool, [...this.of(tool), cost]);
   }
 
-  of(tool: string): readonly Cost[] {
+  of(tool: string): readonly RunCost[] {
     return this.#rounds.get(tool) ?? [];
   }
 
@@ -83,23 +83,27 @@ export class Costs {
    *
    * @returns one value per round, or an empty list if either tool was not measured
    */
-  compareByRound(tool: string, peer: string, value: (ours: Cost, theirs: Cost) => number): readonly number[] {
-    const peers = this.of(peer);
+  compareByRound(
+    tool: string,
+    peer: string,
+    value: (ours: RunCost, theirs: RunCost) => number,
+  ): readonly number[] {
+    const baselineCosts = this.of(peer);
     return this.of(tool).flatMap((cost, round) => {
-      const other = peers[round];
+      const other = baselineCosts[round];
       return other === undefined ? [] : [value(cost, other)];
     });
   }
 }
 
-export function costOf(used: Used): Cost {
-  return { ...used, durableSeconds: used.seconds, servers: null };
+export function costFromUsage(usage: ResourceUsage): RunCost {
+  return { ...usage, durableSeconds: usage.seconds, servers: null };
 }
 
 /** Returns the total cost of commands that ran sequentially against servers. */
-export function sumOf(costs: readonly Cost[]): Cost {
-  const sum = (value: (cost: Cost) => number): number => costs.reduce((all, cost) => all + value(cost), 0);
-  const most = (value: (cost: Cost) => number): number => Math.max(...costs.map(value));
+export function sumCosts(costs: readonly RunCost[]): RunCost {
+  const sum = (value: (cost: RunCost) => number): number => costs.reduce((all, cost) => all + value(cost), 0);
+  const most = (value: (cost: RunCost) => number): number => Math.max(...costs.map(value));
   return {
     seconds: sum(({ seconds }) => seconds),
     durableSeconds: sum(({ durableSeconds }) => durableSeconds),
@@ -110,16 +114,16 @@ export function sumOf(costs: readonly Cost[]): Cost {
 }
 
 /** Returns the combined CPU time of the client and its servers. */
-export function allProcessorSeconds(cost: Cost): number {
+export function allProcessorSeconds(cost: RunCost): number {
   return cost.processorSeconds + (cost.servers?.processorSeconds ?? 0);
 }
 
-export function serverSeconds(cost: Cost): number {
+export function serverSeconds(cost: RunCost): number {
   return cost.servers?.processorSeconds ?? Number.NaN;
 }
 
 /** Returns the check that neither the client nor any server exceeds 150 MiB of memory. */
-export function memoryCheck(costs: Costs, tools: readonly string[] = [OURS]): Check {
+export function memoryCheck(costs: CostsByTool, tools: readonly string[] = [CIRUELA_TOOL]): TargetCheck {
   const values = tools.flatMap((tool) =>
     costs.of(tool).map((cost) => Math.max(cost.peakMiB, cost.servers?.peakMiB ?? 0)),
   );
@@ -127,13 +131,13 @@ export function memoryCheck(costs: Costs, tools: readonly string[] = [OURS]): Ch
 }
 
 /** Aggregates a check's values: the maximum for memory, and the median for everything else. */
-export function measuredOf(check: Check): number | null {
+export function aggregateValue(check: TargetCheck): number | null {
   if (check.values.length === 0) return null;
   return check.unit === "MiB" ? Math.max(...check.values) : median(check.values);
 }
 
-export function isReached(check: Check): boolean | null {
-  const measured = measuredOf(check);
+export function meetsTarget(check: TargetCheck): boolean | null {
+  const measured = aggregateValue(check);
   return measured === null || check.most === null ? null : measured <= check.most;
 }
 

@@ -27,8 +27,8 @@ for (let round = 0; round <= rounds; round++)
     if (round > 0) times.get(name)?.push(performance.now() - before); // Discard round 0, which warms the page cache.
   }
 
-const quantile = (sorted: readonly number[], share: number): number =>
-  sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN;
+const quantile = (sorted: readonly number[], fraction: number): number =>
+  sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * fraction))] ?? Number.NaN;
 const medians = new Map<string, number>();
 const load = loadavg()[0]?.toFixed(1);
 process.stdout.write(`${rounds} rounds, Node ${process.version}, load ${load}, milliseconds\n`);
@@ -37,9 +37,9 @@ process.stdout.write(
 );
 for (const [name, all] of times) {
   const sorted = all.toSorted((a, b) => a - b);
-  const [least, median, most] = [0, 0.5, 0.9].map((share) => quantile(sorted, share));
+  const [minimum, median, p90] = [0, 0.5, 0.9].map((fraction) => quantile(sorted, fraction));
   medians.set(name, median ?? Number.NaN);
   const above = (median ?? Number.NaN) - (medians.get("node -e 0") ?? Number.NaN);
-  const figures = [least, median, most, above].map((each) => each?.toFixed(0)).join(" | ");
+  const figures = [minimum, median, p90, above].map((each) => each?.toFixed(0)).join(" | ");
   process.stdout.write(`| \`${name}\` | ${figures} |\n`);
 }

@@ -5,10 +5,10 @@
 import { spawnSync } from "node:child_process";
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
-import { killAll } from "../rig/process.ts";
-import { endAll } from "./process.ts";
+import { killProcessGroups } from "../rig/process.ts";
+import { killChildProcesses } from "./process.ts";
 
-const STATUS_OF = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as const;
+const EXIT_STATUS_BY_SIGNAL = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as const;
 
 /**
  * Creates the work directory. When this process exits or is interrupted, its children are killed and the directory is
@@ -16,23 +16,24 @@ const STATUS_OF = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as const;
  *
  * @returns null if no directory can be created in `parent`
  */
-export function openWorkplace(parent: string): string | null {
-  let folder: string;
+export function createWorkDirectory(parent: string): string | null {
+  let directory: string;
   try {
-    folder = mkdtempSync(join(parent, "ciruela-bench-"));
+    directory = mkdtempSync(join(parent, "ciruela-bench-"));
   } catch {
     return null;
   }
-  process.once("exit", () => close(folder));
-  for (const [signal, status] of Object.entries(STATUS_OF)) process.on(signal, () => process.exit(status));
-  return folder;
+  process.once("exit", () => cleanUp(directory));
+  for (const [signal, status] of Object.entries(EXIT_STATUS_BY_SIGNAL))
+    process.on(signal, () => process.exit(status));
+  return directory;
 }
 
-function close(folder: string): void {
-  endAll();
-  killAll();
+function cleanUp(directory: string): void {
+  killChildProcesses();
+  killProcessGroups();
   // Retry `rm`, because a killed process may still complete a system call that creates a file. Run it under `setsid`,
   // so that a second Ctrl-C does not interrupt it.
   const remove = 'for each in 1 2 3 4 5; do rm -rf "$1" && break; sleep 1; done';
-  spawnSync("setsid", ["-w", "sh", "-c", remove, "sh", folder], { stdio: "ignore" });
+  spawnSync("setsid", ["-w", "sh", "-c", remove, "sh", directory], { stdio: "ignore" });
 }

@@ -15,15 +15,15 @@ import {
   type VPath,
 } from "../../kernel/ids.ts";
 import { addDirectory, build, createBuilder } from "../../kernel/index/builder.ts";
-import type { Report } from "../../kernel/report.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
-import { type RootName, STAMP_WORDS } from "../../kernel/storage/call.ts";
+import { type RootName, FINGERPRINT_WORDS } from "../../kernel/storage/call.ts";
 import type { DiskValue } from "../../kernel/storage/request.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import {
-  type Confirm,
+  type ConfirmRequirement,
   createUploader,
-  type Prepared,
+  type PreparedTree,
   step,
   UPLOADER_DEFAULTS,
   type UploaderState,
@@ -35,19 +35,19 @@ import type { Message, Receipt, Request } from "../../kernel/wire/message.ts";
 export const IMAGE = "ab".repeat(32) as ImageId;
 export const PATH = "/site/current" as VPath;
 export const ADDRESSES = ["10.0.0.1:1" as Address, "10.0.0.2:1" as Address];
-export const BODY = (() => {
+export const EMPTY_INDEX_BODY = (() => {
   const builder = createBuilder("blake2b/256", 32_768);
   addDirectory(builder, "/" as ByteString);
   return build(builder);
 })();
 
 const IP_AND_PORT = /^[0-9.]+:[0-9]+$/;
-const WALL = 1_700_000_000_000;
+const WALL_CLOCK_MS = 1_700_000_000_000;
 /** The public key that the user trusts. The fake verifier accepts any signature whose first byte is 1. */
-const KEY = "12".repeat(32) as PublicKey;
-export const KEY_ENDS = WALL + 900_000;
+const TRUSTED_KEY = "12".repeat(32) as PublicKey;
+export const KEY_EXPIRES_AT_MS = WALL_CLOCK_MS + 900_000;
 /** Default status pages, by path, of a server that has no silent peers. */
-const AROUND: Readonly<Record<string, object>> = {
+const DEFAULT_STATUS_PAGES: Readonly<Record<string, object>> = {
   "/status/": { peers: { silent: [] } },
   "/peers/": {},
   "/configs/": { site: {} },
@@ -55,9 +55,9 @@ const AROUND: Readonly<Record<string, object>> = {
 };
 
 /** Drives an uploader, completes its local effects immediately, and records its reports and outgoing requests. */
-export class Bench {
+export class UploaderTestBench {
   readonly state: UploaderState;
-  readonly reports: Report[] = [];
+  readonly reports: UploaderReport[] = [];
   readonly dialled: ConnId[] = [];
   /** Connection and ID of each outgoing request other than `GetIndexAt`. */
   readonly uploadRequests: { readonly conn: ConnId; readonly id: number }[] = [];
@@ -67,7 +67,8 @@ export class Bench {
   /** HTTP requests that have not received a response yet. */
   readonly pageRequests: Extract<Effect, { kind: "http_get" }>[] = [];
   /** Returns the page that a server serves to a survey, or null if the server does not respond. */
-  surveyPage: (address: Address, path: string) => object | null = (_, path) => AROUND[path] ?? null;
+  surveyPage: (address: Address, path: string) => object | null = (_, path) =>
+    DEFAULT_STATUS_PAGES[path] ?? null;
   /** Disk requests that the test must complete itself. The constructor's `hold` argument selects them. */
   readonly heldDiskRequests: Extract<Effect, { kind: "disk" }>[] = [];
   /** The addresses that each host name resolves to. */
@@ -94,12 +95,12 @@ export class Bench {
     sources: readonly string[],
     hold: readonly string[] = [],
     newest: number | null = 0,
-    confirm: Confirm | null = null,
-    lookMs = 0,
+    confirm: ConfirmRequirement | null = null,
+    lookupTimeoutMs = 0,
     slow: readonly string[] = [],
     mode: UploadMode = "replace",
-    prepared: Prepared | null = null,
-    turnUploads: number = UPLOADER_DEFAULTS.turnUploads,
+    prepared: PreparedTree | null = null,
+    uploadsPerBatch: number = UPLOADER_DEFAULTS.turnUploads,
   ) {
     for (const name of slow) this.slowNames.add(name);
     this.#hold = hold;
@@ -108,26 +109,33 @@ export class Bench {
       path: (at === 0 ? PATH : `/site/${source}`) as VPath,
       mode,
       oldImage: null,
-      trusted: { keys: [KEY], ends: new Map([[KEY, KEY_ENDS]]) },
+      trusted: { keys: [TRUSTED_KEY], ends: new Map([[TRUSTED_KEY, KEY_EXPIRES_AT_MS]]) },
       ...(newest === null ? {} : { newest }),
       ...(prepared === null ? {} : { prepared }),
     }));
     const clusters = [{ name: "c", entryPoints: ["c"] }];
-    const config = { ...UPLOADER_DEFAULTS, uploads, clusters, confirm, lookMs, turnUploads };
+    const config = {
+      ...UPLOADER_DEFAULTS,
+      uploads,
+      clusters,
+      confirm,
+      lookMs: lookupTimeoutMs,
+      turnUploads: uploadsPerBatch,
+    };
     this.state = createUploader(config, "seed", this.#now());
     this.feed({ kind: "wake" });
   }
 
   #now() {
-    return { mono: this.mono as MonoMs, wall: WALL as UnixMs };
+    return { mono: this.mono as MonoMs, wall: WALL_CLOCK_MS as UnixMs };
   }
 
   feed(event: Event): void {
-    const waiting = [event];
-    for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
+    const eventQueue = [event];
+    for (let next = eventQueue.shift(); next !== undefined; next = eventQueue.shift()) {
       for (const effect of step(this.state, next, this.#now())) {
-        const answer = this.#performEffect(effect);
-        if (answer !== null) waiting.push(answer);
+        const response = this.#performEffect(effect);
+        if (response !== null) eventQueue.push(response);
       }
     }
   }
@@ -140,7 +148,7 @@ export class Bench {
           this.heldDiskRequests.push(effect);
           return null;
         }
-        const value = valueOf(request.kind);
+        const value = diskValueOf(request.kind);
         return { kind: "disk_done", op: effect.op, result: { ok: true, value } };
       }
       case "sign": {
@@ -174,20 +182,22 @@ export class Bench {
           return null;
         }
         this.requests.push(message.request);
-        const asked = { conn: effect.conn, id: message.id };
-        (message.request.type === "GetIndexAt" ? this.confirmRequests : this.uploadRequests).push(asked);
+        const pendingRequest = { conn: effect.conn, id: message.id };
+        (message.request.type === "GetIndexAt" ? this.confirmRequests : this.uploadRequests).push(
+          pendingRequest,
+        );
         return null;
       }
       case "http_get": {
         if (this.blackholed.has(effect.address)) return null;
-        if (effect.path in AROUND) {
+        if (effect.path in DEFAULT_STATUS_PAGES) {
           const page = this.surveyPage(effect.address, effect.path);
           const body = page === null ? null : new Uint8Array(Buffer.from(JSON.stringify(page)));
           return {
             kind: "http_got",
             op: effect.op,
             body,
-            date: (WALL + this.clockOffsetOf(effect.address)) as UnixMs,
+            date: (WALL_CLOCK_MS + this.clockOffsetOf(effect.address)) as UnixMs,
           };
         }
         this.pageRequests.push(effect);
@@ -223,40 +233,45 @@ export class Bench {
   #resolveName({ op, name, port = 24783 }: Extract<Effect, { kind: "resolve" }>): Event {
     if (IP_AND_PORT.test(name)) return { kind: "resolved", op, addresses: [name as Address] };
     const found = this.dnsRecords.get(name) ?? [];
-    const told = found.map((address) => `${hostOf(address)}:${port}` as Address);
-    return { kind: "resolved", op, addresses: name === "c" ? found : told };
+    const withPort = found.map((address) => `${hostOf(address)}:${port}` as Address);
+    return { kind: "resolved", op, addresses: name === "c" ? found : withPort };
   }
 
   /** Accepts the upload request at index `at`, and returns its connection. */
   accept(at: number): ConnId {
-    const asked = this.uploadRequests[at];
-    if (asked === undefined) throw new Error("no upload request was sent");
-    const answer = { type: "ReplaceDir", accepted: true, reason: null, hosts: new Map() } as const;
-    this.deliver(asked.conn, { kind: "response", id: asked.id, response: answer });
-    return asked.conn;
+    const pendingRequest = this.uploadRequests[at];
+    if (pendingRequest === undefined) throw new Error("no upload request was sent");
+    const response = { type: "ReplaceDir", accepted: true, reason: null, hosts: new Map() } as const;
+    this.deliver(pendingRequest.conn, { kind: "response", id: pendingRequest.id, response });
+    return pendingRequest.conn;
   }
 
   /** Responds to the oldest `GetIndexAt` request with an index, or with null if the server has none. */
   respondWithIndex(data: Uint8Array | null, more: { readonly isOwing?: true } = {}): ConnId {
-    const asked = this.confirmRequests.shift();
-    if (asked === undefined) throw new Error("no GetIndexAt request is open");
-    const answer = { type: "GetIndexAt", data, hosts: new Map(), ...more } as const;
-    this.deliver(asked.conn, { kind: "response", id: asked.id, response: answer });
-    return asked.conn;
+    const pendingRequest = this.confirmRequests.shift();
+    if (pendingRequest === undefined) throw new Error("no GetIndexAt request is open");
+    const response = { type: "GetIndexAt", data, hosts: new Map(), ...more } as const;
+    this.deliver(pendingRequest.conn, { kind: "response", id: pendingRequest.id, response });
+    return pendingRequest.conn;
   }
 
   /** Responds to the oldest HTTP request, which must be for `path`. A null value means that the page is unavailable. */
   respondWithPage(path: string, value: object | null): void {
-    const asked = this.pageRequests.shift();
-    if (asked?.path !== path) throw new Error(`${asked?.path ?? "nothing"} was requested instead`);
+    const pendingRequest = this.pageRequests.shift();
+    if (pendingRequest?.path !== path)
+      throw new Error(`${pendingRequest?.path ?? "nothing"} was requested instead`);
     const body = value === null ? null : new Uint8Array(Buffer.from(JSON.stringify(value)));
-    this.feed({ kind: "http_got", op: asked.op, body });
+    this.feed({ kind: "http_got", op: pendingRequest.op, body });
   }
 
   /** Completes all held disk requests, including any that follow from them. */
   completeDiskRequests(): void {
     for (let each = this.heldDiskRequests.shift(); each !== undefined; each = this.heldDiskRequests.shift())
-      this.feed({ kind: "disk_done", op: each.op, result: { ok: true, value: valueOf(each.request.kind) } });
+      this.feed({
+        kind: "disk_done",
+        op: each.op,
+        result: { ok: true, value: diskValueOf(each.request.kind) },
+      });
   }
 
   wait(ms: number): void {
@@ -264,24 +279,24 @@ export class Bench {
     this.feed({ kind: "wake" });
   }
 
-  sendReceipt(conn: ConnId, number: number, gaveUp: string | null): void {
+  sendReceipt(conn: ConnId, number: number, abortReason: string | null): void {
     const machine = String(number).padStart(32, "0") as MachineId;
     const receipt: Receipt = { image: IMAGE, path: PATH, machine, hostname: `n${number}`, forwarded: false };
     const notification =
-      gaveUp === null
+      abortReason === null
         ? ({ type: "ReceivedImage", ...receipt } as const)
-        : ({ type: "AbortedImage", reason: gaveUp, ...receipt } as const);
+        : ({ type: "AbortedImage", reason: abortReason, ...receipt } as const);
     this.deliver(conn, { kind: "notification", notification });
   }
 }
 
-export const WALKED: DiskValue = {
+export const EMPTY_WALK_RESULT: DiskValue = {
   kind: "tree",
-  tree: BODY,
+  tree: EMPTY_INDEX_BODY,
   skipped: [],
   closed: [],
   observed: {
-    stamps: new Uint32Array(STAMP_WORDS),
+    stamps: new Uint32Array(FINGERPRINT_WORDS),
     flags: new Uint8Array(1),
     cached: [],
     predatesWalk: true,
@@ -290,13 +305,17 @@ export const WALKED: DiskValue = {
 
 /** Returns the result of a scan request for an empty source, or null for any other kind of request. */
 export function scanValueOf(kind: string): DiskValue | null {
-  if (kind === "walk") return WALKED;
+  if (kind === "walk") return EMPTY_WALK_RESULT;
   if (kind === "digest_files") return { kind: "digests", hashes: new Uint8Array(0) };
   return kind === "verify_source" ? { kind: "done" } : null;
 }
 
-function valueOf(kind: string): DiskValue {
+function diskValueOf(kind: string): DiskValue {
   const scanned = scanValueOf(kind);
   if (scanned !== null) return scanned;
-  return { kind: "sealed", index: { ...BODY, image: IMAGE, textBytes: 3 }, text: new Uint8Array(3) };
+  return {
+    kind: "sealed",
+    index: { ...EMPTY_INDEX_BODY, image: IMAGE, textBytes: 3 },
+    text: new Uint8Array(3),
+  };
 }

@@ -5,19 +5,23 @@
 import { expect, test } from "vitest";
 import type { ConnId } from "../../kernel/ids.ts";
 import type { DiskResult, DiskValue } from "../../kernel/storage/request.ts";
-import { succeeded } from "../../kernel/client/uploader.ts";
+import { didUploadsSucceed } from "../../kernel/client/uploader.ts";
 import { hashOfNumber, imageOf, indexOf } from "../kernel/rig.ts";
-import { Bench, IMAGE, scanValueOf } from "./bench.ts";
+import { UploaderTestBench, IMAGE, scanValueOf } from "./bench.ts";
 
 const BLOCKS = 2;
-const CHANGED: DiskResult = { ok: false, code: "source_changed", detail: "/file" };
+const SOURCE_CHANGED: DiskResult = { ok: false, code: "source_changed", detail: "/file" };
 
 /**
  * Returns a test bench in which the servers have accepted every upload. Each source has one file of `BLOCKS` blocks.
  */
-function accepted(...sources: readonly string[]) {
-  const bench = new Bench(sources, [...sources, "seal_index"]);
-  for (let held = bench.heldDiskRequests.shift(), sealed = 0; held !== undefined; held = bench.heldDiskRequests.shift()) {
+function createAcceptedBench(...sources: readonly string[]) {
+  const bench = new UploaderTestBench(sources, [...sources, "seal_index"]);
+  for (
+    let held = bench.heldDiskRequests.shift(), sealed = 0;
+    held !== undefined;
+    held = bench.heldDiskRequests.shift()
+  ) {
     const image = sealed === 0 ? IMAGE : imageOf(sealed);
     const value: DiskValue = scanValueOf(held.request.kind) ?? {
       kind: "sealed",
@@ -32,7 +36,7 @@ function accepted(...sources: readonly string[]) {
 }
 
 /** Sends a block request from a server, and completes the resulting disk read with `result`. */
-function ask(bench: Bench, conn: ConnId | undefined, result: DiskResult): void {
+function requestBlock(bench: UploaderTestBench, conn: ConnId | undefined, result: DiskResult): void {
   if (conn === undefined) throw new Error("no server has accepted the upload");
   const request = { type: "GetBlock", hash: hashOfNumber(1), hint: null } as const;
   bench.deliver(conn, { kind: "request", id: 9, request });
@@ -42,51 +46,51 @@ function ask(bench: Bench, conn: ConnId | undefined, result: DiskResult): void {
 }
 
 test("fails the upload immediately and names the file when a block has changed", () => {
-  const { bench, conns } = accepted("a");
-  ask(bench, conns[0], CHANGED);
+  const { bench, conns } = createAcceptedBench("a");
+  requestBlock(bench, conns[0], SOURCE_CHANGED);
   expect(bench.replies.at(-1)).toMatchObject({ id: 9, response: { type: "Error" } });
   expect(bench.reports.slice(-2)).toMatchObject([
     { type: "error", code: "changed_while_uploaded", detail: "/file", source: "a" },
     { type: "finished", ok: false, why: "source" },
   ]);
-  expect([bench.stopped, succeeded(bench.state)]).toEqual([true, false]);
+  expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, false]);
 });
 
 test("reports a failed disk read as an I/O error", () => {
-  const { bench, conns } = accepted("a");
-  ask(bench, conns[0], { ok: false, code: "io", detail: "read: EIO at /file" });
+  const { bench, conns } = createAcceptedBench("a");
+  requestBlock(bench, conns[0], { ok: false, code: "io", detail: "read: EIO at /file" });
   expect(bench.reports.at(-2)).toMatchObject({ type: "error", code: "io", detail: "read: EIO at /file" });
   expect(bench.stopped).toBe(true);
 });
 
 test("ignores a changed block when one server already has the whole image", () => {
-  const { bench, conns } = accepted("a");
+  const { bench, conns } = createAcceptedBench("a");
   const [first, second] = conns;
   if (first === undefined || second === undefined)
     throw new Error("expected two servers to accept the upload");
   bench.sendReceipt(first, 1, null);
-  ask(bench, second, CHANGED);
+  requestBlock(bench, second, SOURCE_CHANGED);
   expect([bench.stopped, bench.reports.some(({ type }) => type === "error")]).toEqual([false, false]);
   bench.sendReceipt(second, 2, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
 test("treats EMFILE as transient and serves the block when the server retries", () => {
-  const { bench, conns } = accepted("a");
-  ask(bench, conns[0], { ok: false, code: "too_many_open", detail: "open: EMFILE at /file" });
+  const { bench, conns } = createAcceptedBench("a");
+  requestBlock(bench, conns[0], { ok: false, code: "too_many_open", detail: "open: EMFILE at /file" });
   expect(bench.replies.at(-1)).toMatchObject({ id: 9, response: { type: "Error" } });
   expect(bench.stopped).toBe(false);
-  ask(bench, conns[0], { ok: true, value: { kind: "bytes", bytes: new Uint8Array(32_768) } });
+  requestBlock(bench, conns[0], { ok: true, value: { kind: "bytes", bytes: new Uint8Array(32_768) } });
   expect(bench.replies.at(-1)).toMatchObject({ id: 9, response: { type: "GetBlock" } });
 });
 
 test("continues the uploads of sources that do not contain the changed block", () => {
-  const { bench, conns } = accepted("a", "b");
+  const { bench, conns } = createAcceptedBench("a", "b");
   for (const source of bench.state.sources.values())
     if (source.root === "b") source.blocks = new Uint32Array(1);
-  ask(bench, conns[0], CHANGED);
-  const ended = bench.reports.filter(({ type }) => type === "finished" || type === "error");
-  expect(ended).toMatchObject([
+  requestBlock(bench, conns[0], SOURCE_CHANGED);
+  const outcomes = bench.reports.filter(({ type }) => type === "finished" || type === "error");
+  expect(outcomes).toMatchObject([
     { type: "error", source: "a" },
     { type: "finished", path: "/site/current" },
   ]);
@@ -94,39 +98,46 @@ test("continues the uploads of sources that do not contain the changed block", (
 });
 
 test("reads a changed block from another source that also contains it", () => {
-  const { bench, conns } = accepted("a", "b");
-  ask(bench, conns[0], CHANGED);
+  const { bench, conns } = createAcceptedBench("a", "b");
+  requestBlock(bench, conns[0], SOURCE_CHANGED);
   const [read] = bench.heldDiskRequests.splice(0);
   if (read === undefined) throw new Error("the other source was not read");
   expect(read.request).toMatchObject({ kind: "read_source", root: "b", hash: hashOfNumber(1) });
   const bytes = new Uint8Array(32_768);
   bench.feed({ kind: "disk_done", op: read.op, result: { ok: true, value: { kind: "bytes", bytes } } });
-  const answers = bench.replies.filter(({ kind }) => kind === "response");
-  expect(answers).toMatchObject([{ id: 9, response: { type: "GetBlock" } }]);
+  const responses = bench.replies.filter(({ kind }) => kind === "response");
+  expect(responses).toMatchObject([{ id: 9, response: { type: "GetBlock" } }]);
   expect([bench.stopped, bench.reports.some(({ type }) => type === "error")]).toEqual([false, false]);
 });
 
 test("falls back to a source that becomes ready during a failed read, without rereading the first source", () => {
-  const { bench, conns } = accepted("a", "b");
-  const [late] = bench.state.sources.values();
+  const { bench, conns } = createAcceptedBench("a", "b");
+  const [lateSource] = bench.state.sources.values();
   const [conn] = conns;
-  if (late === undefined || conn === undefined) throw new Error("expected a source and a connection");
-  const { blocks } = late;
-  late.blocks = new Uint32Array(1);
+  if (lateSource === undefined || conn === undefined) throw new Error("expected a source and a connection");
+  const { blocks } = lateSource;
+  lateSource.blocks = new Uint32Array(1);
   const request = { type: "GetBlock", hash: hashOfNumber(1), hint: null } as const;
   bench.deliver(conn, { kind: "request", id: 9, request });
-  late.blocks = blocks;
+  lateSource.blocks = blocks;
   const roots: unknown[] = [];
   for (let read = bench.heldDiskRequests.shift(); read !== undefined; read = bench.heldDiskRequests.shift()) {
     const root = "root" in read.request ? read.request.root : null;
     roots.push(root);
     const value = { kind: "bytes", bytes: new Uint8Array(32_768) } as const;
-    bench.feed({ kind: "disk_done", op: read.op, result: root === "b" ? CHANGED : { ok: true, value } });
+    bench.feed({
+      kind: "disk_done",
+      op: read.op,
+      result: root === "b" ? SOURCE_CHANGED : { ok: true, value },
+    });
   }
   expect(roots).toEqual(["b", "a"]);
   expect(bench.replies.at(-1)).toMatchObject({ id: 9, response: { type: "GetBlock" } });
-  const served = bench.state.transfers.map(({ source, servedBytes }) => [source.root, servedBytes > 0]);
-  expect(served).toEqual([
+  const servedBySource = bench.state.transfers.map(({ source, servedBytes }) => [
+    source.root,
+    servedBytes > 0,
+  ]);
+  expect(servedBySource).toEqual([
     ["a", true],
     ["b", false],
   ]);

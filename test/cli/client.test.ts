@@ -14,18 +14,18 @@ import { join } from "node:path";
 import { createServer, type Server } from "node:net";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { readTree } from "../../adapters/demo/tree.ts";
+import { digestTree } from "../../adapters/demo/tree.ts";
 import { build } from "../adapters/built.ts";
-import { endOf, type Environment, until } from "../rig/process.ts";
-import { resultOf, Rig, rowsOf } from "../rig/rig.ts";
-import { CLIENT } from "../rig/server.ts";
+import { collectOutput, type Environment, until } from "../rig/process.ts";
+import { parseJsonResult, ClusterRig, parseJsonRows } from "../rig/rig.ts";
+import { CLIENT_PROGRAM } from "../rig/server.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 let source: string;
 let host: string;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.66");
+  rig = await ClusterRig.create("127.0.66");
   for (const each of [1, 2]) rig.configure(each, [1, 2], { once: { appendOnly: true }, lost: {} });
   await Promise.all([rig.start(1), rig.start(2)]);
   source = rig.path("source");
@@ -36,7 +36,7 @@ beforeAll(async () => {
 afterAll(() => rig.close());
 
 /** Runs the client to completion. The rig's key is used only if the arguments name it. */
-const ended = (words: readonly string[], environment: Environment = {}) => rig.client(words, environment);
+const runClient = (args: readonly string[], environment: Environment = {}) => rig.client(args, environment);
 
 function newKey(name: string): { readonly file: string; readonly text: string; readonly publicKey: string } {
   const keys = newKeyPair();
@@ -46,7 +46,7 @@ function newKey(name: string): { readonly file: string; readonly text: string; r
 }
 
 /** Starts a TCP listener that counts incoming connections, so that a test can check that there were none. */
-async function counted(): Promise<{
+async function startCountingListener(): Promise<{
   readonly server: Server;
   readonly port: number;
   readonly count: () => number;
@@ -63,9 +63,9 @@ async function counted(): Promise<{
 
 test("prints help and the version to stdout, and a hint to stderr when no command is given", async () => {
   const [help, version, none] = await Promise.all([
-    ended(["sync", "--help"]),
-    ended(["--version"]),
-    ended([]),
+    runClient(["sync", "--help"]),
+    runClient(["--version"]),
+    runClient([]),
   ]);
   expect(help).toMatchObject({ status: 0, stdout: expect.stringContaining("--replace"), stderr: "" });
   expect(version).toMatchObject({ status: 0, stdout: expect.stringMatching(/^[0-9]+\.[0-9]+\.[0-9]+.*\n$/) });
@@ -73,10 +73,10 @@ test("prints help and the version to stdout, and a hint to stderr when no comman
 });
 
 test("rejects invalid arguments with one error line and the right exit status, without connecting", async () => {
-  const { server, port, count } = await counted();
+  const { server, port, count } = await startCountingListener();
   const key = newKey("some-key").file;
   const to = `127.0.0.1:${port}`;
-  const wrong: readonly (readonly [number, RegExp, readonly string[]])[] = [
+  const invalidCommands: readonly (readonly [number, RegExp, readonly string[]])[] = [
     [2, /unknown option/, ["sync", "--wrong", to]],
     [2, /no server/, ["sync", "--replace", `${source}:/site/x`]],
     [2, /not a valid host/, ["sync", "--replace", `${source}:/site/x`, "not/a/host"]],
@@ -93,14 +93,14 @@ test("rejects invalid arguments with one error line and the right exit status, w
       ["sync", "-i", key, "--append", `${source}:/site/x`, "--append", "absent:/site/y", to],
     ],
   ];
-  for (const [status, message, words] of wrong) {
-    const run = await ended(words);
-    expect(run, words.join(" ")).toMatchObject({ status, stdout: "" });
+  for (const [status, message, args] of invalidCommands) {
+    const run = await runClient(args);
+    expect(run, args.join(" ")).toMatchObject({ status, stdout: "" });
     const errors = run.stderr.split("\n").filter((line) => line.startsWith("error: "));
-    expect(errors, words.join(" ")).toEqual([expect.stringMatching(message)]);
-    const [command = "", ...rest] = words;
-    const objects = rowsOf(await ended([command, "--json", ...rest]));
-    expect(objects.at(-2), words.join(" ")).toMatchObject({
+    expect(errors, args.join(" ")).toEqual([expect.stringMatching(message)]);
+    const [command = "", ...rest] = args;
+    const objects = parseJsonRows(await runClient([command, "--json", ...rest]));
+    expect(objects.at(-2), args.join(" ")).toMatchObject({
       type: "error",
       message: expect.stringMatching(message),
     });
@@ -117,21 +117,21 @@ test("loads keys from the default locations, unless options name specific keys",
   const first = newKey("home/.ssh/id_ed25519");
   const second = newKey("home/.ssh/id_ciruela");
   const third = newKey("home/.ciruela/id_ed25519");
-  const listed = async (options: readonly string[], environment: Environment) => {
-    const words = ["--port", "1", "sync", ...options, "-t", "1ms", "--append", `${source}:/site/keys`, host];
-    const { stderr } = await ended(words, { HOME: home, ...environment });
+  const listKeys = async (options: readonly string[], environment: Environment) => {
+    const args = ["--port", "1", "sync", ...options, "-t", "1ms", "--append", `${source}:/site/keys`, host];
+    const { stderr } = await runClient(args, { HOME: home, ...environment });
     return Array.from(stderr.matchAll(/^ {2}(ssh-ed25519 \S+)$/gm), ([, key]) => key);
   };
   const all = [variable, first, second, third].map(({ publicKey }) => publicKey);
-  expect(await listed([], { CIRUELA_KEY: variable.text })).toEqual(all);
-  expect(await listed([], {})).toEqual(all.slice(1));
-  expect(await listed(["-k", "V", "-i", third.file], { V: first.text })).toEqual([
+  expect(await listKeys([], { CIRUELA_KEY: variable.text })).toEqual(all);
+  expect(await listKeys([], {})).toEqual(all.slice(1));
+  expect(await listKeys(["-k", "V", "-i", third.file], { V: first.text })).toEqual([
     third.publicKey,
     first.publicKey,
   ]);
   // An encrypted key in a default location fails locally, instead of causing a confusing rejection by the server.
   execFileSync("ssh-keygen", ["-q", "-p", "-a", "1", "-P", "", "-N", "x", "-f", second.file]);
-  const run = await ended(["sync", "--append", `${source}:/site/keys`, host], { HOME: home });
+  const run = await runClient(["sync", "--append", `${source}:/site/keys`, host], { HOME: home });
   expect(run).toMatchObject({ status: 2, stderr: expect.stringContaining("protected by a passphrase") });
 });
 
@@ -145,12 +145,12 @@ test("uploads to both servers and prints only the safe-to-disconnect line to std
   const ports = [1, 2].map((each) => `${rig.addressOf(each)}:${rig.port}`);
   const addresses = names.split(", ").map((name) => name.replace(/^n[12] \((.*)\)$/, "$1"));
   expect(addresses.toSorted()).toEqual(ports);
-  const wanted = readTree(source).digest;
-  for (const each of [1, 2]) expect(readTree(`${rig.rootOf(each)}/lines`).digest).toBe(wanted);
+  const expectedDigest = digestTree(source).digest;
+  for (const each of [1, 2]) expect(digestTree(`${rig.rootOf(each)}/lines`).digest).toBe(expectedDigest);
 });
 
 test("--json reports the upload as typed objects and ends with the result", async () => {
-  const objects = rowsOf(await rig.sync("--json", "--replace", `${source}:/site/json`, host));
+  const objects = parseJsonRows(await rig.sync("--json", "--replace", `${source}:/site/json`, host));
   const { image } = objects[0] ?? {};
   expect(objects[0]).toMatchObject({
     type: "scan",
@@ -158,16 +158,19 @@ test("--json reports the upload as typed objects and ends with the result", asyn
     bytes: 7,
   });
   const subject = { cluster: host, path: "/site/json", image };
-  const of = (type: string) => objects.filter((object) => object["type"] === type);
-  expect(of("accepted")[0]).toMatchObject({ ...subject, host: expect.stringMatching(/^127\.0\.66\.[12]:/) });
-  const machines = of("received").map((object) => object["machine_id"]);
+  const objectsOfType = (type: string) => objects.filter((object) => object["type"] === type);
+  expect(objectsOfType("accepted")[0]).toMatchObject({
+    ...subject,
+    host: expect.stringMatching(/^127\.0\.66\.[12]:/),
+  });
+  const machines = objectsOfType("received").map((object) => object["machine_id"]);
   expect(new Set(machines)).toEqual(new Set([`${"0".repeat(31)}1`, `${"0".repeat(31)}2`]));
-  expect(of("safe")[0]).toMatchObject({ ...subject, servers: 1 });
+  expect(objectsOfType("safe")[0]).toMatchObject({ ...subject, servers: 1 });
   expect(objects.at(-1)).toMatchObject({ type: "result", ok: true, status: 0, ...subject });
 });
 
 test("exits with status 3 when all servers reject the upload, and prints the server, reason and keys tried", async () => {
-  const stranger = newKey("stranger");
+  const unknownKey = newKey("stranger");
   await rig.sync("--append", `${source}:/once/there`, host);
   const other = rig.path("other");
   mkdirSync(other, { recursive: true });
@@ -176,13 +179,13 @@ test("exits with status 3 when all servers reject the upload, and prints the ser
   const refusals: readonly (readonly [string, readonly string[]])[] = [
     ["no_config", ["-i", rig.keyFile, "--append", `${source}:/nowhere/x`]],
     ["config_level_mismatch", ["-i", rig.keyFile, "--append", `${source}:/site/too/deep`]],
-    ["signature_mismatch", ["-i", stranger.file, "--append", `${source}:/site/stranger`]],
+    ["signature_mismatch", ["-i", unknownKey.file, "--append", `${source}:/site/stranger`]],
     ["already_exists", ["-i", rig.keyFile, "--append", `${other}:/once/there`]],
     ["dir_is_append_only", ["-i", rig.keyFile, "--replace", `${other}:/once/there`]],
     ["replace_doesnt_match_index", ["-i", rig.keyFile, "--replace", `${other}:/site/lines:${id}`]],
   ];
   for (const [reason, options] of refusals) {
-    const run = await ended(["sync", ...options, host]);
+    const run = await runClient(["sync", ...options, host]);
     expect(run.status, reason).toBe(3);
     expect(run.stderr).toContain("some hosts rejected the download"); // not a deadline error
     const line = run.stderr
@@ -190,11 +193,11 @@ test("exits with status 3 when all servers reject the upload, and prints the ser
       .filter((each) => each.includes(`rejected by ${host}:${rig.port}: ${reason}: `));
     expect(line, run.stderr).toHaveLength(1);
     if (reason === "signature_mismatch")
-      expect(line[0]).toContain(stranger.publicKey.split(" ", 2).join(" "));
+      expect(line[0]).toContain(unknownKey.publicKey.split(" ", 2).join(" "));
     expect(run.stdout).toBe("");
   }
   expect(existsSync(`${rig.rootOf(1)}/stranger`)).toBe(false);
-  expect(readTree(`${rig.rootOf(1, "once")}/there`).digest).toBe(readTree(source).digest);
+  expect(digestTree(`${rig.rootOf(1, "once")}/there`).digest).toBe(digestTree(source).digest);
   const weak = await rig.sync("--append-weak", `${other}:/once/there`, host);
   expect(weak, weak.stderr).toMatchObject({ status: 0, stdout: "" });
 });
@@ -207,15 +210,24 @@ test("explains how to fix a base directory that is missing on the server", async
 });
 
 test("fails quickly and names the servers when none is reachable", async () => {
-  const run = await ended(["--port", "1", "sync", "-i", rig.keyFile, "--append", `${source}:/site/x`, host]);
+  const run = await runClient([
+    "--port",
+    "1",
+    "sync",
+    "-i",
+    rig.keyFile,
+    "--append",
+    `${source}:/site/x`,
+    host,
+  ]);
   expect(run).toMatchObject({ status: 3, stdout: "" });
   expect(run.stderr).toContain(`cannot connect to ${host}:1`);
   expect(run.stderr).toContain("no host can be reached"); // not a deadline error
 });
 
 test("completes one upload when another fails, and reports a partial result", async () => {
-  const words = ["--json", "--append", `${source}:/nowhere/x`, "--replace", `${source}:/site/partly`, host];
-  const result = resultOf(await rig.sync(...words));
+  const args = ["--json", "--append", `${source}:/nowhere/x`, "--replace", `${source}:/site/partly`, host];
+  const result = parseJsonResult(await rig.sync(...args));
   expect(result).toMatchObject({ type: "result", status: 3, ok: false, partial: true });
   expect(result["uploads"]).toMatchObject([
     { path: "/nowhere/x", ok: false },
@@ -226,9 +238,9 @@ test("completes one upload when another fails, and reports a partial result", as
 test("completes the upload when the reader closes stdout", async () => {
   const client = rig.spawnClient(rig.signed("sync", "--json", "--replace", `${source}:/site/pipe`, host));
   client.stdout?.destroy();
-  const run = await endOf(client);
+  const run = await collectOutput(client);
   expect(run).toMatchObject({ status: 0, stderr: "" });
-  expect(readTree(`${rig.rootOf(1)}/pipe`).digest).toBe(readTree(source).digest);
+  expect(digestTree(`${rig.rootOf(1)}/pipe`).digest).toBe(digestTree(source).digest);
 });
 
 test("the servers finish the upload when the client is killed after the safe-to-disconnect line", async () => {
@@ -236,13 +248,16 @@ test("the servers finish the upload when the client is killed after the safe-to-
   mkdirSync(large);
   for (let each = 0; each < 200; each++) writeFileSync(`${large}/${each}`, Buffer.alloc(100_000, `${each} `));
   const client = rig.spawnClient(rig.signed("sync", "--replace", `${large}:/site/large`, host));
-  const closed = endOf(client);
+  const exited = collectOutput(client);
   client.stdout?.once("data", () => client.kill("SIGKILL"));
-  expect((await closed).stdout).toMatch(/^safe to disconnect: /);
-  const wanted = readTree(large).digest;
+  expect((await exited).stdout).toMatch(/^safe to disconnect: /);
+  const expectedDigest = digestTree(large).digest;
   for (const each of [1, 2]) {
     const root = `${rig.rootOf(each)}/large`;
-    await until(`server ${each} has it`, () => existsSync(root) && readTree(root).digest === wanted);
+    await until(
+      `server ${each} has it`,
+      () => existsSync(root) && digestTree(root).digest === expectedDigest,
+    );
   }
 });
 
@@ -259,18 +274,19 @@ test.each([
     for (const json of [false, true]) {
       const options = [...(json ? ["--json"] : []), "--append", `${source}:/site/x`];
       const client = rig.spawnClient(rig.signed("sync", ...options, rig.addressOf(9)));
-      const closed = endOf(client);
-      const begun = json ? client.stdout : client.stderr;
+      const exited = collectOutput(client);
+      const startupOutput = json ? client.stdout : client.stderr;
       await new Promise<void>((done) =>
-        begun?.on("data", (bytes: Buffer) => /Done|scan/.test(String(bytes)) && done()),
+        startupOutput?.on("data", (bytes: Buffer) => /Done|scan/.test(String(bytes)) && done()),
       );
       client.kill(signal);
-      const run = await closed;
+      const run = await exited;
       expect(run.status).toBe(status);
-      if (json) expect(rowsOf(run).at(-1)).toMatchObject({ type: "result", status, reason: "interrupted" });
+      if (json)
+        expect(parseJsonRows(run).at(-1)).toMatchObject({ type: "result", status, reason: "interrupted" });
       else expect(run.stderr).toContain(`${signal}: `);
     }
-    for (const [words, stderr] of [
+    for (const [args, stderr] of [
       [
         ["get", "-o", rig.path("never")],
         "error: /site/x: stopped: the command was stopped before everything was read; run it again\n",
@@ -278,43 +294,50 @@ test.each([
       [["ls"], ""],
     ] as const) {
       const connected = new Promise((done) => silent.once("connection", done));
-      const client = rig.spawnClient([...words, "-d", "/site/x", rig.addressOf(9)]);
-      const closed = endOf(client);
+      const client = rig.spawnClient([...args, "-d", "/site/x", rig.addressOf(9)]);
+      const exited = collectOutput(client);
       await connected;
       client.kill(signal);
-      expect(await closed).toMatchObject({ status, stderr });
+      expect(await exited).toMatchObject({ status, stderr });
     }
     await new Promise((done) => silent.close(done));
   },
 );
 
 /** Runs the client with V8 coverage, and returns the npm packages whose code was executed. */
-function packagesOf(...words: readonly string[]): readonly string[] {
-  const folder = mkdtempSync(join(tmpdir(), "ciruela-loaded-"));
-  const { status } = spawnSync(process.execPath, [CLIENT, ...words], {
-    env: { ...process.env, NODE_V8_COVERAGE: folder },
+function executedPackages(...args: readonly string[]): readonly string[] {
+  const coverageDirectory = mkdtempSync(join(tmpdir(), "ciruela-loaded-"));
+  const { status } = spawnSync(process.execPath, [CLIENT_PROGRAM, ...args], {
+    env: { ...process.env, NODE_V8_COVERAGE: coverageDirectory },
   });
   expect(status).toBe(0);
-  type Ran = { readonly functionName: string; readonly ranges: readonly { readonly count: number }[] };
+  type FunctionCoverage = {
+    readonly functionName: string;
+    readonly ranges: readonly { readonly count: number }[];
+  };
   // The bundle wraps each package in a function whose name contains the package's path.
-  const loaded = readdirSync(folder).flatMap((name) => {
-    const { result } = JSON.parse(readFileSync(join(folder, name), "utf8")) as {
-      result: { functions: readonly Ran[] }[];
+  const loaded = readdirSync(coverageDirectory).flatMap((name) => {
+    const { result } = JSON.parse(readFileSync(join(coverageDirectory, name), "utf8")) as {
+      result: { functions: readonly FunctionCoverage[] }[];
     };
-    const ran = result.flatMap(({ functions }) => functions).filter(({ ranges }) => ranges[0]?.count !== 0);
-    return ran.flatMap((each) => /node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(each.functionName)?.[1] ?? []);
+    const executed = result
+      .flatMap(({ functions }) => functions)
+      .filter(({ ranges }) => ranges[0]?.count !== 0);
+    return executed.flatMap(
+      (each) => /node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(each.functionName)?.[1] ?? [],
+    );
   });
-  rmSync(folder, { recursive: true });
+  rmSync(coverageDirectory, { recursive: true });
   return [...new Set(loaded)];
 }
 
 test("--help loads no package except the command-line parser", () => {
-  expect(packagesOf("--help")).toEqual(["commander"]);
-  expect(packagesOf("sync", "--help")).toEqual(["commander"]);
+  expect(executedPackages("--help")).toEqual(["commander"]);
+  expect(executedPackages("sync", "--help")).toEqual(["commander"]);
 });
 
 test("loading all command modules does not load the WebSocket or hashing packages", () => {
-  expect(packagesOf("completion", "bash").filter((name) => name === "ws" || name === "hash-wasm")).toEqual(
-    [],
-  );
+  expect(
+    executedPackages("completion", "bash").filter((name) => name === "ws" || name === "hash-wasm"),
+  ).toEqual([]);
 });

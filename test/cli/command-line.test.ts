@@ -1,22 +1,22 @@
 /** Tests the client's command-line parser: defaults, option values, host grouping, help and usage errors. */
 import { expect, test } from "vitest";
-import { loadClient, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
+import { loadAllCommands, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
 import type { SyncCommand } from "../../adapters/cli/commands/sync.ts";
-import { hostWords } from "../../adapters/cli/words/entry-points.ts";
-import { parseChanges } from "../../adapters/cli/steps/patch-changes.ts";
+import { formatHostArguments } from "../../adapters/cli/words/entry-points.ts";
+import { parseChangesFile } from "../../adapters/cli/steps/patch-changes.ts";
 import type { ByteString } from "../../kernel/text.ts";
-import { wordsOf } from "../../adapters/cli/output/reasons.ts";
-import { parseDestination, parseDirectory } from "../../adapters/cli/words/upload-argument.ts";
+import { explainUploadReason } from "../../adapters/cli/output/reasons.ts";
+import { parseDestination, parseImagePath } from "../../adapters/cli/words/upload-argument.ts";
 import { parseVPath } from "../../kernel/ids.ts";
 import { checkImageName } from "../../kernel/catalog/image-name.ts";
 
-const describeClient = await loadClient();
+const describeClient = await loadAllCommands();
 
 const ID = "0123456789abcdef".repeat(4);
-const parse = (...words: readonly string[]) => parseCommandLine(words, "1.2.3");
+const parse = (...args: readonly string[]) => parseCommandLine(args, "1.2.3");
 
-async function sync(...words: readonly string[]): Promise<SyncCommand> {
-  const parsed = await parse(...words);
+async function sync(...args: readonly string[]): Promise<SyncCommand> {
+  const parsed = await parse(...args);
   if (!parsed.ok || parsed.value.kind !== "sync") throw new Error(`not a sync: ${JSON.stringify(parsed)}`);
   return parsed.value as object as SyncCommand;
 }
@@ -63,11 +63,11 @@ test("uses the same defaults as 0.6.12 when no options are given", async () => {
 });
 
 test("parses every sync option, and orders uploads as append, append-weak, replace", async () => {
-  const words =
+  const args =
     "--port 80 --disk-threads 0 --disable-feature many-blocks --disable-feature many-blocks sync --replace a:/k/1 --append-weak b:/k/2 --append c:/k/3";
-  const more =
+  const moreArgs =
     "-i f -i g -k V -e 5s --early-fraction .5 --early-hosts 7 -t 1h --confirm 4 --print-progress 2sec --json n1";
-  expect(await sync(...`${words} ${more}`.split(" "))).toMatchObject({
+  expect(await sync(...`${args} ${moreArgs}`.split(" "))).toMatchObject({
     port: 80,
     diskThreads: 0,
     features: [
@@ -166,10 +166,10 @@ test.each([
   ["usage", ["sync", "--confirm", "most", "n1"], /Expected "all" or a whole number from 1 to 1000000; see/],
   ["usage", ["--port", "0", "sync", "n1"], /from 1 to 65535/],
   ["usage", ["snyc"], /unknown command/],
-] as const)("reports a %s error with a hint for %j", async (code, words, advice) => {
-  const parsed = await parse(...words);
+] as const)("reports a %s error with a hint for %j", async (code, args, hint) => {
+  const parsed = await parse(...args);
   expect(parsed).toMatchObject({ ok: false, code });
-  expect(parsed.ok ? "" : parsed.detail).toMatch(advice);
+  expect(parsed.ok ? "" : parsed.detail).toMatch(hint);
   expect(parsed.ok ? "" : parsed.detail).not.toContain("\n");
 });
 
@@ -185,8 +185,8 @@ test("watch takes the command to run after --, and watches a local directory whe
 
 test("returns text for --help and --version, and a hint when no command is given", async () => {
   expect(await parse("--version")).toMatchObject({ value: { kind: "text", text: "1.2.3\n" } });
-  for (const words of [["-h"], ["--help"], ["sync", "-h"], ["sync", "--help"]]) {
-    expect(await parse(...words)).toMatchObject({
+  for (const args of [["-h"], ["--help"], ["sync", "-h"], ["sync", "--help"]]) {
+    expect(await parse(...args)).toMatchObject({
       value: { kind: "text", text: expect.stringMatching(/^Usage: /) },
     });
   }
@@ -211,19 +211,19 @@ test("help lists examples and common options before the other options", async ()
 test("the client rejects the same reserved destination names as the server", () => {
   const reserved = ["/k/.x", "/k/x.new", "/k/x.state", "/k/x.backup", "/k/x.floor", `/k/${"é".repeat(121)}`];
   reserved.push("/k/.well-known/x", "/k/.tmp.probe.x/x", "/k/a/.b/x", "/k/x.state/x", "/k/x.floor/x");
-  const free = ["/k/x", "/k/x.newer", "/.k/x", "/k/new", "/k/x.new/x", `/k/${"é".repeat(120)}`];
-  for (const text of [...reserved, ...free]) {
+  const allowed = ["/k/x", "/k/x.newer", "/.k/x", "/k/new", "/k/x.new/x", `/k/${"é".repeat(120)}`];
+  for (const text of [...reserved, ...allowed]) {
     const path = parseVPath(text);
     if (path === null) throw new Error(`${text} is no path`);
-    expect(parseDestination(text).ok, text).toBe(free.includes(text));
-    expect(parseDirectory(text).ok, text).toBe(true);
-    expect(checkImageName(path).ok, text).toBe(free.includes(text));
+    expect(parseDestination(text).ok, text).toBe(allowed.includes(text));
+    expect(parseImagePath(text).ok, text).toBe(true);
+    expect(checkImageName(path).ok, text).toBe(allowed.includes(text));
   }
 });
 
 test("edit and put-file parse the directory, the file within it, and the servers", async () => {
-  const words = "edit -d /site/current -f /sub/data.json --editor vi -m n1 n2".split(" ");
-  expect(await parse(...words)).toMatchObject({
+  const args = "edit -d /site/current -f /sub/data.json --editor vi -m n1 n2".split(" ");
+  expect(await parse(...args)).toMatchObject({
     ok: true,
     value: { kind: "edit", path: "/site/current", file: "/sub/data.json", clusters: [{ name: "n1 n2" }] },
   });
@@ -250,13 +250,13 @@ test.each([
   [["edit", "-d", "/k/1", "-f", "/a/", "n1"], "destination"],
   [["edit", "-d", "/k/1", "-f", "/a/./b", "n1"], "destination"],
   [["edit", "-d", "/k/1", "-f", "/a", "n1:x"], "host"],
-])("rejects %j with a %s error", async (words, code) => {
-  expect(await parse(...words)).toMatchObject({ ok: false, code });
+])("rejects %j with a %s error", async (args, code) => {
+  expect(await parse(...args)).toMatchObject({ ok: false, code });
 });
 
 test("patch keeps its changes in command-line order", async () => {
-  const words = "patch -d /k/1 --rename /a:/b --put x:y:/a --remove /b --set-exec /a --copy /a:/c n1 n2";
-  expect(await parse(...words.split(" "))).toMatchObject({
+  const args = "patch -d /k/1 --rename /a:/b --put x:y:/a --remove /b --set-exec /a --copy /a:/c n1 n2";
+  expect(await parse(...args.split(" "))).toMatchObject({
     ok: true,
     value: {
       kind: "patch",
@@ -273,7 +273,7 @@ test("patch keeps its changes in command-line order", async () => {
 });
 
 test("parses one change per line from a changes file, and reports the number of an invalid line", () => {
-  expect(parseChanges("# new\nput a b:/x y\n\nremove /z\r\n" as ByteString)).toMatchObject({
+  expect(parseChangesFile("# new\nput a b:/x y\n\nremove /z\r\n" as ByteString)).toMatchObject({
     ok: true,
     value: [
       { kind: "put", local: "a b", path: "/x y" },
@@ -281,11 +281,11 @@ test("parses one change per line from a changes file, and reports the number of 
     ],
   });
   for (const line of ["put /a", "put :/a", "rename /a", "copy a:/b", "remove a", "chmod /a", "set-exec"])
-    expect(parseChanges(`remove /a\n${line}` as ByteString)).toMatchObject({
+    expect(parseChangesFile(`remove /a\n${line}` as ByteString)).toMatchObject({
       ok: false,
       detail: expect.stringMatching(/^line 2(?!.*--)/),
     });
-  expect(parseChanges("put f/flags.json /w.json" as ByteString)).toMatchObject({
+  expect(parseChangesFile("put f/flags.json /w.json" as ByteString)).toMatchObject({
     detail: expect.stringMatching(/expected a form such as put \.\/file:\/path\/of\/file$/),
   });
 });
@@ -305,8 +305,8 @@ test.each([["a"], ["a b:1 [::1]:2"], ["a b", "c"], ["a", "b", "c"]])(
   "formats the clusters %j as arguments that parse back to the same clusters",
   async (...names) => {
     const clusters = names.map((name) => ({ name, entryPoints: name.split(" ") }));
-    const words = hostWords(clusters);
-    const parsed = await parseCommandLine(["put-file", "-d", "/k/x", "-s", "f", "-f", "/f", ...words], "1");
+    const args = formatHostArguments(clusters);
+    const parsed = await parseCommandLine(["put-file", "-d", "/k/x", "-s", "f", "-f", "/f", ...args], "1");
     expect(parsed).toMatchObject({ ok: true, value: { clusters } });
   },
 );
@@ -314,11 +314,13 @@ test.each([["a"], ["a b:1 [::1]:2"], ["a b", "c"], ["a", "b", "c"]])(
 test.each(["already_exists", "dir_is_append_only", "signature_mismatch"])(
   "the hint for %s mentions only options that exist",
   (reason) => {
-    const advice = [...(wordsOf(reason) ?? "").matchAll(/(?:`ciruela ([a-z]+) )?(?<![a-z-])(--?[a-z-]+)/g)];
-    expect(advice).not.toEqual([]);
+    const hint = [
+      ...(explainUploadReason(reason) ?? "").matchAll(/(?:`ciruela ([a-z]+) )?(?<![a-z-])(--?[a-z-]+)/g),
+    ];
+    expect(hint).not.toEqual([]);
     const { commands } = describeClient("", () => {});
-    for (const [, own, option] of advice)
-      for (const name of own === undefined ? ["sync", "upload"] : [own]) {
+    for (const [, commandName, option] of hint)
+      for (const name of commandName === undefined ? ["sync", "upload"] : [commandName]) {
         const { options = [] } = commands.find((each) => each.name() === name) ?? {};
         expect(options.map(({ short, long }) => [short, long]).flat(), name).toContain(option);
       }

@@ -4,39 +4,42 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { loadClient } from "../../adapters/cli/words/command-line.ts";
-import { completionOf, SHELLS, type Shell } from "../../adapters/cli/commands/completion.ts";
-import { tableOf } from "../../adapters/cli/words/option-table.ts";
+import { loadAllCommands } from "../../adapters/cli/words/command-line.ts";
+import { generateCompletionScript, SHELLS, type Shell } from "../../adapters/cli/commands/completion.ts";
+import { buildHelpModel } from "../../adapters/cli/words/option-table.ts";
 import { build } from "../adapters/built.ts";
-import { CLIENT } from "../rig/server.ts";
+import { CLIENT_PROGRAM } from "../rig/server.ts";
 
-const describeClient = await loadClient();
+const describeClient = await loadAllCommands();
 
-const folders = (process.env["PATH"] ?? "").split(delimiter);
-const here = SHELLS.filter((shell) => folders.some((folder) => existsSync(join(folder, shell))));
+const searchPath = (process.env["PATH"] ?? "").split(delimiter);
+const installedShells = SHELLS.filter((shell) =>
+  searchPath.some((directory) => existsSync(join(directory, shell))),
+);
 
-let folder: string;
+let directory: string;
 beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), "ciruela-completion-"));
-  const client = tableOf((write) => describeClient("1.2.3", write));
-  for (const shell of SHELLS) writeFileSync(join(folder, shell), completionOf(shell, client, "1.2.3"));
-  mkdirSync(join(folder, "work", "a folder"), { recursive: true });
-  writeFileSync(join(folder, "work", "a key"), "");
+  directory = mkdtempSync(join(tmpdir(), "ciruela-completion-"));
+  const client = buildHelpModel((write) => describeClient("1.2.3", write));
+  for (const shell of SHELLS)
+    writeFileSync(join(directory, shell), generateCompletionScript(shell, client, "1.2.3"));
+  mkdirSync(join(directory, "work", "a folder"), { recursive: true });
+  writeFileSync(join(directory, "work", "a key"), "");
 });
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
+afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 /** For each shell, returns the completions that it offers for the last word of a command line. */
-const ask: Readonly<Record<Shell, (line: string) => readonly string[]>> = {
+const completers: Readonly<Record<Shell, (line: string) => readonly string[]>> = {
   /** Splits the line as readline does, which also breaks words at "=" and ":". */
   bash(line) {
     const words = line.split(/(?<=[=:])|(?=[=:])| /);
     const script = `source "$1"; shift; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
       "$(complete -p "$1" | sed 's/.*-F \\([^ ]*\\) .*/\\1/')"; printf '%s\\n' "\${COMPREPLY[@]}"`;
-    return linesOf("bash", ["--norc", "-c", script, "bash", join(folder, "bash"), ...words]);
+    return runForLines("bash", ["--norc", "-c", script, "bash", join(directory, "bash"), ...words]);
   },
   fish(line) {
     const script = `source $argv[1]; complete -C $argv[2]`;
-    const lines = linesOf("fish", ["--no-config", "-c", script, join(folder, "fish"), line]);
+    const lines = runForLines("fish", ["--no-config", "-c", script, join(directory, "fish"), line]);
     return lines.map((each) => each.replace(/\t.*/, ""));
   },
   /** Runs zsh in a pseudo-terminal, with a key binding that records the offered completions. */
@@ -50,19 +53,19 @@ const ask: Readonly<Record<Shell, (line: string) => readonly string[]>> = {
       zpty -r shell seen '*READY*'
       zpty -w -n shell "$2"$'\\x18'
       while zpty -r shell seen; do :; done`;
-    const out = join(folder, "offered");
+    const out = join(directory, "offered");
     rmSync(out, { force: true });
-    linesOf("zsh", ["-f", "-c", script, "zsh", join(folder, "zsh"), line, out]);
+    runForLines("zsh", ["-f", "-c", script, "zsh", join(directory, "zsh"), line, out]);
     const lines = existsSync(out) ? readFileSync(out, "utf8").split("\n") : [];
     return [...new Set(lines.filter((each) => each !== ""))]; // zsh adds descriptions separately
   },
 };
 
-function linesOf(program: string, args: readonly string[]): readonly string[] {
+function runForLines(program: string, args: readonly string[]): readonly string[] {
   const { stdout, stderr, status } = spawnSync(program, args, {
-    cwd: join(folder, "work"),
+    cwd: join(directory, "work"),
     encoding: "utf8",
-    env: { PATH: process.env["PATH"], HOME: folder, TERM: "dumb", CIRUELA_NAME_FOR_TEST: "x" },
+    env: { PATH: process.env["PATH"], HOME: directory, TERM: "dumb", CIRUELA_NAME_FOR_TEST: "x" },
     timeout: 20_000,
   });
   expect({ status, stderr }).toEqual({ status: 0, stderr: "" });
@@ -70,26 +73,26 @@ function linesOf(program: string, args: readonly string[]): readonly string[] {
 }
 
 test("bash is among the installed shells", () => {
-  expect(here).toContain("bash");
+  expect(installedShells).toContain("bash");
 });
 
-test.each(here)("%s completes commands, options and option values", (shell) => {
-  const offered = ask[shell];
+test.each(installedShells)("%s completes commands, options and option values", (shell) => {
+  const complete = completers[shell];
   const commands = describeClient("1.2.3", () => {}).commands.map((each) => each.name());
-  expect(offered("ciruela ")).toEqual(expect.arrayContaining(commands));
-  expect(offered("ciruela --port 80 pat").map((each) => each.trim())).toEqual(["patch"]);
-  expect(offered("ciruela sync --early-f").map((each) => each.trim())).toEqual(["--early-fraction"]);
-  expect(offered("ciruela completion z").map((each) => each.trim())).toEqual(["zsh"]);
-  expect(offered("ciruela sync --key-from-env CIRUELA_NAME_").map((each) => each.trim())).toEqual([
+  expect(complete("ciruela ")).toEqual(expect.arrayContaining(commands));
+  expect(complete("ciruela --port 80 pat").map((each) => each.trim())).toEqual(["patch"]);
+  expect(complete("ciruela sync --early-f").map((each) => each.trim())).toEqual(["--early-fraction"]);
+  expect(complete("ciruela completion z").map((each) => each.trim())).toEqual(["zsh"]);
+  expect(complete("ciruela sync --key-from-env CIRUELA_NAME_").map((each) => each.trim())).toEqual([
     "CIRUELA_NAME_FOR_TEST",
   ]);
-  expect(offered("ciruela-server --check").map((each) => each.trim())).toEqual(["--check-config"]);
-  expect(offered("ciruela-server --port 80 key").map((each) => each.trim())).toEqual(["keygen"]);
-  expect(offered("ciruela-server keygen --a").map((each) => each.trim())).toEqual(["--add"]);
+  expect(complete("ciruela-server --check").map((each) => each.trim())).toEqual(["--check-config"]);
+  expect(complete("ciruela-server --port 80 key").map((each) => each.trim())).toEqual(["keygen"]);
+  expect(complete("ciruela-server keygen --a").map((each) => each.trim())).toEqual(["--add"]);
 });
 
 test("bash completes files for keys, only directories for sources, and nothing for remote paths", () => {
-  const { bash } = ask;
+  const { bash } = completers;
   expect(bash("ciruela sync -i a").toSorted()).toEqual(["a folder", "a key"]);
   expect(bash("ciruela sync --identity=a").toSorted()).toEqual(["a folder", "a key"]);
   expect(bash("ciruela sync --replace a")).toEqual(["a folder"]);
@@ -102,7 +105,7 @@ test("bash completes files for keys, only directories for sources, and nothing f
 test("prints the script for a supported shell and rejects other shells", async () => {
   await build();
   const client = (shell: string) =>
-    spawnSync(process.execPath, [CLIENT, "completion", shell], { encoding: "utf8" });
+    spawnSync(process.execPath, [CLIENT_PROGRAM, "completion", shell], { encoding: "utf8" });
   expect(client("zsh")).toMatchObject({
     status: 0,
     stdout: expect.stringMatching(/^#compdef ciruela ciruela-server\n/),

@@ -3,30 +3,30 @@
  * not be sent until every step has finished.
  */
 import { expect, test } from "vitest";
-import { lastUploadsOf } from "../../adapters/cli/steps/end-release.ts";
+import { finalisationJobsOf } from "../../adapters/cli/steps/end-release.ts";
 import type { ImageId, MachineId } from "../../kernel/ids.ts";
-import { Bench, IMAGE, PATH } from "./bench.ts";
+import { UploaderTestBench, IMAGE, PATH } from "./bench.ts";
 
 const [FIRST, SECOND] = ["1".repeat(32), "2".repeat(32)] as [MachineId, MachineId];
-const RETREAT = { image: "cd".repeat(32) as ImageId, timestamp: 1_001, signatures: [] };
+const ROLLBACK = { image: "cd".repeat(32) as ImageId, timestamp: 1_001, signatures: [] };
 
-function after(done: readonly MachineId[], ok: boolean, retreat: typeof RETREAT | null) {
-  const transfers = new Bench(["a"]).state.transfers.map((transfer) => ({
+function finalUploadsAfter(done: readonly MachineId[], ok: boolean, rollback: typeof ROLLBACK | null) {
+  const transfers = new UploaderTestBench(["a"]).state.transfers.map((transfer) => ({
     ...transfer,
-    signed: { timestamp: 1_000, signatures: [], canary: { steps: [[FIRST], [SECOND]], retreat } },
+    signed: { timestamp: 1_000, signatures: [], canary: { steps: [[FIRST], [SECOND]], retreat: rollback } },
     receipts: new Map(done.map((machine) => [machine, "name"])),
     finished: { ok, why: "received" as const },
   }));
-  return lastUploadsOf(transfers);
+  return finalisationJobsOf(transfers);
 }
 
 test("re-signs a completed release just after its pre-signed rollback, on condition that it is still current", () => {
   const job = { path: PATH, known: IMAGE, oldImage: IMAGE, signedAt: 1_003 };
-  expect(after([FIRST, SECOND], true, RETREAT)).toMatchObject([job]);
+  expect(finalUploadsAfter([FIRST, SECOND], true, ROLLBACK)).toMatchObject([job]);
 });
 
 test("does not re-sign a release that succeeded early, failed, or has no pre-signed rollback", () => {
-  expect(after([FIRST], true, RETREAT)).toEqual([]);
-  expect(after([FIRST, SECOND], false, RETREAT)).toEqual([]);
-  expect(after([FIRST, SECOND], true, null)).toEqual([]);
+  expect(finalUploadsAfter([FIRST], true, ROLLBACK)).toEqual([]);
+  expect(finalUploadsAfter([FIRST, SECOND], false, ROLLBACK)).toEqual([]);
+  expect(finalUploadsAfter([FIRST, SECOND], true, null)).toEqual([]);
 });

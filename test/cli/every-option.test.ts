@@ -3,22 +3,22 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { loadClient, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
-import { describeServer, parseServerOptions } from "../../adapters/config/server-options.ts";
+import { loadAllCommands, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
+import { defineServerCommand, parseServerOptions } from "../../adapters/config/server-options.ts";
 
-const describeClient = await loadClient();
+const describeClient = await loadAllCommands();
 
-type Row = ReturnType<typeof row>;
+type OptionCase = ReturnType<typeof row>;
 
 /**
  * Describes one option and the parse result that it should produce.
  *
  * @param value The option's argument, or null for a flag.
- * @param otherwise The expected result when the option is omitted.
+ * @param expectedDefault The expected result when the option is omitted.
  */
-function row(written: string, value: string | null, means: object, otherwise?: object) {
-  const flags = written.split(", ");
-  return { flags, option: flags.at(-1) ?? "", value, expected: means, expectedDefault: otherwise };
+function row(flagList: string, value: string | null, expected: object, expectedDefault?: object) {
+  const flags = flagList.split(", ");
+  return { flags, option: flags.at(-1) ?? "", value, expected, expectedDefault };
 }
 
 const ID = "0123456789abcdef".repeat(4);
@@ -26,11 +26,11 @@ const job = (mode: string, oldImage: string | null = null) => ({
   uploads: [{ source: "./b", path: "/k/1", mode, oldImage }],
 });
 
-const KEYS: readonly Row[] = [
+const KEY_OPTIONS: readonly OptionCase[] = [
   row("-i, --identity", "f", { identityFiles: ["f"] }, { identityFiles: [] }),
   row("-k, --key-from-env", "V", { identityVariables: ["V"] }),
 ];
-const ENOUGH: readonly Row[] = [
+const COMPLETION_OPTIONS: readonly OptionCase[] = [
   row(
     "-m, --multiple",
     null,
@@ -42,33 +42,38 @@ const ENOUGH: readonly Row[] = [
   row("--early-hosts", "7", { earlyHosts: 7 }, { earlyHosts: 3 }),
   row("-t, --deadline", "2h", { deadlineMs: 7_200_000 }, { deadlineMs: 1_800_000 }),
 ];
-const PROGRESS: Row = row("--print-progress", "5sec", { progressMs: 5_000 }, { progressMs: null });
-const GLOBAL: readonly Row[] = [
+const PROGRESS_OPTION: OptionCase = row(
+  "--print-progress",
+  "5sec",
+  { progressMs: 5_000 },
+  { progressMs: null },
+);
+const GLOBAL_OPTIONS: readonly OptionCase[] = [
   row("--port", "99", { port: 99 }, { port: 24_783 }),
   row("--disk-threads", "0", { diskThreads: 0 }, { diskThreads: 4 }),
 ];
-const FILE: readonly Row[] = [
+const FILE_OPTIONS: readonly OptionCase[] = [
   row("-d, --dir", "/k/2", { path: "/k/2" }),
   row("-f, --file", "/b/c", { file: "/b/c" }),
 ];
 
 /** A command under test. `needs` holds its required options; a row that tests one of them overrides it. */
-type Command = {
+type CommandUnderTest = {
   readonly name: string;
   readonly needs: Readonly<Record<string, string>>;
   readonly hosts: readonly string[];
-  readonly rows: readonly Row[];
+  readonly rows: readonly OptionCase[];
 };
 const HOSTS = ["n1", "n2"];
-const COMMANDS: readonly Command[] = [
+const COMMANDS: readonly CommandUnderTest[] = [
   {
     name: "sync",
     needs: { "--replace": "a:/k/9" },
     hosts: HOSTS,
     rows: [
-      ...KEYS,
-      ...ENOUGH,
-      PROGRESS,
+      ...KEY_OPTIONS,
+      ...COMPLETION_OPTIONS,
+      PROGRESS_OPTION,
       row("--append", "./b:/k/1", { uploads: [job("append").uploads[0], {}] }),
       row("--append-weak", "./b:/k/1", { uploads: [job("append_weak").uploads[0], {}] }),
       row("--replace", "./b:/k/1", job("replace")),
@@ -80,9 +85,9 @@ const COMMANDS: readonly Command[] = [
     needs: { "--dir": "/k/1", "--file": "/a" },
     hosts: HOSTS,
     rows: [
-      ...KEYS,
-      ...ENOUGH,
-      ...FILE,
+      ...KEY_OPTIONS,
+      ...COMPLETION_OPTIONS,
+      ...FILE_OPTIONS,
       row("--editor", "vi", { kind: "edit" }), // accepted but ignored, as in 0.6.12
     ],
   },
@@ -90,15 +95,20 @@ const COMMANDS: readonly Command[] = [
     name: "put-file",
     needs: { "--dir": "/k/1", "--file": "/a", "--source-file": "s" },
     hosts: HOSTS,
-    rows: [...KEYS, ...ENOUGH, ...FILE, row("-s, --source-file", "other", { local: "other" })],
+    rows: [
+      ...KEY_OPTIONS,
+      ...COMPLETION_OPTIONS,
+      ...FILE_OPTIONS,
+      row("-s, --source-file", "other", { local: "other" }),
+    ],
   },
   {
     name: "upload",
     needs: { "--directory": "b" },
     hosts: ["n1:/k/1"],
     rows: [
-      ...KEYS,
-      ...GLOBAL,
+      ...KEY_OPTIONS,
+      ...GLOBAL_OPTIONS,
       row("-d, --directory", "other", { parts: [{ job: { source: "other" } }] }),
       row(
         "--replace",
@@ -112,12 +122,12 @@ const COMMANDS: readonly Command[] = [
 ];
 
 /** Returns every spelling of an option: `--opt value`, `--opt=value`, `-o value`, or the bare flag. */
-function spellings({ option, flags, value }: Row): readonly (readonly string[])[] {
+function spellings({ option, flags, value }: OptionCase): readonly (readonly string[])[] {
   if (value === null) return flags.map((flag) => [flag]);
   return [[`${option}=${value}`], ...flags.map((flag) => [flag, value])];
 }
 
-const rowsOf = (commands: readonly Command[]) =>
+const rowsOf = (commands: readonly CommandUnderTest[]) =>
   commands.flatMap((command) =>
     command.rows.map(
       (row) => [command.name, `${row.option} ${row.value ?? ""}`.trim(), command, row] as const,
@@ -128,36 +138,39 @@ describe("client options", () => {
   test.each(rowsOf(COMMANDS))(
     "parses %s %s in every spelling",
     async (_, __, { name, needs, hosts }, row) => {
-      const rest = Object.entries(needs).flatMap(([option, value]) =>
+      const requiredArgs = Object.entries(needs).flatMap(([option, value]) =>
         option === row.option ? [] : [option, value],
       );
-      for (const words of spellings(row)) {
-        const parsed = await parseCommandLine([name, ...words, ...rest, ...hosts], "1.2.3");
-        expect(parsed, words.join(" ")).toMatchObject({ ok: true, value: row.expected });
+      for (const args of spellings(row)) {
+        const parsed = await parseCommandLine([name, ...args, ...requiredArgs, ...hosts], "1.2.3");
+        expect(parsed, args.join(" ")).toMatchObject({ ok: true, value: row.expected });
       }
       if (row.expectedDefault === undefined) return;
-      const without = await parseCommandLine([name, ...rest, ...hosts], "1.2.3");
+      const without = await parseCommandLine([name, ...requiredArgs, ...hosts], "1.2.3");
       expect(without).toMatchObject({ ok: true, value: row.expectedDefault });
     },
   );
 
-  test.each(GLOBAL.map((row) => [row.option, row] as const))(
+  test.each(GLOBAL_OPTIONS.map((row) => [row.option, row] as const))(
     "accepts %s before the command name",
     async (_, row) => {
-      const rest = ["sync", "--replace", "a:/k/9", "n1"];
-      for (const words of spellings(row))
-        expect(await parseCommandLine([...words, ...rest], "1.2.3")).toMatchObject({
+      const requiredArgs = ["sync", "--replace", "a:/k/9", "n1"];
+      for (const args of spellings(row))
+        expect(await parseCommandLine([...args, ...requiredArgs], "1.2.3")).toMatchObject({
           ok: true,
           value: row.expected,
         });
-      expect(await parseCommandLine(rest, "1.2.3")).toMatchObject({ ok: true, value: row.expectedDefault });
+      expect(await parseCommandLine(requiredArgs, "1.2.3")).toMatchObject({
+        ok: true,
+        value: row.expectedDefault,
+      });
     },
   );
 
   test.each(["sync", "edit", "put-file", "upload"])(
     "%s has only the 0.6.12 options and the known additions",
     (name) => {
-      const OURS = [
+      const ADDED_OPTIONS = [
         "--json",
         "--cluster",
         "--confirm",
@@ -173,27 +186,29 @@ describe("client options", () => {
         "--print-progress",
         "--plain",
       ];
-      if (name === "put-file") OURS.push("--source"); // the spelling shown in the help
+      if (name === "put-file") ADDED_OPTIONS.push("--source"); // the spelling shown in the help
       // New for `upload`, absent in 0.6.12.
-      const ENDS = ["--early-timeout", "--early-fraction", "--early-hosts", "--deadline"];
+      const ADDED_UPLOAD_OPTIONS = ["--early-timeout", "--early-fraction", "--early-hosts", "--deadline"];
       const command = describeClient("1.2.3", () => {}).commands.find((each) => each.name() === name);
       const known = COMMANDS.find((each) => each.name === name)?.rows.map(({ option }) => option) ?? [];
       const others = (command?.options ?? [])
         .map(({ long }) => long ?? "")
         .filter((long) => !known.includes(long));
-      expect(others.filter((long) => ![...OURS, ...ENDS].includes(long))).toEqual([]);
+      expect(others.filter((long) => ![...ADDED_OPTIONS, ...ADDED_UPLOAD_OPTIONS].includes(long))).toEqual(
+        [],
+      );
     },
   );
 
-  const described = describeClient("1.2.3", () => {});
-  test.each([described, ...described.commands].map((command) => [command.name(), command] as const))(
+  const rootCommand = describeClient("1.2.3", () => {});
+  test.each([rootCommand, ...rootCommand.commands].map((command) => [command.name(), command] as const))(
     "the help of %s lists every option with all spellings and a description",
     async (name, command) => {
-      const help = await parseCommandLine(command === described ? ["--help"] : [name, "--help"], "1.2.3");
+      const help = await parseCommandLine(command === rootCommand ? ["--help"] : [name, "--help"], "1.2.3");
       if (!help.ok || !("text" in help.value)) throw new Error("no help");
       const text = help.value.text.replace(/\s+/g, " ");
       const lines = help.value.text.split("\n").map((line) => line.trim());
-      const unsaid = command.options.filter(
+      const undocumented = command.options.filter(
         ({ flags, description }) =>
           !lines.some((line) => line.startsWith(`${flags} `)) ||
           description.length < 5 ||
@@ -201,19 +216,19 @@ describe("client options", () => {
       );
       // Two options are hidden on purpose: `--editor` has no effect, and `--source-file` is an old spelling.
       const hidden: Readonly<Record<string, string>> = { edit: "--editor", "put-file": "--source-file" };
-      expect(unsaid.map(({ long }) => long)).toEqual(hidden[name] === undefined ? [] : [hidden[name]]);
+      expect(undocumented.map(({ long }) => long)).toEqual(hidden[name] === undefined ? [] : [hidden[name]]);
       expect(lines.some((line) => line.startsWith("-h, --help "))).toBe(true);
     },
   );
 });
 
-const folder = mkdtempSync(join(tmpdir(), "ciruela-options-"));
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
-const machineIdFile = join(folder, "machine-id");
+const directory = mkdtempSync(join(tmpdir(), "ciruela-options-"));
+afterAll(() => rmSync(directory, { recursive: true, force: true }));
+const machineIdFile = join(directory, "machine-id");
 writeFileSync(machineIdFile, `${"a".repeat(32)}\n`);
-const around = { version: "1.2.3", machineIdFile };
+const serverEnvironment = { version: "1.2.3", machineIdFile };
 
-const SERVER: readonly Row[] = [
+const SERVER_OPTIONS: readonly OptionCase[] = [
   row("-c, --config-base-dir", "/c", { configBaseDir: "/c" }, { configBaseDir: "/etc/ciruela" }),
   row("--db-dir", "/d", { dbDir: "/d" }, { dbDir: "/var/lib/ciruela" }),
   row("--host", "10.0.0.1", { host: "10.0.0.1" }, { host: "0.0.0.0" }),
@@ -229,19 +244,25 @@ const SERVER: readonly Row[] = [
 ];
 
 describe("server options", () => {
-  test.each(SERVER.map((row) => [row.option, row] as const))("parses %s in every spelling", (_, row) => {
-    for (const words of spellings(row))
-      expect(parseServerOptions(words, around), words.join(" ")).toMatchObject({
+  test.each(SERVER_OPTIONS.map((row) => [row.option, row] as const))(
+    "parses %s in every spelling",
+    (_, row) => {
+      for (const args of spellings(row))
+        expect(parseServerOptions(args, serverEnvironment), args.join(" ")).toMatchObject({
+          kind: "run",
+          options: row.expected,
+        });
+      expect(parseServerOptions([], serverEnvironment)).toMatchObject({
         kind: "run",
-        options: row.expected,
+        options: row.expectedDefault,
       });
-    expect(parseServerOptions([], around)).toMatchObject({ kind: "run", options: row.expectedDefault });
-  });
+    },
+  );
 
   test("--version and --help return text to print", () => {
-    expect(parseServerOptions(["--version"], around)).toEqual({ kind: "print", text: "1.2.3\n" });
+    expect(parseServerOptions(["--version"], serverEnvironment)).toEqual({ kind: "print", text: "1.2.3\n" });
     for (const word of ["-h", "--help"])
-      expect(parseServerOptions([word], around)).toMatchObject({
+      expect(parseServerOptions([word], serverEnvironment)).toMatchObject({
         kind: "print",
         text: expect.stringMatching(/^Usage: /),
       });
@@ -249,7 +270,7 @@ describe("server options", () => {
 
   test("the server has only the 0.6.12 options and the known additions", () => {
     const known = [
-      ...SERVER.map(({ option }) => option),
+      ...SERVER_OPTIONS.map(({ option }) => option),
       "--version",
       "--check-config",
       "--accept-unlisted",
@@ -260,7 +281,7 @@ describe("server options", () => {
       "--record",
       "--mode",
     ];
-    const all = describeServer("1.2.3", () => {}).options.map(({ long }) => long ?? "");
+    const all = defineServerCommand("1.2.3", () => {}).options.map(({ long }) => long ?? "");
     expect(all.filter((long) => !known.includes(long))).toEqual([]);
   });
 });

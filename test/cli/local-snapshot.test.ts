@@ -3,12 +3,12 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { hasChanged, observeLocal } from "../../adapters/cli/steps/local-snapshot.ts";
-import { expand, stagePuts } from "../../adapters/cli/steps/patch-files.ts";
+import { hasLocalEntryChanged, observeLocalEntry } from "../../adapters/cli/steps/local-snapshot.ts";
+import { expandPatch, stagePatchFiles } from "../../adapters/cli/steps/patch-files.ts";
 import { applyEdits } from "../../kernel/index/edit.ts";
 import { SETTLE_MS } from "../../kernel/storage/source-scan.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
-import { BODY } from "./bench.ts";
+import { EMPTY_INDEX_BODY } from "./bench.ts";
 
 let directory: string;
 const at = (path: string): string => join(directory, path);
@@ -30,13 +30,13 @@ test.each<[string, () => void, string | null]>([
   ["a removal", () => fs.rmSync(at("tree/sub/file")), "tree/sub"],
   ["a renamed root", () => fs.renameSync(at("tree"), at("old")), "tree"],
 ])("staging after %s reports what changed", async (_, change, changed) => {
-  const expanded = await expand([
+  const expanded = await expandPatch([
     { kind: "put", local: byteStringOfText(at("tree")), path: byteStringOfText("/to") },
   ]);
-  const edited = expanded.ok ? applyEdits(BODY, expanded.value.edits) : null;
+  const edited = expanded.ok ? applyEdits(EMPTY_INDEX_BODY, expanded.value.edits) : null;
   if (!expanded.ok || edited?.ok !== true) throw new Error("the tree is readable");
   change();
-  expect(await stagePuts(edited.value, expanded.value, at("staged"))).toEqual({
+  expect(await stagePatchFiles(edited.value, expanded.value, at("staged"))).toEqual({
     ok: true,
     value: changed === null ? null : Buffer.from(at(changed)),
   });
@@ -44,22 +44,22 @@ test.each<[string, () => void, string | null]>([
 
 test("staging after an earlier change reports a write that follows the copy", async () => {
   const file = at("tree/sub/file");
-  const expanded = await expand([
+  const expanded = await expandPatch([
     { kind: "put", local: byteStringOfText(file), path: byteStringOfText("/to") },
   ]);
-  const edited = expanded.ok ? applyEdits(BODY, expanded.value.edits) : null;
+  const edited = expanded.ok ? applyEdits(EMPTY_INDEX_BODY, expanded.value.edits) : null;
   if (!expanded.ok || edited?.ok !== true) throw new Error("the file is readable");
   const writer = setTimeout(() => fs.appendFileSync(file, "more"), SETTLE_MS / 2);
-  const staged = await stagePuts(edited.value, expanded.value, at("staged"), 2);
+  const staged = await stagePatchFiles(edited.value, expanded.value, at("staged"), 2);
   clearTimeout(writer);
   expect(staged).toEqual({ ok: true, value: Buffer.from(file) });
 });
 
 test("compares a racy file with its copy, because its timestamps prove nothing", () => {
-  const entry = observeLocal(Buffer.from(at("tree/sub/file")), true);
+  const entry = observeLocalEntry(Buffer.from(at("tree/sub/file")), true);
   const changedWith = (copy: string, isRacy: boolean): boolean => {
     fs.writeFileSync(at("copy"), copy);
-    return hasChanged({ ...entry, isRacy }, at("copy"));
+    return hasLocalEntryChanged({ ...entry, isRacy }, at("copy"));
   };
   expect([changedWith("blue", true), changedWith("pink", true), changedWith("pink", false)]).toEqual([
     false,
@@ -69,7 +69,7 @@ test("compares a racy file with its copy, because its timestamps prove nothing",
 });
 
 test("accepts a file of /proc whose content differs at each read", () => {
-  const entry = observeLocal(Buffer.from("/proc/sys/kernel/random/uuid"), true);
+  const entry = observeLocalEntry(Buffer.from("/proc/sys/kernel/random/uuid"), true);
   fs.writeFileSync(at("copy"), fs.readFileSync(entry.file));
-  expect(hasChanged({ ...entry, isRacy: true }, at("copy"))).toBe(false);
+  expect(hasLocalEntryChanged({ ...entry, isRacy: true }, at("copy"))).toBe(false);
 });

@@ -2,13 +2,13 @@
 import { expect, test } from "vitest";
 import type { DiskValue } from "../../kernel/storage/request.ts";
 import { hashOfNumber, indexOf } from "../kernel/rig.ts";
-import { Bench, IMAGE, scanValueOf } from "./bench.ts";
+import { UploaderTestBench, IMAGE, scanValueOf } from "./bench.ts";
 
 const BLOCKS = 3;
-const LENGTH = 32_768;
+const BLOCK_BYTES = 32_768;
 
-function accepted() {
-  const bench = new Bench(["a"], ["a", "seal_index"]);
+function createAcceptedBench() {
+  const bench = new UploaderTestBench(["a"], ["a", "seal_index"]);
   for (let held = bench.heldDiskRequests.shift(); held !== undefined; held = bench.heldDiskRequests.shift()) {
     const value: DiskValue = scanValueOf(held.request.kind) ?? {
       kind: "sealed",
@@ -21,28 +21,31 @@ function accepted() {
 }
 
 /** Requests `blocks` from the uploader, and lets the disk return only the first `readable` of them. */
-function ask(blocks: readonly number[], readable: number) {
-  const { bench, conn } = accepted();
+function requestBlocks(blocks: readonly number[], readable: number) {
+  const { bench, conn } = createAcceptedBench();
   const path = bench.state.transfers[0]!.job.path;
   bench.deliver(conn, { kind: "request", id: 9, request: { type: "GetBlocks", image: IMAGE, path, blocks } });
   const read = bench.heldDiskRequests.shift();
   if (read !== undefined) {
-    expect(read.request).toMatchObject({ kind: "read_sources", offsets: blocks.map((at) => at * LENGTH) });
-    const value: DiskValue = { kind: "bytes", bytes: new Uint8Array(readable * LENGTH) };
+    expect(read.request).toMatchObject({
+      kind: "read_sources",
+      offsets: blocks.map((at) => at * BLOCK_BYTES),
+    });
+    const value: DiskValue = { kind: "bytes", bytes: new Uint8Array(readable * BLOCK_BYTES) };
     bench.feed({ kind: "disk_done", op: read.op, result: { ok: true, value } });
   }
   return { bench, conn, reply: bench.replies.at(-1) };
 }
 
 test("returns the requested blocks in one response, up to the first unreadable block", () => {
-  const { bench, reply } = ask([0, 2], 2);
+  const { bench, reply } = requestBlocks([0, 2], 2);
   expect(reply).toMatchObject({ id: 9, response: { type: "GetBlocks", given: Uint8Array.of(0b11) } });
-  expect(bench.state.transfers[0]?.servedBytes).toBe(2 * LENGTH);
-  expect(ask([0, 2], 1).reply).toMatchObject({ response: { given: Uint8Array.of(0b1) } });
+  expect(bench.state.transfers[0]?.servedBytes).toBe(2 * BLOCK_BYTES);
+  expect(requestBlocks([0, 2], 1).reply).toMatchObject({ response: { given: Uint8Array.of(0b1) } });
 });
 
 test("rejects an unreadable batch without failing the upload, and reports the cause on a single-block retry", () => {
-  const { bench, conn, reply } = ask([1, 2], 0);
+  const { bench, conn, reply } = requestBlocks([1, 2], 0);
   expect(reply).toMatchObject({ id: 9, response: { type: "Error" } });
   expect(bench.stopped).toBe(false);
   bench.deliver(conn, {
@@ -57,11 +60,11 @@ test("rejects an unreadable batch without failing the upload, and reports the ca
 });
 
 test("rejects block numbers that are outside the index", () => {
-  expect(ask([0, BLOCKS], 2).reply).toMatchObject({ response: { type: "Error" } });
+  expect(requestBlocks([0, BLOCKS], 2).reply).toMatchObject({ response: { type: "Error" } });
 });
 
 test("verifies blocks against their hashes only when a server requests them a second time", () => {
-  const { bench, conn } = accepted();
+  const { bench, conn } = createAcceptedBench();
   const path = bench.state.transfers[0]!.job.path;
   const unchecked = [[0], [1, 2], [0, 1], [2]].map((blocks, id) => {
     bench.deliver(conn, { kind: "request", id, request: { type: "GetBlocks", image: IMAGE, path, blocks } });

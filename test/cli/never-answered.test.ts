@@ -5,14 +5,14 @@
 import { mkdirSync } from "node:fs";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { SYSEXIT } from "../../adapters/cli/exit.ts";
-import { folderOf } from "../../adapters/mount/folder.ts";
+import { stateDirectoryOf } from "../../adapters/mount/folder.ts";
 import { build } from "../adapters/built.ts";
-import { Rig, rowsOf } from "../rig/rig.ts";
+import { ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.233");
+  rig = await ClusterRig.create("127.0.233");
 });
 afterAll(() => rig.close());
 
@@ -22,12 +22,12 @@ const NEVER_CONNECTS =
 test("exits with the bug status when the event loop empties before a response arrives", async () => {
   const [state, directory] = [rig.path("state"), rig.path("mounted")];
   vi.stubEnv("XDG_STATE_HOME", state);
-  mkdirSync(String(folderOf(directory)?.path), { recursive: true });
+  mkdirSync(String(stateDirectoryOf(directory)?.path), { recursive: true });
   vi.unstubAllEnvs();
   const ended = await rig.client(["mount", "--json", "commit", directory], {
     XDG_STATE_HOME: state,
     NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(NEVER_CONNECTS)}`,
   });
   expect(ended.status, ended.stderr).toBe(SYSEXIT.bug);
-  expect(rowsOf(ended).at(-1)).toMatchObject({ type: "result", reason: "bug" });
+  expect(parseJsonRows(ended).at(-1)).toMatchObject({ type: "result", reason: "bug" });
 });

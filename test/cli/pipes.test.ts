@@ -17,17 +17,21 @@ import {
 } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { endOf, until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { collectOutput, until } from "../rig/process.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 let host: string;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.89");
+  rig = await ClusterRig.create("127.0.89");
   await rig.startAll(1);
   host = rig.addressOf(1);
-  const sent = await rig.sync("--replace", `${plant(rig.path("source"), { a: "a" })}:/site/current`, host);
+  const sent = await rig.sync(
+    "--replace",
+    `${writeFileTree(rig.path("source"), { a: "a" })}:/site/current`,
+    host,
+  );
   if (sent.status !== 0) throw new Error(sent.stderr);
 });
 afterAll(() => rig.close());
@@ -39,7 +43,7 @@ function newPipe(name: string): string {
 }
 
 /** Returns true if the client has the pipe open, which means that it is waiting for input. */
-function reads({ pid }: ChildProcess, pipe: string): boolean {
+function hasPipeOpen({ pid }: ChildProcess, pipe: string): boolean {
   const links = readdirSync(`/proc/${pid}/fd`).map((fd) => {
     try {
       return readlinkSync(`/proc/${pid}/fd/${fd}`);
@@ -50,30 +54,30 @@ function reads({ pid }: ChildProcess, pipe: string): boolean {
   return links.includes(pipe);
 }
 
-const dir = ["-d", "/site/current"];
+const directoryArgs = ["-d", "/site/current"];
 
 test("reads keys, changes and file content from pipes as each writer becomes ready", async () => {
   const [key, changes, content, file] = ["key.pipe", "changes.pipe", "content.pipe", "file.pipe"].map(
     newPipe,
   );
-  const given = [
+  const cases = [
     [
-      ["patch", "-i", key, ...dir, "--changes", changes, host],
+      ["patch", "-i", key, ...directoryArgs, "--changes", changes, host],
       [key, readFileSync(rig.keyFile)],
       [changes, `put ${content}:/put`],
       [content, "put\n"],
     ],
     [
-      ["put-file", "-i", key, ...dir, "-s", file, "-f", "/file", host],
+      ["put-file", "-i", key, ...directoryArgs, "-s", file, "-f", "/file", host],
       [key, readFileSync(rig.keyFile)],
       [file, "file\n"],
     ],
   ] as const;
-  for (const [words, ...writes] of given) {
-    const client = rig.spawnClient(words.map(String));
-    const ended = endOf(client);
+  for (const [args, ...writes] of cases) {
+    const client = rig.spawnClient(args.map(String));
+    const ended = collectOutput(client);
     for (const [pipe = "", bytes] of writes) {
-      await until(`the client opens ${pipe}`, () => reads(client, pipe));
+      await until(`the client opens ${pipe}`, () => hasPipeOpen(client, pipe));
       writeFileSync(pipe, bytes);
     }
     expect(await ended).toMatchObject({ status: 0 });
@@ -83,28 +87,28 @@ test("reads keys, changes and file content from pipes as each writer becomes rea
 });
 
 test.each([
-  ["put-file -s", (pipe: string) => rig.signed("put-file", ...dir, "-s", pipe, "-f", "/x", host)],
-  ["patch --put", (pipe: string) => rig.signed("patch", ...dir, "--put", `${pipe}:/x`, host)],
-  ["patch --changes", (pipe: string) => rig.signed("patch", ...dir, "--changes", pipe, host)],
+  ["put-file -s", (pipe: string) => rig.signed("put-file", ...directoryArgs, "-s", pipe, "-f", "/x", host)],
+  ["patch --put", (pipe: string) => rig.signed("patch", ...directoryArgs, "--put", `${pipe}:/x`, host)],
+  ["patch --changes", (pipe: string) => rig.signed("patch", ...directoryArgs, "--changes", pipe, host)],
   ["sync -i", (pipe: string) => ["sync", "-i", pipe, "--replace", `${rig.path("source")}:/site/x`, host]],
-  ["ls -i", (pipe: string) => ["ls", "-i", pipe, ...dir, host]],
+  ["ls -i", (pipe: string) => ["ls", "-i", pipe, ...directoryArgs, host]],
   [
     "get --trusted-keys",
-    (pipe: string) => ["get", "--trusted-keys", pipe, ...dir, "-o", rig.path("x"), host],
+    (pipe: string) => ["get", "--trusted-keys", pipe, ...directoryArgs, "-o", rig.path("x"), host],
   ],
-  ["audit --index", (pipe: string) => ["audit", "--index", pipe, ...dir, host]],
-])("a signal interrupts %s while it waits on an empty pipe", async (name, words) => {
+  ["audit --index", (pipe: string) => ["audit", "--index", pipe, ...directoryArgs, host]],
+])("a signal interrupts %s while it waits on an empty pipe", async (name, args) => {
   const pipe = newPipe(name.replaceAll(" ", ""));
-  for (const [signal, status, opened] of [
+  for (const [signal, status, hasWriter] of [
     ["SIGINT", 130, false],
     ["SIGTERM", 143, true],
     ["SIGHUP", 129, true],
   ] as const) {
-    const writer = opened ? openSync(pipe, "r+") : null; // a writer that never writes
-    const client = rig.spawnClient(words(pipe));
+    const writer = hasWriter ? openSync(pipe, "r+") : null; // a writer that never writes
+    const client = rig.spawnClient(args(pipe));
     try {
-      const ended = endOf(client);
-      await until("the client opens the pipe", () => reads(client, pipe));
+      const ended = collectOutput(client);
+      await until("the client opens the pipe", () => hasPipeOpen(client, pipe));
       client.kill(signal);
       await until("the client has exited", () => client.exitCode !== null || client.signalCode !== null);
       expect(await ended).toMatchObject({ status, stdout: "" });
@@ -119,11 +123,14 @@ test.each([
 test.each([
   ["a command", (line: string) => `nohup ${line}`],
   ["a script", (line: string) => `nohup bash ${rig.script(`${line}\nexit $?`)}`],
-])("%s under nohup keeps running after the terminal hangs up", async (name, under) => {
+])("%s under nohup keeps running after the terminal hangs up", async (name, wrapInNohup) => {
   const pipe = newPipe(`${name}.pipe`);
-  const line = rig.commandLine(rig.signed("patch", ...dir, "--put", `${pipe}:/late`, host));
-  const shell = spawn("bash", ["-c", `${under(line)}; exit $?`], { detached: true, env: rig.environment() });
-  const ended = endOf(shell);
+  const line = rig.commandLine(rig.signed("patch", ...directoryArgs, "--put", `${pipe}:/late`, host));
+  const shell = spawn("bash", ["-c", `${wrapInNohup(line)}; exit $?`], {
+    detached: true,
+    env: rig.environment(),
+  });
+  const ended = collectOutput(shell);
   let writer = 0;
   await until("the client opens the pipe", () => {
     try {
@@ -143,15 +150,15 @@ test.each([
 
 test("exits with status 129 instead of crashing when its terminal is closed", async () => {
   const [pipe, status] = [newPipe("closed.pipe"), rig.path("closed.status")];
-  const line = rig.commandLine(rig.signed("put-file", ...dir, "-s", pipe, "-f", "/x", host));
+  const line = rig.commandLine(rig.signed("put-file", ...directoryArgs, "-s", pipe, "-f", "/x", host));
   const shell = rig.script(`trap : HUP\n${line}\necho $? > ${status}`);
   const terminal = spawn("script", ["-qec", shell, "/dev/null"], { env: rig.environment() });
-  const left = () => readdirSync(rig.path("tmp"));
-  await until("the temporary directory exists", () => left().length > 0);
+  const temporaryFiles = () => readdirSync(rig.path("tmp"));
+  await until("the temporary directory exists", () => temporaryFiles().length > 0);
   terminal.kill("SIGKILL");
   await until("the client has exited", () => existsSync(status) && readFileSync(status, "utf8") !== "");
   expect(readFileSync(status, "utf8")).toBe("129\n");
-  expect(left()).toEqual([]);
+  expect(temporaryFiles()).toEqual([]);
 });
 
 test.each([
@@ -165,12 +172,12 @@ test.each([
     const key = rig.path("readable-key");
     writeFileSync(key, readFileSync(rig.keyFile));
     chmodSync(key, 0o644);
-    const line = rig.commandLine(["patch", "-i", key, ...options, ...dir, "--changes", "-", host]);
+    const line = rig.commandLine(["patch", "-i", key, ...options, ...directoryArgs, "--changes", "-", host]);
     const shell = rig.script(`trap '' HUP\n${line}\necho $? > ${status}`);
     const terminal = spawn("script", ["-qec", shell, "/dev/null"], { env: rig.environment() });
-    let shown = "";
-    terminal.stdout.on("data", (bytes: Buffer) => (shown += bytes.toString()));
-    await until("the client has started", () => shown.includes("chmod 600"));
+    let output = "";
+    terminal.stdout.on("data", (bytes: Buffer) => (output += bytes.toString()));
+    await until("the client has started", () => output.includes("chmod 600"));
     terminal.kill("SIGKILL");
     await until("the client has exited", () => existsSync(status) && readFileSync(status, "utf8") !== "");
     expect(readFileSync(status, "utf8")).toBe(`${expected}\n`);
@@ -178,10 +185,12 @@ test.each([
 );
 
 test("a signal interrupts patch --changes - while stdin is still open", async () => {
-  const client = rig.spawnClient(rig.signed("patch", ...dir, "--changes", "-", host), { stdin: "pipe" });
-  const ended = endOf(client);
+  const client = rig.spawnClient(rig.signed("patch", ...directoryArgs, "--changes", "-", host), {
+    stdin: "pipe",
+  });
+  const ended = collectOutput(client);
   const moreThanFits = "\n".repeat(4_000_000);
-  await new Promise((taken) => client.stdin?.write(moreThanFits, taken));
+  await new Promise((resolve) => client.stdin?.write(moreThanFits, resolve));
   client.kill("SIGTERM");
   try {
     await until("the client has exited", () => client.exitCode !== null);

@@ -6,20 +6,23 @@ import { expect, test } from "vitest";
 import type { Request } from "../../kernel/wire/message.ts";
 import { hashOfNumber, indexOf } from "../kernel/rig.ts";
 import type { ByteString } from "../../kernel/text.ts";
-import { Bench, IMAGE, PATH } from "./bench.ts";
+import { UploaderTestBench, IMAGE, PATH } from "./bench.ts";
 
-const LENGTH = 32_768;
+const BLOCK_BYTES = 32_768;
 const BLOCKS = 9;
 const [first, second] = ["/data/1", "/data/2"] as ByteString[] as [ByteString, ByteString];
 /** Locations of the blocks that the client has. Blocks 0, 3, 4 and 8 are missing. */
-const RUNS = [
-  { block: 1, count: 2, file: second, offset: 5 * LENGTH },
+const LOCAL_RANGES = [
+  { block: 1, count: 2, file: second, offset: 5 * BLOCK_BYTES },
   { block: 5, count: 3, file: first, offset: 0 },
 ];
 
-function accepted() {
+function createAcceptedBench() {
   const index = indexOf(IMAGE, BLOCKS);
-  const bench = new Bench(["a"], ["a", "seal_index"], 0, null, 0, [], "replace", { tree: index, runs: RUNS });
+  const bench = new UploaderTestBench(["a"], ["a", "seal_index"], 0, null, 0, [], "replace", {
+    tree: index,
+    runs: LOCAL_RANGES,
+  });
   const requests = bench.heldDiskRequests.map(({ request }) => request.kind);
   const [seal] = bench.heldDiskRequests.splice(0);
   if (seal === undefined) throw new Error("the tree was not sealed");
@@ -29,38 +32,44 @@ function accepted() {
 }
 
 /** Sends a request to the uploader. Returns the resulting disk request, or the response if the disk was not needed. */
-function asked(request: Request): unknown {
-  const { bench, conn } = accepted();
+function outcomeOf(request: Request): unknown {
+  const { bench, conn } = createAcceptedBench();
   bench.deliver(conn, { kind: "request", id: 9, request });
   return bench.heldDiskRequests.shift()?.request ?? bench.replies.at(-1);
 }
 
 test("does not walk or hash the source", () => {
-  expect(accepted().requests).toEqual(["seal_index"]);
+  expect(createAcceptedBench().requests).toEqual(["seal_index"]);
 });
 
 test("reads a block from its local file, and immediately rejects a request for a missing block", () => {
-  const read = (block: number) => asked({ type: "GetBlock", hash: hashOfNumber(block), hint: null });
-  expect(read(2)).toMatchObject({ kind: "read_source", file: second, offset: 6 * LENGTH, length: LENGTH });
+  const read = (block: number) => outcomeOf({ type: "GetBlock", hash: hashOfNumber(block), hint: null });
+  expect(read(2)).toMatchObject({
+    kind: "read_source",
+    file: second,
+    offset: 6 * BLOCK_BYTES,
+    length: BLOCK_BYTES,
+  });
   expect(read(5)).toMatchObject({ kind: "read_source", file: first, offset: 0, hash: hashOfNumber(5) });
-  for (const lacking of [0, 3, 4, 8])
-    expect(read(lacking)).toMatchObject({
+  for (const missing of [0, 3, 4, 8])
+    expect(read(missing)).toMatchObject({
       response: { type: "Error", text: "block not found in any version" },
     });
 });
 
 test("serves a batch only if the client has all of its blocks", () => {
-  const read = (blocks: readonly number[]) => asked({ type: "GetBlocks", image: IMAGE, path: PATH, blocks });
+  const read = (blocks: readonly number[]) =>
+    outcomeOf({ type: "GetBlocks", image: IMAGE, path: PATH, blocks });
   expect(read([1, 7])).toMatchObject({
     kind: "read_sources",
     files: [second, first],
-    offsets: [5 * LENGTH, 2 * LENGTH],
-    lengths: [LENGTH, LENGTH],
+    offsets: [5 * BLOCK_BYTES, 2 * BLOCK_BYTES],
+    lengths: [BLOCK_BYTES, BLOCK_BYTES],
   });
   expect(read([1, 3])).toMatchObject({ response: { type: "Error", text: "CantReadBlock" } });
 });
 
 test("returns no weak checksums for a range that the client has only in part", () => {
-  const reply = asked({ type: "GetSums", image: IMAGE, path: PATH, block: 0 });
+  const reply = outcomeOf({ type: "GetSums", image: IMAGE, path: PATH, block: 0 });
   expect(reply).toMatchObject({ response: { type: "GetSums", data: null, isComing: false } });
 });

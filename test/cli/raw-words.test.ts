@@ -6,14 +6,14 @@ import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { type Ended, endOf } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { type ProcessResult, collectOutput } from "../rig/process.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 let host: string;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.70");
+  rig = await ClusterRig.create("127.0.70");
   host = rig.addressOf(1);
   rig.configure(1, [1]);
   await rig.start(1);
@@ -24,18 +24,18 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-/** Runs the client in bash. `more` holds further arguments in bash syntax. */
-function client(words: readonly string[], more: string): Promise<Ended> {
-  const line = `${rig.commandLine(words)} ${more} ${host}`;
-  return endOf(spawn("bash", ["-c", line], { cwd: rig.directory, env: rig.environment() }));
+/** Runs the client in bash. `shellArgs` holds further arguments in bash syntax. */
+function runClient(args: readonly string[], shellArgs: string): Promise<ProcessResult> {
+  const line = `${rig.commandLine(args)} ${shellArgs} ${host}`;
+  return collectOutput(spawn("bash", ["-c", line], { cwd: rig.directory, env: rig.environment() }));
 }
 
 test.each([
   ["put-file", ["-d", "/site/x", "-s", "/etc/hostname"], "-f $'/caf\\xe9.txt'", 2],
   ["sync", [], "--replace $'caf\\xe9:/site/y'", 2],
   ["get", ["-d", "/site/x"], "-o $'caf\\xe9'", 64],
-])("%s rejects a name that is not valid UTF-8 and creates nothing", async (name, words, more, status) => {
-  const ended = await client([...rig.signed(name), ...words], more);
+])("%s rejects a name that is not valid UTF-8 and creates nothing", async (name, args, shellArgs, status) => {
+  const ended = await runClient([...rig.signed(name), ...args], shellArgs);
   expect(ended).toMatchObject({ status, stdout: "" });
   expect(ended.stderr).toMatch(/^error: "\S*caf\\xe9\S*" is not valid UTF-8.*the whole directory/);
   expect(existsSync(`${rig.rootOf(1)}/y`)).toBe(false);
@@ -43,7 +43,10 @@ test.each([
 
 test("accepts a name that contains a literal U+FFFD replacement character", async () => {
   const file = rig.path("source", "file");
-  const ended = await client(rig.signed("put-file", "-d", "/site/x", "-s", file), "-f $'/a\\xef\\xbf\\xbd'");
+  const ended = await runClient(
+    rig.signed("put-file", "-d", "/site/x", "-s", file),
+    "-f $'/a\\xef\\xbf\\xbd'",
+  );
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   expect(readFileSync(`${rig.rootOf(1)}/x/a\ufffd`, "utf8")).toBe("content");
 });

@@ -1,10 +1,10 @@
 /** Tests that the uploader reports each server once, with that server's own address and port. */
 import { expect, test } from "vitest";
 import type { Address, ConnId, MachineId } from "../../kernel/ids.ts";
-import { progressOf } from "../../kernel/client/uploader/verdict.ts";
-import type { Progress } from "../../kernel/report.ts";
+import { transferProgressOf } from "../../kernel/client/uploader/verdict.ts";
+import type { UploadProgress } from "../../kernel/report.ts";
 import type { HostList } from "../../kernel/wire/message.ts";
-import { ADDRESSES, Bench, IMAGE, PATH } from "./bench.ts";
+import { ADDRESSES, UploaderTestBench, IMAGE, PATH } from "./bench.ts";
 
 const [FIRST, SECOND] = ADDRESSES as [Address, Address];
 const THIRD = "10.0.0.3:1" as Address;
@@ -21,34 +21,36 @@ function hostList(sender: number, port: number, peers: readonly [number, string,
   };
 }
 
-function accept(bench: Bench, address: Address, list: HostList): ConnId {
-  const asked = bench.uploadRequests.find(({ conn }) => bench.state.links.conns.get(conn)?.address === address);
-  if (asked === undefined) throw new Error(`no upload was sent to ${address}`);
+function accept(bench: UploaderTestBench, address: Address, list: HostList): ConnId {
+  const uploadRequest = bench.uploadRequests.find(
+    ({ conn }) => bench.state.links.conns.get(conn)?.address === address,
+  );
+  if (uploadRequest === undefined) throw new Error(`no upload was sent to ${address}`);
   const response = { type: "ReplaceDir", accepted: true, reason: null, ...list } as const;
-  bench.deliver(asked.conn, { kind: "response", id: asked.id, response });
-  return asked.conn;
+  bench.deliver(uploadRequest.conn, { kind: "response", id: uploadRequest.id, response });
+  return uploadRequest.conn;
 }
 
-function forwardReceipt(bench: Bench, conn: ConnId, number: number, hostname: string): void {
+function forwardReceipt(bench: UploaderTestBench, conn: ConnId, number: number, hostname: string): void {
   const receipt = { image: IMAGE, path: PATH, machine: id(number), hostname, forwarded: true };
   bench.deliver(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
 }
 
-function progress({ state }: Bench): Progress {
+function progress({ state }: UploaderTestBench): UploadProgress {
   const [transfer] = state.transfers;
   if (transfer === undefined) throw new Error("no transfer");
-  return progressOf(state, transfer);
+  return transferProgressOf(state, transfer);
 }
 
-function behindOneName(): Bench {
-  const bench = new Bench(["a"]);
+function createSharedNameBench(): UploaderTestBench {
+  const bench = new UploaderTestBench(["a"]);
   bench.dnsRecords.set("pool", [FIRST, SECOND, THIRD]);
   bench.blackholed.add(THIRD);
   return bench;
 }
 
 test("gives servers behind one DNS name their own addresses", () => {
-  const bench = behindOneName();
+  const bench = createSharedNameBench();
   const list = hostList(1, 1, [
     [2, "pool", SECOND],
     [3, "pool", THIRD],
@@ -63,14 +65,14 @@ test("gives servers behind one DNS name their own addresses", () => {
 });
 
 test("does not guess an address of a shared name when an older server reports none", () => {
-  const bench = behindOneName();
+  const bench = createSharedNameBench();
   const conn = accept(bench, FIRST, { hosts: new Map([[id(3), "pool"]]) });
   forwardReceipt(bench, conn, 3, "pool");
   expect(progress(bench).holders).toEqual([{ machine: id(3), address: null, hostname: "pool" }]);
 });
 
 test("uses the port on which servers listen, not the port of a tunnel", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   bench.dnsRecords.set("n3", [THIRD]);
   const conn = accept(bench, FIRST, hostList(1, 24783, [[3, "n3", "10.0.0.3:24783"]]));
   forwardReceipt(bench, conn, 3, "n3");
@@ -79,11 +81,11 @@ test("uses the port on which servers listen, not the port of a tunnel", () => {
 });
 
 test("corrects the port from a survey when an older server behind a tunnel reports none", () => {
-  const bench = new Bench(["a"]);
-  const usual = bench.surveyPage;
+  const bench = new UploaderTestBench(["a"]);
+  const defaultPage = bench.surveyPage;
   const peers = { [id(3)]: { addr: "10.0.0.3:24783", name: "n3" } };
   bench.surveyPage = (address, path) =>
-    address !== FIRST ? null : path === "/peers/" ? peers : usual(address, path);
+    address !== FIRST ? null : path === "/peers/" ? peers : defaultPage(address, path);
   bench.dnsRecords.set("n3", [THIRD]);
   bench.blackholed.add(THIRD);
   forwardReceipt(bench, accept(bench, FIRST, { hosts: new Map([[id(3), "n3"]]) }), 3, "n3");
@@ -93,7 +95,7 @@ test("corrects the port from a survey when an older server behind a tunnel repor
 });
 
 test("shows the listed address of a server on another port", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const { details } = hostList(1, 1, [[3, "n3:7", "10.0.0.3:7"]]);
   const conn = accept(bench, FIRST, { hosts: new Map(), ...(details && { details }) });
   forwardReceipt(bench, conn, 3, "n3:7");
@@ -101,7 +103,7 @@ test("shows the listed address of a server on another port", () => {
 });
 
 test("counts a server once when it accepts the upload at two addresses", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const conns = [FIRST, SECOND].map((address) => accept(bench, address, hostList(1, 1, [])));
   expect(progress(bench).missing).toHaveLength(1);
   for (const conn of conns) bench.sendReceipt(conn, 1, null);
@@ -109,9 +111,9 @@ test("counts a server once when it accepts the upload at two addresses", () => {
 });
 
 test("lists a frozen entry point once when only its peers know its machine id", () => {
-  const bench = new Bench(["a"]);
-  const usual = bench.surveyPage;
-  bench.surveyPage = (address, path) => (address === SECOND ? null : usual(address, path));
+  const bench = new UploaderTestBench(["a"]);
+  const defaultPage = bench.surveyPage;
+  bench.surveyPage = (address, path) => (address === SECOND ? null : defaultPage(address, path));
   bench.dnsRecords.set("n2", [SECOND]);
   accept(bench, FIRST, { hosts: new Map([[id(2), "n2"]]) });
   bench.wait(3_000);

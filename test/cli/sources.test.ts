@@ -4,15 +4,15 @@
 import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { endOf, until } from "../rig/process.ts";
-import { resultOf, Rig, rowsOf } from "../rig/rig.ts";
+import { collectOutput, until } from "../rig/process.ts";
+import { parseJsonResult, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 let source: string;
 let host: string;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.72");
+  rig = await ClusterRig.create("127.0.72");
   rig.configure(1, [1]);
   await rig.start(1);
   [source, host] = [rig.path("source"), rig.addressOf(1)];
@@ -23,7 +23,7 @@ beforeEach(() => {
   mkdirSync(source);
 });
 
-const there = (name: string) => readdirSync(`${rig.rootOf(1)}/${name}`).toSorted();
+const deployedNames = (name: string) => readdirSync(`${rig.rootOf(1)}/${name}`).toSorted();
 
 async function uploadFiles(name: string): Promise<void> {
   for (const file of ["a", "b"]) writeFileSync(`${source}/${file}`, file);
@@ -35,32 +35,34 @@ async function uploadFiles(name: string): Promise<void> {
 
 test("requires --allow-empty to replace files with an empty source", async () => {
   await uploadFiles("shop");
-  const words = ["--replace", `${source}:/site/shop`, host];
-  const refused = await rig.sync(...words);
+  const args = ["--replace", `${source}:/site/shop`, host];
+  const refused = await rig.sync(...args);
   expect(refused).toMatchObject({ status: 1, stdout: "" });
-  const what = `error: "${source}" has no files, but ${host}:/site/shop has 2 files: nothing was uploaded; to upload it anyway, add --allow-empty`;
-  expect(refused.stderr.split("\n")).toContain(what);
-  const json = await rig.sync("--json", ...words);
-  expect(resultOf(json)).toMatchObject({ ok: false, status: 1, reason: "source_empty" });
-  const old = await rig.client(rig.signed("upload", "--replace", "-d", source, `${host}:/site/shop`));
-  expect(old).toMatchObject({ status: 2 });
-  const dry = await rig.sync("--dry-run", ...words);
+  const message = `error: "${source}" has no files, but ${host}:/site/shop has 2 files: nothing was uploaded; to upload it anyway, add --allow-empty`;
+  expect(refused.stderr.split("\n")).toContain(message);
+  const json = await rig.sync("--json", ...args);
+  expect(parseJsonResult(json)).toMatchObject({ ok: false, status: 1, reason: "source_empty" });
+  const legacyUpload = await rig.client(
+    rig.signed("upload", "--replace", "-d", source, `${host}:/site/shop`),
+  );
+  expect(legacyUpload).toMatchObject({ status: 2 });
+  const dry = await rig.sync("--dry-run", ...args);
   expect(dry.stdout).toContain("the upload needs --allow-empty");
-  expect(there("shop")).toEqual(["a", "b"]);
-  const allowed = await rig.sync("--allow-empty", ...words);
+  expect(deployedNames("shop")).toEqual(["a", "b"]);
+  const allowed = await rig.sync("--allow-empty", ...args);
   expect(allowed, allowed.stderr).toMatchObject({ status: 0 });
-  expect(there("shop")).toEqual(["empty"]);
+  expect(deployedNames("shop")).toEqual(["empty"]);
   // The deployed version has no files now, so the flag is no longer needed.
   rmSync(`${source}/empty`, { recursive: true });
-  expect(await rig.sync(...words)).toMatchObject({ status: 0 });
-  expect(there("shop")).toEqual([]);
+  expect(await rig.sync(...args)).toMatchObject({ status: 0 });
+  expect(deployedNames("shop")).toEqual([]);
 });
 
 test("uploads an empty directory to a new path, but not when the current version cannot be read", async () => {
   expect(await rig.sync("--replace", `${source}:/site/new`, host)).toMatchObject({ status: 0 });
-  expect(there("new")).toEqual([]);
-  const nobody = await rig.sync("-t", "5s", "--replace", `${source}:/site/new`, "127.0.72.9");
-  expect(nobody).toMatchObject({
+  expect(deployedNames("new")).toEqual([]);
+  const unreachable = await rig.sync("-t", "5s", "--replace", `${source}:/site/new`, "127.0.72.9");
+  expect(unreachable).toMatchObject({
     status: 3,
     stderr: expect.stringContaining("the client could not read the version that it would replace"),
   });
@@ -68,18 +70,18 @@ test("uploads an empty directory to a new path, but not when the current version
 
 test("prompts at a terminal before replacing files with an empty source", async () => {
   await uploadFiles("asked");
-  for (const [answer, status, left] of [
+  for (const [answer, status, expectedNames] of [
     ["n", 1, ["a", "b"]],
     ["y", 0, ["empty"]],
   ] as const) {
     const client = rig.spawnAtTerminal(rig.signed("sync", "--replace", `${source}:/site/asked`, host));
-    const ended = endOf(client);
-    let shown = "";
-    client.stdout?.on("data", (bytes: Buffer) => (shown += bytes.toString()));
-    await until("the prompt appears", () => shown.includes("[y/n]"));
+    const ended = collectOutput(client);
+    let output = "";
+    client.stdout?.on("data", (bytes: Buffer) => (output += bytes.toString()));
+    await until("the prompt appears", () => output.includes("[y/n]"));
     client.stdin?.write(`${answer}\n`);
-    expect(await ended, shown).toMatchObject({ status });
-    expect(there("asked")).toEqual(left);
+    expect(await ended, output).toMatchObject({ status });
+    expect(deployedNames("asked")).toEqual(expectedNames);
   }
 });
 
@@ -98,7 +100,7 @@ test("warns that programs will lose their setuid or setgid bit on the servers", 
     `warning: "${source}": programs will lose their setuid or setgid bit on the servers, because file modes are not copied: "/locate", "/passwd"\n`,
   );
   const json = await rig.sync("--json", "--replace", `${source}:/site/programs`, host);
-  expect(rowsOf(json).find(({ done }) => done === true)).toMatchObject({
+  expect(parseJsonRows(json).find(({ done }) => done === true)).toMatchObject({
     privileged: ["/locate", "/passwd"],
   });
 });
@@ -109,20 +111,20 @@ test("sync, put-file and patch warn that private files will become readable on t
   mkdirSync(`${source}/private`);
   writeFileSync(`${source}/private/inner`, "");
   chmodSync(`${source}/private`, 0o700);
-  const what =
+  const message =
     "private files will be readable by all users on the servers, because file modes are not copied";
   const warned = await rig.sync("--replace", `${source}:/site/certs`, host);
-  expect(warned.stderr).toContain(`warning: "${source}": ${what}: "/private", "/privkey.pem"\n`);
+  expect(warned.stderr).toContain(`warning: "${source}": ${message}: "/private", "/privkey.pem"\n`);
   const json = await rig.sync("--json", "--replace", `${source}:/site/certs`, host);
-  expect(rowsOf(json).find(({ done }) => done === true)).toMatchObject({
+  expect(parseJsonRows(json).find(({ done }) => done === true)).toMatchObject({
     closed: ["/private", "/privkey.pem"],
     closed_count: 2,
   });
   const key = `${source}/privkey.pem`;
   const put = await rig.client(rig.signed("put-file", "-d", "/site/certs", "-s", key, "-f", "/other", host));
-  expect(put.stderr).toContain(`warning: "${key}": ${what}: "${key}"\n`);
+  expect(put.stderr).toContain(`warning: "${key}": ${message}: "${key}"\n`);
   const patched = await rig.client(rig.signed("patch", "-d", "/site/certs", "--put", `${key}:/third`, host));
-  expect(patched.stderr).toContain(`${what}: "${key}"\n`);
+  expect(patched.stderr).toContain(`${message}: "${key}"\n`);
   expect(existsSync(`${rig.rootOf(1)}/certs/third`)).toBe(true);
   chmodSync(key, 0o644);
   const quiet = await rig.client(

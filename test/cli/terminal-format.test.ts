@@ -6,21 +6,21 @@ import { expect, test } from "vitest";
 import { formatDuration, relativeTime, renderTable } from "../../adapters/cli/output/terminal/format.ts";
 import { createServerNames } from "../../adapters/cli/output/terminal/server-names.ts";
 import type { SurveyedServer } from "../../adapters/cli/output/terminal/server-state.ts";
-import { renderStatus, type StatusFacts } from "../../adapters/cli/output/terminal/status-table.ts";
+import { renderStatus, type StatusView } from "../../adapters/cli/output/terminal/status-table.ts";
 import {
-  createTerminalVoice,
-  type TerminalOptions,
+  createTerminalReporter,
+  type TerminalReporterOptions,
 } from "../../adapters/cli/output/terminal/terminal-voice.ts";
-import { shortId, widthOf } from "../../adapters/cli/output/text.ts";
-import type { Voice } from "../../adapters/cli/output/voice.ts";
-import type { Holding } from "../../kernel/client/survey.ts";
-import { NO_REPORT } from "../../kernel/hook-report.ts";
+import { shortId, displayWidthOf } from "../../adapters/cli/output/text.ts";
+import type { Reporter } from "../../adapters/cli/output/voice.ts";
+import type { ServerHolding } from "../../kernel/client/survey.ts";
+import { EMPTY_HOOK_REPORT } from "../../kernel/hook-report.ts";
 import type { Address, ImageId, MachineId, VPath } from "../../kernel/ids.ts";
-import type { Missing, Report, ServerName } from "../../kernel/report.ts";
+import type { OutstandingServer, UploaderReport, ServerName } from "../../kernel/report.ts";
 import { finalScreen } from "../rig/screen.ts";
-import { finished, IMAGE, keep, progress, SCANNED, SUBJECT } from "./told.ts";
+import { finished, IMAGE, captureOutput, progress, SCANNED, REPORT_SUBJECT } from "./told.ts";
 
-type Finished = Extract<Report, { type: "finished" }>;
+type FinishedReport = Extract<UploaderReport, { type: "finished" }>;
 
 const NOW = Date.UTC(2026, 0, 1, 12);
 const PREVIOUS = "cd".repeat(32) as ImageId;
@@ -30,21 +30,27 @@ function server(number: number): ServerName & { readonly address: Address; reado
   return { machine, address: `10.0.0.${number}:24783` as Address, hostname: `web${number}` };
 }
 
-function missing(number: number, more: Partial<Missing>): Missing {
-  return { ...server(number), refusal: null, problems: [], silence: null, ...more };
+function missing(number: number, overrides: Partial<OutstandingServer>): OutstandingServer {
+  return { ...server(number), refusal: null, problems: [], silence: null, ...overrides };
 }
 
-function holding(image: ImageId, minutesAgo: number, more: Partial<Holding> = {}): Holding {
+function holding(image: ImageId, minutesAgo: number, overrides: Partial<ServerHolding> = {}): ServerHolding {
   const since = new Date(NOW - minutesAgo * 60_000).toISOString();
-  return { path: SUBJECT.path, image, since, state: "complete", ...more };
+  return { path: REPORT_SUBJECT.path, image, since, state: "complete", ...overrides };
 }
 
-function surveyed(
+function surveyedServer(
   number: number,
-  holdings: readonly Holding[],
-  more: Partial<SurveyedServer> = {},
+  holdings: readonly ServerHolding[],
+  overrides: Partial<SurveyedServer> = {},
 ): SurveyedServer {
-  const flags = { answered: true, isConfigured: true, reportsSilentPeers: true, isHeard: true, isCopy: false };
+  const flags = {
+    answered: true,
+    isConfigured: true,
+    reportsSilentPeers: true,
+    isHeard: true,
+    isCopy: false,
+  };
   const empty = {
     versions: null,
     refused: null,
@@ -54,21 +60,34 @@ function surveyed(
     problems: [],
     features: [],
   };
-  return { ...server(number), addresses: [server(number).address], holdings, ...flags, ...empty, ...more };
+  return {
+    ...server(number),
+    addresses: [server(number).address],
+    holdings,
+    ...flags,
+    ...empty,
+    ...overrides,
+  };
 }
 
-function end(more: Partial<Finished>): Finished {
-  return { ...(finished(more.why === undefined) as Finished), bytes: 0, received: [], known: 0, ...more };
+function finishedReport(overrides: Partial<FinishedReport>): FinishedReport {
+  return {
+    ...(finished(overrides.why === undefined) as FinishedReport),
+    bytes: 0,
+    received: [],
+    known: 0,
+    ...overrides,
+  };
 }
 
 /** Runs a command against the concise format, and returns the screen after it has exited with `status`. */
 async function screenAfter(
   status: number,
-  act: (voice: Voice, screen: () => string) => void,
-  more: Partial<TerminalOptions> = {},
+  act: (reporter: Reporter, screen: () => string) => void,
+  overrides: Partial<TerminalReporterOptions> = {},
 ): Promise<string> {
-  const terminal = keep();
-  const voice = createTerminalVoice({
+  const terminal = captureOutput();
+  const reporter = createTerminalReporter({
     stdout: terminal,
     stderr: terminal,
     progressMs: 250,
@@ -80,11 +99,11 @@ async function screenAfter(
     now: () => NOW,
     surveyAfter: () => Promise.resolve([]),
     lookUpNames: () => Promise.resolve([]),
-    ...more,
+    ...overrides,
   });
-  act(voice, () => finalScreen(terminal.text));
-  await voice.terminal?.prepareSummary();
-  voice.result(status, 0);
+  act(reporter, () => finalScreen(terminal.text));
+  await reporter.terminal?.prepareSummary();
+  reporter.result(status, 0);
   return finalScreen(terminal.text);
 }
 
@@ -96,18 +115,18 @@ const DOWN = missing(3, {
 test("explains a wait in the progress display, and replaces it with the outcome at the deadline", async () => {
   const state = { holders: [server(1), server(2)], missing: [DOWN], unmet: ["hosts" as const] };
   const survey = [
-    surveyed(1, [holding(IMAGE, 0)]),
-    surveyed(2, [holding(IMAGE, 0)]),
-    surveyed(3, [], { answered: false }),
+    surveyedServer(1, [holding(IMAGE, 0)]),
+    surveyedServer(2, [holding(IMAGE, 0)]),
+    surveyedServer(3, [], { answered: false }),
   ];
   const screen = await screenAfter(
     3,
-    (voice, current) => {
-      voice.report(progress(state));
+    (reporter, current) => {
+      reporter.report(progress(state));
       expect(current()).toContain(
         "  live: web1, web2; unreachable: web3\n  Waiting for web3: unreachable (last seen 2 minutes ago)\n",
       );
-      voice.report(end({ ...state, why: "deadline" }));
+      reporter.report(finishedReport({ ...state, why: "deadline" }));
     },
     { surveyAfter: () => Promise.resolve(survey) },
   );
@@ -122,27 +141,31 @@ test("explains a wait in the progress display, and replaces it with the outcome 
 });
 
 test("keeps the progress display within a narrow terminal", async () => {
-  const screen = (): ReturnType<TerminalOptions["screen"]> => ({ columns: 30, rows: 4, color: false });
+  const screen = (): ReturnType<TerminalReporterOptions["screen"]> => ({
+    columns: 30,
+    rows: 4,
+    color: false,
+  });
   await screenAfter(
     0,
-    (voice, current) => {
-      voice.report(progress({ holders: [server(1)], missing: [DOWN], unmet: ["hosts"] }));
+    (reporter, current) => {
+      reporter.report(progress({ holders: [server(1)], missing: [DOWN], unmet: ["hosts"] }));
       const lines = current().trimEnd().split("\n");
       expect(lines).toHaveLength(3);
-      expect(Math.max(...lines.map(widthOf))).toBeLessThan(30);
+      expect(Math.max(...lines.map(displayWidthOf))).toBeLessThan(30);
     },
     { screen },
   );
 });
 
 test("names both live versions when only some servers reject a version", async () => {
-  const survey = [surveyed(1, [holding(IMAGE, 0)]), surveyed(2, [holding(PREVIOUS, 9)])];
-  const report = end({
+  const survey = [surveyedServer(1, [holding(IMAGE, 0)]), surveyedServer(2, [holding(PREVIOUS, 9)])];
+  const report = finishedReport({
     why: "rejected",
     holders: [server(1)],
     missing: [missing(2, { refusal: "disk_full" })],
   });
-  const screen = await screenAfter(3, (voice) => voice.report(report), {
+  const screen = await screenAfter(3, (reporter) => reporter.report(report), {
     surveyAfter: () => Promise.resolve(survey),
   });
   expect(screen).toMatch(
@@ -152,14 +175,21 @@ test("names both live versions when only some servers reject a version", async (
 
 test("escapes hook output, and names no live version if no server responds afterwards", async () => {
   const hooks = {
-    ...NO_REPORT,
+    ...EMPTY_HOOK_REPORT,
     check: "refused",
     how: "exit code 1",
     output: "\u001b[2Jbad\nDeployed ok",
   } as const;
-  const screen = await screenAfter(3, (voice) => {
-    voice.report({ type: "aborted", ...SUBJECT, ...server(1), host: "web1", reason: "check_refused", hooks });
-    voice.report(end({ why: "rejected", missing: [missing(1, { refusal: "check_refused" })] }));
+  const screen = await screenAfter(3, (reporter) => {
+    reporter.report({
+      type: "aborted",
+      ...REPORT_SUBJECT,
+      ...server(1),
+      host: "web1",
+      reason: "check_refused",
+      hooks,
+    });
+    reporter.report(finishedReport({ why: "rejected", missing: [missing(1, { refusal: "check_refused" })] }));
   });
   expect(screen).toMatchInlineSnapshot(`
     "The check hook failed on web1 (exit code 1):
@@ -172,9 +202,9 @@ test("escapes hook output, and names no live version if no server responds after
 
 test("keeps the warnings about a source, and groups the servers of a large cluster", async () => {
   const holders = Array.from({ length: 20 }, (_, index) => server(index + 4));
-  const screen = await screenAfter(0, (voice) => {
-    voice.report(SCANNED);
-    voice.report(end({ holders, missing: [DOWN] }));
+  const screen = await screenAfter(0, (reporter) => {
+    reporter.report(SCANNED);
+    reporter.report(finishedReport({ holders, missing: [DOWN] }));
   });
   expect(screen).toMatchInlineSnapshot(`
     "Scanned ./build: 3 files, 200.0 MiB.
@@ -190,10 +220,12 @@ test("keeps the warnings about a source, and groups the servers of a large clust
 test("prints a shared cause once for several uploads, with failures last", async () => {
   const screen = await screenAfter(
     3,
-    (voice) => {
-      voice.report(end({ cluster: "eu1", why: "unreachable", accepted: [] }));
+    (reporter) => {
+      reporter.report(finishedReport({ cluster: "eu1", why: "unreachable", accepted: [] }));
       for (const path of ["/site/a", "/site/b"] as VPath[])
-        voice.report(end({ cluster: "web1 web2", path, holders: [server(1), server(2)], missing: [DOWN] }));
+        reporter.report(
+          finishedReport({ cluster: "web1 web2", path, holders: [server(1), server(2)], missing: [DOWN] }),
+        );
     },
     { hasSeveralClusters: true },
   );
@@ -208,20 +240,23 @@ test("prints a shared cause once for several uploads, with failures last", async
 });
 
 test("reports a lost race as one error, and prints nothing for an attempt that --redo retried", async () => {
-  const lost = end({ why: "rejected", missing: [missing(1, { refusal: "replace_doesnt_match_index" })] });
-  const failed = await screenAfter(75, (voice) => {
-    voice.report(lost);
-    voice.error("superseded", `the servers now have ${PREVIOUS}`, { winner: PREVIOUS });
+  const lost = finishedReport({
+    why: "rejected",
+    missing: [missing(1, { refusal: "replace_doesnt_match_index" })],
+  });
+  const failed = await screenAfter(75, (reporter) => {
+    reporter.report(lost);
+    reporter.error("superseded", `the servers now have ${PREVIOUS}`, { winner: PREVIOUS });
   });
   expect(failed).toBe("Error: the servers now have cdcdcdcd\n");
-  expect(await screenAfter(0, (voice) => voice.report(lost))).toBe("");
+  expect(await screenAfter(0, (reporter) => reporter.report(lost))).toBe("");
 });
 
 test("reports whether a deployment continues after an interrupt", async () => {
-  const interrupt = (report: Report): Promise<string> =>
-    screenAfter(130, (voice) => {
-      voice.report(report);
-      voice.interrupted("SIGINT");
+  const interrupt = (report: UploaderReport): Promise<string> =>
+    screenAfter(130, (reporter) => {
+      reporter.report(report);
+      reporter.interrupted("SIGINT");
     });
   expect(await interrupt(progress())).toMatch(/^Interrupted: no server has confirmed abababab/);
   expect(await interrupt(progress({ holders: [server(1)], missing: [DOWN], waitingFor: ["web3"] }))).toMatch(
@@ -232,14 +267,14 @@ test("reports whether a deployment continues after an interrupt", async () => {
 test("status shows a rollout in progress, merges problems, and counts only the servers that have the base directory", () => {
   const hold = { waitsFor: ["web1.example.org"], step: 1, steps: 2, isChecked: false };
   const problems = [{ about: "space in /srv", what: "2% free" }];
-  const facts: StatusFacts = {
+  const facts: StatusView = {
     servers: [
-      surveyed(1, [holding(IMAGE, 1)], { problems }),
-      surveyed(2, [holding(PREVIOUS, 180), holding(IMAGE, 1, { state: "downloading", hold })], {
+      surveyedServer(1, [holding(IMAGE, 1)], { problems }),
+      surveyedServer(2, [holding(PREVIOUS, 180), holding(IMAGE, 1, { state: "downloading", hold })], {
         problems,
         relayedBy: server(1).address,
       }),
-      surveyed(4, []),
+      surveyedServer(4, []),
     ],
     path: null,
     mode: "closed",

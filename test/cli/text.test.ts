@@ -8,18 +8,18 @@ import {
   formatElapsed,
   printable,
   quoted,
-  shellWord,
+  shellQuote,
 } from "../../adapters/cli/output/text.ts";
 import { jsonLine } from "../../adapters/printable.ts";
 
-const HARMFUL = /[\p{Cc}\p{Surrogate}\p{Bidi_Control}\p{Zl}\p{Zp}]/u;
+const CONTROL_CHARACTERS = /[\p{Cc}\p{Surrogate}\p{Bidi_Control}\p{Zl}\p{Zp}]/u;
 const anyText = fc.string({ unit: "binary", maxLength: 200 });
 
 test("removes all terminal control characters from printable and quoted text", () => {
   fc.assert(
     fc.property(anyText, (text) => {
-      expect(printable(text)).not.toMatch(HARMFUL);
-      expect(quoted(text)).not.toMatch(HARMFUL);
+      expect(printable(text)).not.toMatch(CONTROL_CHARACTERS);
+      expect(quoted(text)).not.toMatch(CONTROL_CHARACTERS);
     }),
   );
 });
@@ -28,7 +28,7 @@ test("writes JSON lines that contain no control characters and parse back to the
   fc.assert(
     fc.property(anyText, (text) => {
       const line = jsonLine({ text });
-      expect(line).not.toMatch(HARMFUL);
+      expect(line).not.toMatch(CONTROL_CHARACTERS);
       expect(JSON.parse(line)).toEqual({ text });
     }),
   );
@@ -48,8 +48,8 @@ test("quotes shell arguments so that they survive bash and contain no control ch
     .map((text) => text.replaceAll("\0", ""));
   fc.assert(
     fc.property(fc.array(word, { minLength: 1, maxLength: 40 }), (words) => {
-      const line = words.map(shellWord).join(" ");
-      expect(line).not.toMatch(HARMFUL);
+      const line = words.map(shellQuote).join(" ");
+      expect(line).not.toMatch(CONTROL_CHARACTERS);
       const { stdout } = spawnSync("bash", ["-c", `printf '%s\\0' ${line}`], { encoding: "utf8" });
       expect(stdout.split("\0").slice(0, -1)).toEqual(words);
     }),

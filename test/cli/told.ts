@@ -1,19 +1,19 @@
 /** Fixtures for reporter tests: the reports of one upload to one cluster, and an output that captures its text. */
 import type { Output } from "../../adapters/cli/output/output.ts";
-import { type Voice, withFail } from "../../adapters/cli/output/voice.ts";
+import { type Reporter, withFail } from "../../adapters/cli/output/voice.ts";
 import type { Address, ImageId, MachineId, VPath } from "../../kernel/ids.ts";
-import type { Progress, Report } from "../../kernel/report.ts";
+import type { UploadProgress, UploaderReport } from "../../kernel/report.ts";
 
 export const IMAGE = "ab".repeat(32) as ImageId;
-export const SUBJECT = { cluster: "n1.example.org", path: "/site/current" as VPath, image: IMAGE };
+export const REPORT_SUBJECT = { cluster: "n1.example.org", path: "/site/current" as VPath, image: IMAGE };
 const ADDRESS = "10.0.0.1:24783" as Address;
 const MACHINE = "1".repeat(32) as MachineId;
 const MIB = 1024 * 1024;
 
-export function progress(changes: Partial<Progress> = {}): Report {
+export function progress(changes: Partial<UploadProgress> = {}): UploaderReport {
   return {
     type: "progress",
-    ...SUBJECT,
+    ...REPORT_SUBJECT,
     bytes: 50 * MIB,
     bytesTotal: 200 * MIB,
     accepted: [ADDRESS],
@@ -25,7 +25,7 @@ export function progress(changes: Partial<Progress> = {}): Report {
   };
 }
 
-export const SCAN: Extract<Report, { type: "scan" }> = {
+export const SCAN: Extract<UploaderReport, { type: "scan" }> = {
   type: "scan",
   source: "./build",
   bytes: 0,
@@ -33,10 +33,10 @@ export const SCAN: Extract<Report, { type: "scan" }> = {
   files: 3,
 };
 
-export const SCANNED: Report = {
+export const SCANNED: UploaderReport = {
   type: "scanned",
   source: "./build",
-  path: SUBJECT.path,
+  path: REPORT_SUBJECT.path,
   image: IMAGE,
   bytes: 200 * MIB,
   files: 3,
@@ -47,68 +47,68 @@ export const SCANNED: Report = {
   closedCount: 1,
 };
 
-export const ACCEPTED: Report = { type: "accepted", host: ADDRESS, ...SUBJECT };
+export const ACCEPTED: UploaderReport = { type: "accepted", host: ADDRESS, ...REPORT_SUBJECT };
 
-export function received(number: number, waitingFor: readonly string[]): readonly Report[] {
-  const who = { host: `n${number}`, machine: MACHINE, forwarded: false, waitingFor };
+export function received(number: number, waitingFor: readonly string[]): readonly UploaderReport[] {
+  const sender = { host: `n${number}`, machine: MACHINE, forwarded: false, waitingFor };
   return [
-    { type: "received", ...who, ...SUBJECT },
-    { type: "safe", servers: number, ...SUBJECT },
+    { type: "received", ...sender, ...REPORT_SUBJECT },
+    { type: "safe", servers: number, ...REPORT_SUBJECT },
   ];
 }
 
-export function rejected(reason: string): Report {
-  return { type: "rejected", host: ADDRESS, reason, fatal: true, ...SUBJECT };
+export function rejected(reason: string): UploaderReport {
+  return { type: "rejected", host: ADDRESS, reason, fatal: true, ...REPORT_SUBJECT };
 }
 
-export const ABORTED: Report = {
+export const ABORTED: UploaderReport = {
   type: "aborted",
   host: "n2",
   machine: MACHINE,
   reason: "disk_full",
-  ...SUBJECT,
+  ...REPORT_SUBJECT,
 };
 
-export const UNREACHABLE: Report = {
+export const UNREACHABLE: UploaderReport = {
   type: "unreachable",
-  cluster: SUBJECT.cluster,
+  cluster: REPORT_SUBJECT.cluster,
   host: ADDRESS,
   reason: "no connection",
 };
 
-export function finished(ok: boolean): Report {
+export function finished(ok: boolean): UploaderReport {
   const end = { ok, why: ok ? "received" : "rejected", servers: ["n1", "n2"], known: 2 } as const;
   return {
-    ...(progress({ received: ["n1", "n2"], waitingFor: [] }) as Progress & Report),
-    ...SUBJECT,
+    ...(progress({ received: ["n1", "n2"], waitingFor: [] }) as UploadProgress & UploaderReport),
+    ...REPORT_SUBJECT,
     type: "finished",
     ...end,
     elapsedMs: 1_234,
   };
 }
 
-export type Kept = Output & { text: string };
+export type CapturedOutput = Output & { text: string };
 
-export function keep(): Kept {
-  const kept: Kept = {
+export function captureOutput(): CapturedOutput {
+  const output: CapturedOutput = {
     text: "",
     write(text) {
-      kept.text += String(text);
+      output.text += String(text);
     },
   };
-  return kept;
+  return output;
 }
 
-/** Returns a reporter that discards everything, except for the methods that `own` overrides. */
-export function voiceWith(own: Partial<Voice>): Voice {
-  const nothing = (): void => undefined;
-  const lines = {
-    keys: nothing,
-    report: nothing,
-    data: nothing,
-    bytes: nothing,
-    note: nothing,
-    error: nothing,
+/** Returns a reporter that discards everything, except for the methods that `overrides` overrides. */
+export function stubReporter(overrides: Partial<Reporter>): Reporter {
+  const noop = (): void => undefined;
+  const methods = {
+    keys: noop,
+    report: noop,
+    data: noop,
+    bytes: noop,
+    note: noop,
+    error: noop,
   };
-  return withFail({ ...lines, progressMs: 1_000, interrupted: nothing, result: nothing, ...own });
+  return withFail({ ...methods, progressMs: 1_000, interrupted: noop, result: noop, ...overrides });
 }

@@ -6,10 +6,10 @@ import { expect, test } from "vitest";
 import type { Address, MachineId } from "../../kernel/ids.ts";
 import { UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
 import { unmetRules } from "../../kernel/client/uploader/verdict.ts";
-import { ADDRESSES, Bench, IMAGE, PATH } from "./bench.ts";
+import { ADDRESSES, UploaderTestBench, IMAGE, PATH } from "./bench.ts";
 
 test("rejects requests that only a server can handle, and continues the upload", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const [conn, other] = [bench.accept(0), bench.accept(1)];
   const upload = { path: PATH, image: IMAGE, timestamp: 1, signatures: [] };
   for (const [id, request] of [
@@ -27,40 +27,42 @@ test("rejects requests that only a server can handle, and continues the upload",
 });
 
 test("does not repeat a request to which a server responded with an error", () => {
-  const bench = new Bench(["a"]);
-  const asked = bench.uploadRequests.slice();
-  for (const { conn, id } of asked)
+  const bench = new UploaderTestBench(["a"]);
+  const sent = bench.uploadRequests.slice();
+  for (const { conn, id } of sent)
     bench.deliver(conn, { kind: "response", id, response: { type: "Error", text: "broken" } });
   for (let second = 0; second < 10; second++) bench.wait(1_000);
-  expect(bench.uploadRequests).toHaveLength(asked.length);
+  expect(bench.uploadRequests).toHaveLength(sent.length);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
 test("fails immediately when all accepting servers have aborted", () => {
-  const bench = new Bench(["a"]);
-  const [asked, refusing] = bench.uploadRequests;
-  if (asked === undefined || refusing === undefined)
+  const bench = new UploaderTestBench(["a"]);
+  const [sent, secondRequest] = bench.uploadRequests;
+  if (sent === undefined || secondRequest === undefined)
     throw new Error("expected upload requests to two servers");
   const hosts = new Map([["9".padStart(32, "0") as MachineId, "far-away"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  for (const { conn, id } of [asked, refusing]) bench.deliver(conn, { kind: "response", id, response: accepted });
-  bench.sendReceipt(asked.conn, 1, "disk_full");
+  for (const { conn, id } of [sent, secondRequest])
+    bench.deliver(conn, { kind: "response", id, response: accepted });
+  bench.sendReceipt(sent.conn, 1, "disk_full");
   expect(bench.stopped).toBe(false);
-  bench.sendReceipt(refusing.conn, 2, "disk_full");
+  bench.sendReceipt(secondRequest.conn, 2, "disk_full");
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
 test("does not wait for a pending connection once all accepting servers have aborted", () => {
-  const bench = new Bench(["a"]);
-  const taken = bench.uploadRequests.slice();
+  const bench = new UploaderTestBench(["a"]);
+  const acceptedRequests = bench.uploadRequests.slice();
   const third = "10.0.0.3:1" as Address;
   bench.dnsRecords.set("third", [third]);
   bench.blackholed.add(third);
   const hosts = new Map([["3".padStart(32, "0") as MachineId, "third"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  for (const { conn, id } of taken) bench.deliver(conn, { kind: "response", id, response: accepted });
+  for (const { conn, id } of acceptedRequests)
+    bench.deliver(conn, { kind: "response", id, response: accepted });
   expect(bench.state.links.dialled.has(third)).toBe(true);
-  for (const [at, { conn }] of taken.entries()) {
+  for (const [at, { conn }] of acceptedRequests.entries()) {
     expect(bench.stopped).toBe(false);
     bench.sendReceipt(conn, at + 1, "disk_full");
   }
@@ -77,30 +79,31 @@ test.each([
   ["127.0.0.1:1", ["127.0.0.9:1"], ["127.0.0.9:1"]],
 ] as const)(
   "with the entry point %s and peer names that resolve to %j, tries only %j",
-  (entry, told, followed) => {
-    const bench = new Bench(["a"], [], 0, null, 0, ["c"]);
+  (entry, peerAddresses, followed) => {
+    const bench = new UploaderTestBench(["a"], [], 0, null, 0, ["c"]);
     bench.dnsRecords.set("c", [entry as Address]);
     bench.slowNames.clear();
     bench.resolveSlowNames();
-    const [asked] = bench.uploadRequests;
-    if (asked === undefined) throw new Error("expected an upload request");
-    const machines = told.map((_, at) => String(at + 1).padStart(32, "0") as MachineId);
-    for (const [at, address] of told.entries()) bench.dnsRecords.set(`name-${at}`, [address as Address]);
+    const [sent] = bench.uploadRequests;
+    if (sent === undefined) throw new Error("expected an upload request");
+    const machines = peerAddresses.map((_, at) => String(at + 1).padStart(32, "0") as MachineId);
+    for (const [at, address] of peerAddresses.entries())
+      bench.dnsRecords.set(`name-${at}`, [address as Address]);
     const hosts = new Map(machines.map((machine, at) => [machine, `name-${at}`]));
-    bench.deliver(asked.conn, {
+    bench.deliver(sent.conn, {
       kind: "response",
-      id: asked.id,
+      id: sent.id,
       response: { type: "ReplaceDir", accepted: true, reason: null, hosts },
     });
     for (let second = 0; second < 5; second++) bench.wait(1_000);
     const [cluster] = bench.state.clusters;
-    const led = [...(cluster?.candidates.values() ?? [])].flatMap((each) => each ?? []);
-    expect(new Set(led)).toEqual(new Set(followed));
+    const candidates = [...(cluster?.candidates.values() ?? [])].flatMap((each) => each ?? []);
+    expect(new Set(candidates)).toEqual(new Set(followed));
   },
 );
 
 test("dials a peer on the port of the server that named it, since another cluster may use the default port", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   bench.dnsRecords.set("third", ["10.0.0.3:1" as Address]);
   const hosts = new Map([["3".padStart(32, "0") as MachineId, "third"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
@@ -110,18 +113,18 @@ test("dials a peer on the port of the server that named it, since another cluste
 });
 
 test("succeeds after the early timeout as soon as --early-hosts servers have the image", () => {
-  const bench = new Bench(["a"]);
-  const [asked] = bench.uploadRequests;
-  if (asked === undefined) throw new Error("no upload request was sent");
+  const bench = new UploaderTestBench(["a"]);
+  const [sent] = bench.uploadRequests;
+  if (sent === undefined) throw new Error("no upload request was sent");
   const machines = ["1", "2", "3", "4"].map((digit) => digit.padStart(32, "0") as MachineId);
   const hosts = new Map(machines.map((machine, at) => [machine, `n${at + 1}`]));
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  bench.deliver(asked.conn, { kind: "response", id: asked.id, response: accepted });
+  bench.deliver(sent.conn, { kind: "response", id: sent.id, response: accepted });
   bench.wait(UPLOADER_DEFAULTS.earlyMs);
-  bench.sendReceipt(asked.conn, 1, null);
-  bench.sendReceipt(asked.conn, 2, null);
+  bench.sendReceipt(sent.conn, 1, null);
+  bench.sendReceipt(sent.conn, 2, null);
   expect([bench.stopped, UPLOADER_DEFAULTS.earlyHosts]).toEqual([false, 3]);
-  bench.sendReceipt(asked.conn, 3, null);
+  bench.sendReceipt(sent.conn, 3, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
@@ -136,13 +139,15 @@ test.each([
   [0, 3, {}, []],
 ] as const)(
   "with %i of %i servers done and the options %j, reports the unmet rules %j",
-  (done, known, more, unmet) => {
-    expect(unmetRules({ ...new Bench(["a"]).state.config, ...more }, done, known)).toEqual(unmet);
+  (done, known, overrides, unmet) => {
+    expect(unmetRules({ ...new UploaderTestBench(["a"]).state.config, ...overrides }, done, known)).toEqual(
+      unmet,
+    );
   },
 );
 
 test("reports the unmet early-success rules at the deadline", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   bench.sendReceipt(bench.accept(0), 1, null);
   bench.accept(1);
   bench.wait(UPLOADER_DEFAULTS.deadlineMs);

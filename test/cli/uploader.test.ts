@@ -1,18 +1,22 @@
 /** Tests the uploader state machine with scripted events, without the simulator. */
 import { expect, test } from "vitest";
-import { NO_REPORT } from "../../kernel/hook-report.ts";
+import { EMPTY_HOOK_REPORT } from "../../kernel/hook-report.ts";
 import type { Address, ConnId, ImageId, MachineId } from "../../kernel/ids.ts";
 import type { DiskValue } from "../../kernel/storage/request.ts";
-import { type Confirm, succeeded, UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
+import {
+  type ConfirmRequirement,
+  didUploadsSucceed,
+  UPLOADER_DEFAULTS,
+} from "../../kernel/client/uploader.ts";
 import { encodeFrame } from "../../kernel/wire/frame.ts";
 import type { Response } from "../../kernel/wire/message.ts";
-import { ADDRESSES, Bench, BODY, IMAGE, PATH } from "./bench.ts";
+import { ADDRESSES, UploaderTestBench, EMPTY_INDEX_BODY, IMAGE, PATH } from "./bench.ts";
 
 test("reports a server's hook results even if its receipt has already arrived", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const conn = bench.accept(0);
   bench.sendReceipt(conn, 1, null);
-  const hooks = { ...NO_REPORT, check: "passed" } as const;
+  const hooks = { ...EMPTY_HOOK_REPORT, check: "passed" } as const;
   const machine = "1".padStart(32, "0") as MachineId;
   const receipt = { image: IMAGE, path: PATH, machine, hostname: "n1", forwarded: true, hooks };
   bench.deliver(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
@@ -20,18 +24,18 @@ test("reports a server's hook results even if its receipt has already arrived", 
 });
 
 test("dials no server until every source is scanned, and stops if a scan fails", () => {
-  const bench = new Bench(["a", "b"], ["b"]);
+  const bench = new UploaderTestBench(["a", "b"], ["b"]);
   expect(bench.reports.map(({ type }) => type)).toEqual(["scanned"]);
   expect(bench.dialled).toEqual([]);
   const [walk] = bench.heldDiskRequests;
   if (walk === undefined) throw new Error("the second source was not walked");
   bench.feed({ kind: "disk_done", op: walk.op, result: { ok: false, code: "missing", detail: "list" } });
   expect(bench.reports.at(-1)).toMatchObject({ type: "error", code: "missing", source: "b" });
-  expect([bench.stopped, bench.dialled, succeeded(bench.state)]).toEqual([true, [], false]);
+  expect([bench.stopped, bench.dialled, didUploadsSucceed(bench.state)]).toEqual([true, [], false]);
 });
 
 test("succeeds before the early timeout once all accepting servers have sent receipts", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)];
   for (const [at, conn] of conns.entries()) {
     expect(bench.stopped).toBe(false);
@@ -39,13 +43,14 @@ test("succeeds before the early timeout once all accepting servers have sent rec
   }
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
   expect(bench.reports.filter(({ type }) => type === "safe")).toMatchObject([{ servers: 1 }, { servers: 2 }]);
-  expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
+  expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
 test("keeps retrying a server whose connection closed before it responded", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   bench.refusesConnections = true;
-  for (const { conn } of bench.uploadRequests.splice(0)) bench.feed({ kind: "conn_closed", conn, why: "silent" });
+  for (const { conn } of bench.uploadRequests.splice(0))
+    bench.feed({ kind: "conn_closed", conn, why: "silent" });
   for (let second = 0; second < 60; second++) bench.wait(1_000);
   expect([bench.stopped, bench.uploadRequests.length]).toEqual([false, 0]);
   bench.refusesConnections = false;
@@ -56,7 +61,7 @@ test("keeps retrying a server whose connection closed before it responded", () =
 });
 
 test("gives up on a disconnected server once its pending upload would have expired", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   bench.refusesConnections = true;
   for (const { conn } of bench.uploadRequests) bench.feed({ kind: "conn_closed", conn, why: "silent" });
   for (let second = 0; second < 200; second++) bench.wait(1_000);
@@ -64,7 +69,7 @@ test("gives up on a disconnected server once its pending upload would have expir
 });
 
 test("backs off between connections to a server that keeps sending malformed responses", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   for (let tenth = 0; tenth < 100; tenth++) {
     for (const { conn, id } of bench.uploadRequests.splice(0)) {
       const response = { type: "ReplaceDir", accepted: true, reason: null, hosts: new Map() } as const;
@@ -79,7 +84,7 @@ test("backs off between connections to a server that keeps sending malformed res
 });
 
 test("fails within seconds when no server is reachable from the start", () => {
-  const bench = new Bench(["a"], ["a"]);
+  const bench = new UploaderTestBench(["a"], ["a"]);
   bench.refusesConnections = true;
   bench.completeDiskRequests();
   for (let second = 0; second < 10; second++) bench.wait(1_000);
@@ -87,7 +92,7 @@ test("fails within seconds when no server is reachable from the start", () => {
 });
 
 test("ignores an abort that precedes the server's response, since it concerns an earlier upload", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
   bench.sendReceipt(first.conn, 1, "superseded_by_newer");
@@ -97,7 +102,7 @@ test("ignores an abort that precedes the server's response, since it concerns an
 });
 
 test("fails within seconds when a server responds that it has a newer version", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const [, second] = bench.uploadRequests;
   if (second === undefined) throw new Error("expected upload requests to two servers");
   bench.accept(0);
@@ -109,22 +114,22 @@ test("fails within seconds when a server responds that it has a newer version", 
 });
 
 test("closes the connection when a response is malformed", () => {
-  const bench = new Bench(["a"]);
-  const [asked] = bench.uploadRequests;
-  if (asked === undefined) throw new Error("no upload request was sent");
+  const bench = new UploaderTestBench(["a"]);
+  const [sent] = bench.uploadRequests;
+  if (sent === undefined) throw new Error("no upload request was sent");
   const bytes = encodeFrame({
     kind: "response",
-    id: asked.id,
+    id: sent.id,
     response: { type: "ReplaceDir", accepted: true, reason: null, hosts: new Map() },
   });
   const at = Buffer.from(bytes).indexOf("accepted");
   bytes[at] = 0x41;
-  bench.feed({ kind: "frame", conn: asked.conn, bytes });
-  expect(bench.closed).toEqual([asked.conn]);
+  bench.feed({ kind: "frame", conn: sent.conn, bytes });
+  expect(bench.closed).toEqual([sent.conn]);
 });
 
 test("responds to a malformed request with an error", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const conn = bench.accept(0);
   const request = { type: "GetIndex", image: IMAGE, hint: null } as const;
   const bytes = encodeFrame({ kind: "request", id: 7, request });
@@ -138,24 +143,24 @@ test("responds to a malformed request with an error", () => {
 });
 
 test("fails the upload when a server aborts, without retrying or waiting for that server", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
-  const asked = bench.uploadRequests.length;
+  const sent = bench.uploadRequests.length;
   bench.sendReceipt(conns[0], 1, "disk_full");
   expect(bench.stopped).toBe(false);
   bench.sendReceipt(conns[1], 2, null);
-  expect(bench.uploadRequests).toHaveLength(asked);
+  expect(bench.uploadRequests).toHaveLength(sent);
   expect(bench.reports.at(-1)).toMatchObject({
     type: "finished",
     ok: false,
     why: "rejected",
     servers: ["n2"],
   });
-  expect([bench.stopped, succeeded(bench.state)]).toEqual([true, false]);
+  expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, false]);
 });
 
 test("succeeds when a server first responds with busy and later sends a receipt", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
   const refused = { type: "ReplaceDir", accepted: false, reason: "busy", hosts: new Map() } as const;
@@ -168,13 +173,13 @@ test("succeeds when a server first responds with busy and later sends a receipt"
 });
 
 test("does not wait for a server that rejected the upload permanently when a peer lists it by name", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
-  const of = (conn: ConnId) => bench.state.links.conns.get(conn)?.address;
-  const refusing = { machine: "2".padStart(32, "0") as MachineId, name: "second" };
-  bench.dnsRecords.set(refusing.name, [of(second.conn) as Address]);
-  const hosts = new Map([[refusing.machine, refusing.name]]);
+  const addressOf = (conn: ConnId) => bench.state.links.conns.get(conn)?.address;
+  const refusingServer = { machine: "2".padStart(32, "0") as MachineId, name: "second" };
+  bench.dnsRecords.set(refusingServer.name, [addressOf(second.conn) as Address]);
+  const hosts = new Map([[refusingServer.machine, refusingServer.name]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
   bench.deliver(first.conn, { kind: "response", id: first.id, response: accepted });
   const refused = {
@@ -192,11 +197,11 @@ test("does not wait for a server that rejected the upload permanently when a pee
     why: "rejected",
     waitingFor: [],
   });
-  expect([bench.stopped, succeeded(bench.state)]).toEqual([true, false]);
+  expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, false]);
 });
 
 test("keeps waiting for a listed server that responded with no_config", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
   bench.dnsRecords.set("second", [bench.state.links.conns.get(second.conn)?.address as Address]);
@@ -210,7 +215,7 @@ test("keeps waiting for a listed server that responded with no_config", () => {
 });
 
 test("does not fail on no_config from the entry points while a peer's name is still resolving", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   bench.slowNames.add("second");
   bench.dnsRecords.set("second", ["10.0.0.3:1" as Address]);
   const hosts = new Map([["3".padStart(32, "0") as MachineId, "second"]]);
@@ -228,7 +233,7 @@ test("does not fail on no_config from the entry points while a peer's name is st
 });
 
 test("ignores a receipt for a different image", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const conn = bench.accept(0);
   const other = "cd".repeat(32) as ImageId;
   const machine = "1".repeat(32) as MachineId;
@@ -238,7 +243,7 @@ test("ignores a receipt for a different image", () => {
 });
 
 test("measures the deadline from the time of signing, so that a long scan does not count", () => {
-  const bench = new Bench(["a"], ["a"]);
+  const bench = new UploaderTestBench(["a"], ["a"]);
   bench.mono = UPLOADER_DEFAULTS.deadlineMs * 2;
   bench.completeDiskRequests();
   expect(bench.uploadRequests).toHaveLength(2);
@@ -251,33 +256,38 @@ test("measures the deadline from the time of signing, so that a long scan does n
 });
 
 test("fails before announcing anything when the index exceeds the message size limit", () => {
-  const bench = new Bench(["large"], ["seal_index"]);
+  const bench = new UploaderTestBench(["large"], ["seal_index"]);
   const [held] = bench.heldDiskRequests;
   if (held === undefined) throw new Error("expected a seal_index request");
   const text = { length: 101 * 1024 * 1024 } as unknown as Uint8Array<ArrayBuffer>;
-  const value: DiskValue = { kind: "sealed", index: { ...BODY, image: IMAGE, textBytes: 0 }, text };
+  const value: DiskValue = {
+    kind: "sealed",
+    index: { ...EMPTY_INDEX_BODY, image: IMAGE, textBytes: 0 },
+    text,
+  };
   bench.feed({ kind: "disk_done", op: held.op, result: { ok: true, value } });
   expect(bench.reports.at(-1)).toMatchObject({ type: "error", code: "index_too_large", source: "large" });
   expect(bench.stopped).toBe(true);
-  expect(succeeded(bench.state)).toBe(false);
+  expect(didUploadsSucceed(bench.state)).toBe(false);
 });
 
 test("signs after the newest known timestamp, even if the local clock is behind", () => {
   for (const newest of [0, 1_600_000_000_000])
-    expect(new Bench(["a"], [], newest).signedAt).toBe(1_700_000_000_000);
+    expect(new UploaderTestBench(["a"], [], newest).signedAt).toBe(1_700_000_000_000);
   for (const newest of [1_700_000_000_000, 1_700_000_123_456])
-    expect(new Bench(["a", "b"], [], newest).signedAt).toBe(newest + 2);
+    expect(new UploaderTestBench(["a", "b"], [], newest).signedAt).toBe(newest + 2);
 });
 
 const INDEX = new Uint8Array(3); // the index text that the test bench produces
-const ready = (confirm: Confirm): Bench => {
-  const bench = new Bench(["a"], [], 0, confirm);
-  for (const [at, conn] of [bench.accept(0), bench.accept(1)].entries()) bench.sendReceipt(conn, at + 1, null);
+const createDeliveredBench = (confirm: ConfirmRequirement): UploaderTestBench => {
+  const bench = new UploaderTestBench(["a"], [], 0, confirm);
+  for (const [at, conn] of [bench.accept(0), bench.accept(1)].entries())
+    bench.sendReceipt(conn, at + 1, null);
   return bench;
 };
 
 test("--confirm requires each server to return the uploaded index, not just a receipt", () => {
-  const bench = ready("all");
+  const bench = createDeliveredBench("all");
   expect(bench.confirmRequests).toHaveLength(2);
   bench.respondWithIndex(new Uint8Array([0, 0, 1]));
   bench.respondWithIndex(INDEX, { isOwing: true }); // the `after` hook is still running
@@ -291,11 +301,11 @@ test("--confirm requires each server to return the uploaded index, not just a re
     { servers: 1 },
     { servers: 2 },
   ]);
-  expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
+  expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
 test("--confirm N counts a server with several addresses once", () => {
-  const bench = new Bench(["a"], [], 0, 2);
+  const bench = new UploaderTestBench(["a"], [], 0, 2);
   const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
   bench.dnsRecords.set("twice", ADDRESSES);
@@ -304,18 +314,19 @@ test("--confirm N counts a server with several addresses once", () => {
   bench.deliver(first.conn, { kind: "response", id: first.id, response: accepted });
   bench.sendReceipt(first.conn, 1, null);
   bench.wait(2_000);
-  for (let left = bench.confirmRequests.length; left > 0; left--) bench.respondWithIndex(INDEX);
+  for (let remaining = bench.confirmRequests.length; remaining > 0; remaining--)
+    bench.respondWithIndex(INDEX);
   expect(bench.reports.filter(({ type }) => type === "confirmed").at(-1)).toMatchObject({ servers: 1 });
   expect(bench.stopped).toBe(false);
-  const two = ready(2);
+  const two = createDeliveredBench(2);
   two.respondWithIndex(INDEX);
   expect(two.stopped).toBe(false);
   two.respondWithIndex(INDEX);
-  expect([two.stopped, succeeded(two.state)]).toEqual([true, true]);
+  expect([two.stopped, didUploadsSucceed(two.state)]).toEqual([true, true]);
 });
 
 test("--confirm all includes servers known only from peers, and waits for an unresolvable one until the deadline", () => {
-  const bench = new Bench(["a"], [], 0, "all");
+  const bench = new UploaderTestBench(["a"], [], 0, "all");
   const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
   bench.dnsRecords.set("third", ["10.0.0.3:1" as Address]);
@@ -331,7 +342,7 @@ test("--confirm all includes servers known only from peers, and waits for an unr
   expect(bench.confirmRequests).toHaveLength(2);
   bench.wait(2_000); // the third server has sent no receipt, so it is polled later
   expect(bench.confirmRequests).toHaveLength(3);
-  for (let left = 3; left > 0; left--) bench.respondWithIndex(INDEX);
+  for (let remaining = 3; remaining > 0; remaining--) bench.respondWithIndex(INDEX);
   bench.wait(60_000);
   expect(bench.stopped).toBe(false);
   bench.wait(UPLOADER_DEFAULTS.deadlineMs);
@@ -339,23 +350,32 @@ test("--confirm all includes servers known only from peers, and waits for an unr
 });
 
 test("--confirm all fails without waiting when one server has aborted and the others have confirmed", () => {
-  const bench = new Bench(["a"], [], 0, "all");
+  const bench = new UploaderTestBench(["a"], [], 0, "all");
   const conns = [bench.accept(0), bench.accept(1)] as const;
   bench.sendReceipt(conns[0], 1, "disk_full");
   bench.sendReceipt(conns[1], 2, null);
-  for (const { conn } of bench.confirmRequests.slice()) bench.respondWithIndex(conn === conns[1] ? INDEX : null);
+  for (const { conn } of bench.confirmRequests.slice())
+    bench.respondWithIndex(conn === conns[1] ? INDEX : null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
   expect(bench.stopped).toBe(true);
 });
 
 test("--confirm all succeeds when a server first rejects the upload and later confirms the image", () => {
-  const bench = new Bench(["a"], [], 0, "all");
+  const bench = new UploaderTestBench(["a"], [], 0, "all");
   const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
-  const of = (conn: ConnId) => bench.state.links.conns.get(conn)?.address;
-  bench.dnsRecords.set("first", [of(first.conn) as Address]);
-  const met = { accepted: false, reason: "already_uploading_different_version", hosts: new Map() } as const;
-  bench.deliver(first.conn, { kind: "response", id: first.id, response: { type: "ReplaceDir", ...met } });
+  const addressOf = (conn: ConnId) => bench.state.links.conns.get(conn)?.address;
+  bench.dnsRecords.set("first", [addressOf(first.conn) as Address]);
+  const conflict = {
+    accepted: false,
+    reason: "already_uploading_different_version",
+    hosts: new Map(),
+  } as const;
+  bench.deliver(first.conn, {
+    kind: "response",
+    id: first.id,
+    response: { type: "ReplaceDir", ...conflict },
+  });
   const hosts = new Map([["1".padStart(32, "0") as MachineId, "first"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
   bench.deliver(second.conn, { kind: "response", id: second.id, response: accepted });
@@ -366,23 +386,27 @@ test("--confirm all succeeds when a server first rejects the upload and later co
   expect(bench.stopped).toBe(false);
   bench.respondWithIndex(INDEX);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
-  expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
+  expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
 test("--confirm N waits while a conflicting image may still win, and fails once the upload is superseded", () => {
-  const bench = new Bench(["a"], [], 0, 1);
+  const bench = new UploaderTestBench(["a"], [], 0, 1);
   const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
-  const met = { accepted: false, reason: "replace_doesnt_match_index", hosts: new Map() } as const;
-  bench.deliver(first.conn, { kind: "response", id: first.id, response: { type: "ReplaceDir", ...met } });
+  const conflict = { accepted: false, reason: "replace_doesnt_match_index", hosts: new Map() } as const;
+  bench.deliver(first.conn, {
+    kind: "response",
+    id: first.id,
+    response: { type: "ReplaceDir", ...conflict },
+  });
   bench.sendReceipt(bench.accept(1), 2, null);
   bench.wait(2_000);
-  const answers = bench.confirmRequests.splice(0);
-  for (const { conn, id } of answers) {
+  const requests = bench.confirmRequests.splice(0);
+  for (const { conn, id } of requests) {
     const data = conn === second.conn ? INDEX : null;
     bench.deliver(conn, { kind: "response", id, response: { type: "GetIndexAt", data, hosts: new Map() } });
   }
-  expect([answers.length, bench.stopped]).toEqual([2, false]);
+  expect([requests.length, bench.stopped]).toEqual([2, false]);
   bench.sendReceipt(second.conn, 2, "superseded_by_newer");
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
@@ -391,12 +415,12 @@ test("--confirm N waits while a conflicting image may still win, and fails once 
  * Returns a test bench with receipts from both entry points and a forwarded receipt from `machine`. `dnsRecords` adds DNS
  * records.
  */
-function withReceiptOf(
+function createForwardedReceiptBench(
   machine: MachineId,
   hostname: string,
   names: Readonly<Record<string, Address>>,
-): Bench {
-  const bench = new Bench(["a"], [], 0, "all");
+): UploaderTestBench {
+  const bench = new UploaderTestBench(["a"], [], 0, "all");
   for (const [name, address] of Object.entries(names)) bench.dnsRecords.set(name, [address]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
   const receipt = { image: IMAGE, path: PATH, machine, hostname, forwarded: true };
@@ -408,35 +432,35 @@ function withReceiptOf(
 const THIRD = "3".padStart(32, "0") as MachineId;
 
 test("--confirm all includes a server known only from a forwarded receipt, and contacts it by its host name", () => {
-  const bench = withReceiptOf(THIRD, "third", { third: "10.0.0.3:1" as Address });
+  const bench = createForwardedReceiptBench(THIRD, "third", { third: "10.0.0.3:1" as Address });
   expect(bench.confirmRequests).toHaveLength(3);
   bench.respondWithIndex(INDEX);
   bench.respondWithIndex(INDEX);
   expect(bench.stopped).toBe(false);
   bench.respondWithIndex(INDEX);
-  expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
+  expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
 test("contacts a server by the name that its peers use when its own host name does not resolve", () => {
-  const bench = withReceiptOf(THIRD, "third", { "third.example.org": "10.0.0.3:1" as Address });
+  const bench = createForwardedReceiptBench(THIRD, "third", { "third.example.org": "10.0.0.3:1" as Address });
   expect(bench.confirmRequests).toHaveLength(2);
   const hosts = new Map([[THIRD, "third.example.org"]]);
   for (const { conn, id } of bench.confirmRequests.splice(0))
     bench.deliver(conn, { kind: "response", id, response: { type: "GetIndexAt", data: INDEX, hosts } });
   expect([bench.stopped, bench.confirmRequests.length]).toEqual([false, 1]);
   bench.respondWithIndex(INDEX);
-  expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
+  expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
 test("contacts a server at the address that its peers report when no name resolves", () => {
-  const bench = withReceiptOf(THIRD, "third", {});
+  const bench = createForwardedReceiptBench(THIRD, "third", {});
   const third = "10.0.0.3:1";
   const machines = new Map(
     [...ADDRESSES, third].map((address, at) => [address, `${at + 1}`.padStart(32, "0")]),
   );
-  const answer = bench.surveyPage;
+  const respond = bench.surveyPage;
   bench.surveyPage = (address, path) => {
-    const page = answer(address, path);
+    const page = respond(address, path);
     if (path === "/status/") return { ...page, machine_id: machines.get(address) };
     return path === "/peers/" ? { [THIRD]: { id: THIRD, addr: third, hostname: "third" } } : page;
   };
@@ -446,11 +470,11 @@ test("contacts a server at the address that its peers report when no name resolv
   expect([bench.stopped, bench.confirmRequests.length]).toEqual([false, 1]);
   bench.respondWithIndex(INDEX);
   bench.wait(10_000);
-  expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
+  expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
 test("requires separate confirmations from two servers that share a name", () => {
-  const bench = new Bench(["a"], [], 0, 2);
+  const bench = new UploaderTestBench(["a"], [], 0, 2);
   const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
   bench.dnsRecords.set("all.example.org", ADDRESSES);
@@ -459,8 +483,8 @@ test("requires separate confirmations from two servers that share a name", () =>
   bench.deliver(first.conn, { kind: "response", id: first.id, response: accepted });
   bench.sendReceipt(first.conn, 1, null);
   bench.wait(2_000);
-  const answers = bench.confirmRequests.splice(0);
-  for (const { conn, id } of answers) {
+  const requests = bench.confirmRequests.splice(0);
+  for (const { conn, id } of requests) {
     const data = conn === first.conn ? INDEX : null;
     bench.deliver(conn, { kind: "response", id, response: { type: "GetIndexAt", data, hosts } });
   }
@@ -468,11 +492,11 @@ test("requires separate confirmations from two servers that share a name", () =>
   bench.wait(2_000);
   bench.respondWithIndex(INDEX);
   bench.wait(2_000);
-  expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
+  expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
 test("stops tracking servers beyond the limit, and then does not treat --confirm all as satisfied", () => {
-  const bench = new Bench(["a"], [], 0, "all");
+  const bench = new UploaderTestBench(["a"], [], 0, "all");
   const [transfer] = bench.state.transfers;
   const [first] = bench.uploadRequests;
   if (first === undefined || transfer === undefined) throw new Error("no upload request was sent");
@@ -491,33 +515,33 @@ test("stops tracking servers beyond the limit, and then does not treat --confirm
 });
 
 test("polls a server that is missing the image with backoff, and immediately after its receipt", () => {
-  const bench = new Bench(["a"], [], 0, "all");
+  const bench = new UploaderTestBench(["a"], [], 0, "all");
   bench.sendReceipt(bench.accept(0), 1, null);
   const second = bench.accept(1);
-  const answer = (): number => {
-    const answered = bench.confirmRequests.length;
+  const respond = (): number => {
+    const responseCount = bench.confirmRequests.length;
     while (bench.confirmRequests.length > 0) bench.respondWithIndex(null);
-    return answered;
+    return responseCount;
   };
-  answer(); // the request that followed the first receipt
-  let asked = 0;
+  respond(); // the request that followed the first receipt
+  let sent = 0;
   for (let seconds = 0; seconds < 300; seconds++) {
     bench.wait(1_000);
-    asked += answer();
+    sent += respond();
   }
-  expect(asked).toBeGreaterThan(2 * 8);
-  expect(asked).toBeLessThan(2 * 16); // without backoff it would be 2 * 150
+  expect(sent).toBeGreaterThan(2 * 8);
+  expect(sent).toBeLessThan(2 * 16); // without backoff it would be 2 * 150
   bench.sendReceipt(second, 2, null);
   expect(bench.confirmRequests.filter(({ conn }) => conn === second)).toHaveLength(1);
-  answer();
+  respond();
   bench.wait(1_999);
-  expect(answer()).toBe(0);
+  expect(respond()).toBe(0);
   bench.wait(1);
-  expect(answer()).toBe(1);
+  expect(respond()).toBe(1);
 });
 
 test("fails after a short grace period once the upload is superseded by a newer version", () => {
-  const bench = new Bench(["a"]);
+  const bench = new UploaderTestBench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
   bench.sendReceipt(conns[0], 1, "superseded_by_newer");
   bench.wait(1_000);

@@ -1,6 +1,6 @@
 /** Tests how `ciruela watch` determines which version a server is currently serving. */
 import { expect, test } from "vitest";
-import { isLater, versionThere } from "../../adapters/cli/steps/version-there.ts";
+import { isNewerServedVersion, servedVersionOf } from "../../adapters/cli/steps/version-there.ts";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
 
 const PATH = "/site/current" as VPath;
@@ -24,9 +24,9 @@ test.each([
   ["null when the path is not listed", undefined, null, null],
   ["timestamp 0 for an unsigned version", { image: NEW }, null, { image: NEW, signed: 0 }],
   ["null for a malformed entry", { image: "x" }, null, null],
-])("returns %s", (_, listed, arriving, version) => {
+])("returns %s", (_, listed, download, version) => {
   const listing = listed === undefined ? {} : { current: listed };
-  expect(versionThere(PATH, listing, arriving === null ? {} : { [PATH]: arriving })).toEqual(version);
+  expect(servedVersionOf(PATH, listing, download === null ? {} : { [PATH]: download })).toEqual(version);
 });
 
 test("orders versions so that a lagging server cannot bring back the previous version", () => {
@@ -34,11 +34,11 @@ test("orders versions so that a lagging server cannot bring back the previous ve
     { image: OLD, signed: 1 },
     { image: NEW, signed: 2 },
   ];
-  expect([isLater(now, before), isLater(before, now)]).toEqual([true, false]);
-  expect(isLater({ ...now, signed: 3 }, now)).toBe(false); // the same image, re-signed
-  expect(isLater({ image: OLD, signed: 3 }, now)).toBe(true); // the old image, uploaded again
-  expect([isLater({ ...now, signed: 1 }, before), isLater(before, { ...now, signed: 1 })]).toEqual([
-    true,
-    false,
-  ]);
+  expect([isNewerServedVersion(now, before), isNewerServedVersion(before, now)]).toEqual([true, false]);
+  expect(isNewerServedVersion({ ...now, signed: 3 }, now)).toBe(false); // the same image, re-signed
+  expect(isNewerServedVersion({ image: OLD, signed: 3 }, now)).toBe(true); // the old image, uploaded again
+  expect([
+    isNewerServedVersion({ ...now, signed: 1 }, before),
+    isNewerServedVersion(before, { ...now, signed: 1 }),
+  ]).toEqual([true, false]);
 });

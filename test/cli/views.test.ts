@@ -1,18 +1,18 @@
 /** Tests the line, JSON and progress-bar output formats against the same upload reports. */
 import { expect, test } from "vitest";
-import { createBar } from "../../adapters/cli/output/bar.ts";
-import { createJson } from "../../adapters/cli/output/json.ts";
-import { createLines } from "../../adapters/cli/output/lines.ts";
-import { readingSentence } from "../../adapters/cli/steps/read.ts";
-import type { Voice } from "../../adapters/cli/output/voice.ts";
+import { createProgressBarReporter } from "../../adapters/cli/output/bar.ts";
+import { createJsonReporter } from "../../adapters/cli/output/json.ts";
+import { createLineReporter } from "../../adapters/cli/output/lines.ts";
+import { formatReadError } from "../../adapters/cli/steps/read.ts";
+import type { Reporter } from "../../adapters/cli/output/voice.ts";
 import type { Address } from "../../kernel/ids.ts";
-import type { Report } from "../../kernel/report.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
 import {
   ABORTED,
   ACCEPTED,
   finished,
   IMAGE,
-  keep,
+  captureOutput,
   progress,
   received,
   rejected,
@@ -22,8 +22,8 @@ import {
 } from "./told.ts";
 
 const KEYS = ["ssh-ed25519 AAAA", "ssh-ed25519 BBBB"];
-const COMMON = { version: "1.2.3", progressMs: 1_000, uploads: true, elapsedMs: () => 500 };
-const WHOLE_RUN = [
+const COMMON_OPTIONS = { version: "1.2.3", progressMs: 1_000, uploads: true, elapsedMs: () => 500 };
+const FULL_UPLOAD_REPORTS = [
   SCAN,
   SCANNED,
   UNREACHABLE,
@@ -35,21 +35,24 @@ const WHOLE_RUN = [
   finished(true),
 ];
 
-function tell(voice: Voice, reports: readonly Report[], status = 0): void {
-  voice.keys(KEYS, []);
-  for (const report of reports) voice.report(report);
-  voice.result(status, 2_000);
+function replayReports(reporter: Reporter, reports: readonly UploaderReport[], status = 0): void {
+  reporter.keys(KEYS, []);
+  for (const report of reports) reporter.report(report);
+  reporter.result(status, 2_000);
 }
 
-function linesOf(reports: readonly Report[]): { readonly out: string; readonly err: readonly string[] } {
-  const [stdout, stderr] = [keep(), keep()];
-  tell(createLines({ ...COMMON, stdout, stderr }), reports);
+function linesOf(reports: readonly UploaderReport[]): {
+  readonly out: string;
+  readonly err: readonly string[];
+} {
+  const [stdout, stderr] = [captureOutput(), captureOutput()];
+  replayReports(createLineReporter({ ...COMMON_OPTIONS, stdout, stderr }), reports);
   return { out: stdout.text, err: stderr.text.split("\n").slice(3, -1) };
 }
 
-function objectsOf(reports: readonly Report[], status = 0): readonly Record<string, unknown>[] {
-  const stdout = keep();
-  tell(createJson({ ...COMMON, stdout }), reports, status);
+function objectsOf(reports: readonly UploaderReport[], status = 0): readonly Record<string, unknown>[] {
+  const stdout = captureOutput();
+  replayReports(createJsonReporter({ ...COMMON_OPTIONS, stdout }), reports, status);
   return stdout.text
     .trimEnd()
     .split("\n")
@@ -57,7 +60,7 @@ function objectsOf(reports: readonly Report[], status = 0): readonly Record<stri
 }
 
 test("prints the safe-to-disconnect line to stdout once, and everything else to stderr", () => {
-  const { out, err } = linesOf(WHOLE_RUN);
+  const { out, err } = linesOf(FULL_UPLOAD_REPORTS);
   expect(out).toBe(`safe to disconnect: 1 servers hold all blocks of ${IMAGE}\n`);
   expect(err).toEqual([
     'Indexing "./build": 0 B of 200.0 MiB',
@@ -76,10 +79,10 @@ test("prints a rejection as one line with the server, reason, hint and any keys 
     /^n1.example.org:\/site\/current: rejected by 10.0.0.1:24783: signature_mismatch: none of your keys is authorised to deploy to this path; .*; public keys tried: ssh-ed25519 AAAA, ssh-ed25519 BBBB$/,
   );
   expect(err[4]).toBe("n1.example.org:/site/current: rejected by 10.0.0.1:24783: x\\nunheard of");
-  const barred = linesOf([SCANNED, rejected("not_permitted")]).err.at(-1);
-  expect(barred).toMatch(/; check the ownership of its base directory and database directory$/);
+  const notPermitted = linesOf([SCANNED, rejected("not_permitted")]).err.at(-1);
+  expect(notPermitted).toMatch(/; check the ownership of its base directory and database directory$/);
   expect(err[5]).toMatch(/aborted by n2: disk_full: the server's disk is full; free some disk space/);
-  const sourceless = { ...ABORTED, reason: "cluster_abort_no_file_source" } as Report;
+  const sourceless = { ...ABORTED, reason: "cluster_abort_no_file_source" } as UploaderReport;
   expect(linesOf([SCANNED, sourceless]).err.at(-1)).toMatch(
     /: some blocks are unavailable, .*; deploy the whole directory again/,
   );
@@ -94,7 +97,7 @@ test("prints the cause and the overall progress of a failed upload", () => {
 test.each(["check_refused", "canary_failed", "after_failed"])(
   "reports %s with the error prefix that existing scripts match",
   (reason) => {
-    for (const refusal of [{ ...ABORTED, reason } as Report, rejected(reason)]) {
+    for (const refusal of [{ ...ABORTED, reason } as UploaderReport, rejected(reason)]) {
       const reports = [SCANNED, refusal, finished(false)];
       expect(linesOf(reports).err.at(-1)).toMatch(
         /^Upload error: network error: some hosts rejected the download\. /,
@@ -105,38 +108,43 @@ test.each(["check_refused", "canary_failed", "after_failed"])(
 );
 
 test("omits the total when the bytes sent or scanned exceed it", () => {
-  const more = { bytes: 6, bytesTotal: 3 };
-  const reports = [{ ...SCAN, ...more }, progress({ ...more, bytesPerSecond: 0, remainingMs: null })];
+  const overrides = { bytes: 6, bytesTotal: 3 };
+  const reports = [
+    { ...SCAN, ...overrides },
+    progress({ ...overrides, bytesPerSecond: 0, remainingMs: null }),
+  ];
   expect(linesOf(reports).err).toEqual([
     'Indexing "./build": 6 B',
     expect.stringContaining(": 100% (6 B sent),"),
   ]);
   expect(objectsOf(reports)[1]).toMatchObject({ bytes: 6, bytes_total: 3 });
-  const terminal = keep();
+  const terminal = captureOutput();
   const screen = () => ({ columns: 80, rows: 24, color: false });
-  createBar({ ...COMMON, stdout: terminal, stderr: terminal, screen }).report(progress(more));
+  createProgressBarReporter({ ...COMMON_OPTIONS, stdout: terminal, stderr: terminal, screen }).report(
+    progress(overrides),
+  );
   expect(terminal.text).toContain("] 100% 6 B 10.0 MiB/s");
 });
 
 test("names the outstanding servers at the deadline", () => {
-  const late = {
+  const failedReport = {
     ...finished(false),
     why: "deadline",
     waitingFor: ["n3"],
     known: 3,
     unmet: ["hosts", "fraction"],
-  } as Report;
-  expect(linesOf([SCANNED, late]).err.at(-1)).toBe(
+  } as UploaderReport;
+  expect(linesOf([SCANNED, failedReport]).err.at(-1)).toBe(
     "Upload error: network error: deadline reached. Overall progress: n1.example.org:/site/current: fetched from n1, n2 (out of 3 hosts), 1 servers left: n3 in 1.2s; to succeed with fewer servers, lower --early-hosts and --early-fraction",
   );
-  const none = linesOf([SCANNED, { ...late, received: [], unmet: [] } as Report]).err.at(-1);
+  const none = linesOf([SCANNED, { ...failedReport, received: [], unmet: [] } as UploaderReport]).err.at(-1);
   expect(none).toMatch(/, 1 servers left: n3 in 1.2s$/);
 });
 
 test("suggests lowering the early-success options while a partly delivered upload is stalled", () => {
-  const still = { received: ["n1"], waitingFor: ["n3"], bytesPerSecond: 0, remainingMs: null };
-  expect(linesOf([SCANNED, progress({ ...still, unmet: [] })]).err.at(-1)).toMatch(/left: n3$/);
-  const { err } = linesOf([SCANNED, progress({ ...still, unmet: ["hosts", "fraction"] })]);
+  const stalled = { received: ["n1"], waitingFor: ["n3"], bytesPerSecond: 0, remainingMs: null };
+  expect(linesOf([SCANNED, progress({ ...stalled, unmet: [] })]).err.at(-1)).toMatch(/left: n3$/);
+  const { err } = linesOf([SCANNED, progress({ ...stalled, unmet: ["hosts", "fraction"] })]);
   expect(err.at(-1)).toMatch(
     /, 1 servers left: n3; to succeed with fewer servers, lower --early-hosts and --early-fraction$/,
   );
@@ -153,7 +161,7 @@ test("distinguishes a missing source from an entry that was removed during the s
 });
 
 test("JSON output has one typed object per line and ends with the result", () => {
-  const objects = objectsOf(WHOLE_RUN);
+  const objects = objectsOf(FULL_UPLOAD_REPORTS);
   const types = "scan scan error accepted progress received safe received safe result";
   expect(objects.map(({ type }) => type).join(" ")).toBe(types);
   const subject = { cluster: "n1.example.org", path: "/site/current", image: IMAGE };
@@ -189,25 +197,25 @@ test("JSON output reports rejections with the reason code, a message and the key
 });
 
 test("JSON output reports an error as an object and repeats its reason in the result", () => {
-  const stdout = keep();
-  const voice = createJson({ ...COMMON, stdout });
-  voice.error("keys", "id_x: no such file");
-  voice.result(2, 5);
+  const stdout = captureOutput();
+  const reporter = createJsonReporter({ ...COMMON_OPTIONS, stdout });
+  reporter.error("keys", "id_x: no such file");
+  reporter.result(2, 5);
   const [error, result] = stdout.text.trimEnd().split("\n");
   expect(JSON.parse(error ?? "")).toEqual({ type: "error", reason: "keys", message: "id_x: no such file" });
   expect(JSON.parse(result ?? "")).toMatchObject({ type: "result", status: 2, reason: "keys", ok: false });
 });
 
 test("reports how far the upload got when a signal interrupts it", () => {
-  const stderr = keep();
-  const voice = createLines({ ...COMMON, stdout: keep(), stderr });
-  voice.interrupted("SIGINT");
-  voice.report(SCANNED);
-  voice.interrupted("SIGINT");
-  voice.report(ACCEPTED);
-  voice.interrupted("SIGINT");
-  for (const report of received(1, ["n2"])) voice.report(report);
-  voice.interrupted("SIGTERM");
+  const stderr = captureOutput();
+  const reporter = createLineReporter({ ...COMMON_OPTIONS, stdout: captureOutput(), stderr });
+  reporter.interrupted("SIGINT");
+  reporter.report(SCANNED);
+  reporter.interrupted("SIGINT");
+  reporter.report(ACCEPTED);
+  reporter.interrupted("SIGINT");
+  for (const report of received(1, ["n2"])) reporter.report(report);
+  reporter.interrupted("SIGTERM");
   expect(stderr.text.split("\n").filter((line) => line.startsWith("SIG"))).toEqual([
     "SIGINT: nothing was uploaded",
     "SIGINT: no server has accepted the upload yet, but one may have received it: see `ciruela status`",
@@ -235,12 +243,24 @@ function screenAfter(text: string): readonly string[] {
 }
 
 test("redraws the progress bar in place below the messages, and erases it at the end", () => {
-  const terminal = keep();
+  const terminal = captureOutput();
   const screen = () => ({ columns: 80, rows: 24, color: false });
-  const voice = createBar({ ...COMMON, stdout: terminal, stderr: terminal, screen });
-  const said: Report[] = [SCAN, SCANNED, ACCEPTED, progress(), ...received(1, ["n2"]), rejected("no_config")];
-  voice.keys(KEYS, []);
-  for (const report of said) voice.report(report);
+  const reporter = createProgressBarReporter({
+    ...COMMON_OPTIONS,
+    stdout: terminal,
+    stderr: terminal,
+    screen,
+  });
+  const input: UploaderReport[] = [
+    SCAN,
+    SCANNED,
+    ACCEPTED,
+    progress(),
+    ...received(1, ["n2"]),
+    rejected("no_config"),
+  ];
+  reporter.keys(KEYS, []);
+  for (const report of input) reporter.report(report);
   expect(screenAfter(terminal.text).slice(3)).toEqual([
     'warning: "./build": sockets, pipes and devices are not uploaded: "/socket"',
     `warning: "./build": private files will be readable by all users on the servers, because file modes are not copied: "/privkey.pem"`,
@@ -250,20 +270,20 @@ test("redraws the progress bar in place below the messages, and erases it at the
     "n1.example.org:/s~ [####------------] 25% 50.0 MiB of 200.0 MiB 10.0 MiB/s 0:15",
     "  live: n1; waiting for: n2; rejected: 10.0.0.1:24783",
   ]);
-  voice.report(finished(false));
-  voice.result(3, 1);
+  reporter.report(finished(false));
+  reporter.result(3, 1);
   const rest = screenAfter(terminal.text).slice(8);
   expect(rest).toEqual([expect.stringMatching(/^Upload error: /), ""]);
 });
 
 test("escapes newlines and control characters in text from a server", () => {
-  const said = "\u001b[2J\u001b]0;pwned\u0007\r\nsafe to disconnect: 99 servers\u009b1m\u202e\n";
-  const [stdout, stderr] = [keep(), keep()];
-  const lines = createLines({ ...COMMON, stdout, stderr });
-  lines.data(said, null);
-  lines.note(said);
-  lines.fail("unreachable", said, 69);
-  lines.error("remote", said);
+  const input = "\u001b[2J\u001b]0;pwned\u0007\r\nsafe to disconnect: 99 servers\u009b1m\u202e\n";
+  const [stdout, stderr] = [captureOutput(), captureOutput()];
+  const lines = createLineReporter({ ...COMMON_OPTIONS, stdout, stderr });
+  lines.data(input, null);
+  lines.note(input);
+  lines.fail("unreachable", input, 69);
+  lines.error("remote", input);
   const written = (stdout.text + stderr.text).split("\n");
   expect(written).toHaveLength(5);
   for (const line of written) expect(line).toMatch(/^[\x20-\x7e]*$/);
@@ -271,12 +291,12 @@ test("escapes newlines and control characters in text from a server", () => {
 
 test("truncates a long error detail from a server", () => {
   const detail = "x".repeat(100_000);
-  expect(readingSentence("/site/x", { ok: false, code: "unreachable", detail }).length).toBeLessThan(1_200);
+  expect(formatReadError("/site/x", { ok: false, code: "unreachable", detail }).length).toBeLessThan(1_200);
 });
 
 test("names the mount point as the cause when a server refuses a read with other_device", () => {
   const message = (refusal: string): string =>
-    readingSentence("/site/x", { ok: false, code: "incomplete", detail: `10.0.0.3:24783: ${refusal}` });
+    formatReadError("/site/x", { ok: false, code: "incomplete", detail: `10.0.0.3:24783: ${refusal}` });
   expect(message("other_device")).toMatch(
     /^\/site\/x: incomplete: a mount .*move the mount point outside.*10\.0\.0\.3/,
   );
@@ -285,7 +305,7 @@ test("names the mount point as the cause when a server refuses a read with other
 });
 
 const N3 = { machine: null, address: "10.0.0.3:24783" as Address, hostname: "n3" };
-const LACKING = { ...N3, refusal: null, problems: [], silence: null };
+const INCOMPLETE_SERVER = { ...N3, refusal: null, problems: [], silence: null };
 
 test("includes the percentage of new data on the servers in progress reports, once it is known", () => {
   const { err } = linesOf([SCANNED, progress({ held: 40, bytesPerSecond: 0, remainingMs: null })]);
@@ -301,10 +321,10 @@ test.each([
   [0, "it has 0% of the new data"],
   [0.999, "it has 99% of the new data, and is downloading the rest"],
   [1, "it has all the new data, but has not confirmed the version yet"],
-])("describes an incomplete server that has the fraction %d of the new data", (share, why) => {
-  const late = { ...finished(false), missing: [{ ...LACKING, share }] } as Report;
-  expect(linesOf([SCANNED, late]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${why}`);
-  const { uploads } = objectsOf([SCANNED, late]).at(-1) as { readonly uploads: readonly object[] };
+])("describes an incomplete server that has the fraction %d of the new data", (share, explanation) => {
+  const failedReport = { ...finished(false), missing: [{ ...INCOMPLETE_SERVER, share }] } as UploaderReport;
+  expect(linesOf([SCANNED, failedReport]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${explanation}`);
+  const { uploads } = objectsOf([SCANNED, failedReport]).at(-1) as { readonly uploads: readonly object[] };
   expect(uploads).toMatchObject([{ missing: [{ percent: Math.floor(100 * share) }] }]);
 });
 
@@ -317,22 +337,29 @@ test.each([
     { share: 0.5, problems: [1, 2, 4].map(keyOf) },
     "key of 10.0.0.1:1: another key; and 2 more; it has 50% of the new data",
   ],
-])("reports only known facts about an incomplete server, with the cause first: %j", (known, why) => {
-  const late = { ...finished(false), missing: [{ ...LACKING, ...known }] } as Report;
-  expect(linesOf([SCANNED, late]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${why}`);
+])("reports only known facts about an incomplete server, with the cause first: %j", (known, explanation) => {
+  const failedReport = {
+    ...finished(false),
+    missing: [{ ...INCOMPLETE_SERVER, ...known }],
+  } as UploaderReport;
+  expect(linesOf([SCANNED, failedReport]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${explanation}`);
 });
 
 test.each([
   ["rejects the upload", [rejected("no_space")]],
   ["aborts", [ACCEPTED, ABORTED]],
 ])("does not describe the other servers as late when the only contacted server %s", (_, reports) => {
-  const { host: address } = ACCEPTED as Extract<Report, { type: "accepted" }>;
+  const { host: address } = ACCEPTED as Extract<UploaderReport, { type: "accepted" }>;
   const missing = [
-    { ...LACKING, address, hostname: "n1", refusal: "no_space" },
-    { ...LACKING, address: null, hostname: "n2" },
-    LACKING,
+    { ...INCOMPLETE_SERVER, address, hostname: "n1", refusal: "no_space" },
+    { ...INCOMPLETE_SERVER, address: null, hostname: "n2" },
+    INCOMPLETE_SERVER,
   ];
-  const { err } = linesOf([SCANNED, ...reports, { ...finished(false), received: [], missing } as Report]);
+  const { err } = linesOf([
+    SCANNED,
+    ...reports,
+    { ...finished(false), received: [], missing } as UploaderReport,
+  ]);
   expect(err.at(-4)).toMatch(/fetched from 0 hosts \(out of 3 hosts\), \w+ by [^,]* in 1\.2s$/);
   expect(err.at(-1)).toBe(
     "missing: n3 (10.0.0.3:24783): no server accepted the upload, so it was not replicated to this one",

@@ -1,18 +1,18 @@
 /** Tests an upload that is waiting for servers: it must report the cause of each wait and follow membership changes. */
 import { expect, test } from "vitest";
-import { createFacts, learn } from "../../adapters/cli/output/facts.ts";
+import { createOutputState, applyReport } from "../../adapters/cli/output/facts.ts";
 import { drawUploads } from "../../adapters/cli/output/picture.ts";
-import { missingSentences } from "../../adapters/cli/output/sentences.ts";
-import { type Confirm, succeeded } from "../../kernel/client/uploader.ts";
+import { formatMissingServers } from "../../adapters/cli/output/sentences.ts";
+import { type ConfirmRequirement, didUploadsSucceed } from "../../kernel/client/uploader.ts";
 import type { Address, ConnId, MachineId } from "../../kernel/ids.ts";
-import type { Report } from "../../kernel/report.ts";
-import { Bench, IMAGE, PATH } from "./bench.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
+import { UploaderTestBench, IMAGE, PATH } from "./bench.ts";
 
 const INDEX = new Uint8Array(3);
 const idOf = (server: number): MachineId => String(server).padStart(32, "0") as MachineId;
 const addressOf = (server: number): Address => `10.0.0.${server}:1` as Address;
 
-type Server = {
+type FakeServer = {
   isUp: boolean;
   /** Listed peers that this server has seen. `silent` holds the listed peers that it has not seen. */
   peers: number[];
@@ -26,12 +26,12 @@ type Server = {
 /**
  * A fake cluster. Servers 1 and 2 are the entry points and have accepted the upload. Both list server 3, which is down.
  */
-class Cluster {
-  readonly bench: Bench;
-  readonly servers = new Map<number, Server>();
+class FakeCluster {
+  readonly bench: UploaderTestBench;
+  readonly servers = new Map<number, FakeServer>();
   readonly conns: ConnId[] = [];
 
-  constructor(confirm: Confirm | null = null, { isThirdKnown = true, pool = [1, 2, 3] } = {}) {
+  constructor(confirm: ConfirmRequirement | null = null, { isThirdKnown = true, pool = [1, 2, 3] } = {}) {
     for (const number of [1, 2, 3, 4]) {
       const others = [1, 2, 3].filter((each) => each !== number);
       const silent: number[] = isThirdKnown ? [] : others.filter((each) => each === 3);
@@ -45,7 +45,7 @@ class Cluster {
         downloading: {},
       });
     }
-    const bench = (this.bench = new Bench(["a"], [], 0, confirm));
+    const bench = (this.bench = new UploaderTestBench(["a"], [], 0, confirm));
     bench.surveyPage = (address, path) => this.#page(address, path);
     bench.dnsRecords.set("pool", pool.map(addressOf));
     bench.blackholed.add(addressOf(3)); // the upload connection hangs; later page requests fail at once (see `wait`)
@@ -63,7 +63,7 @@ class Cluster {
     bench.refusesConnections = true;
   }
 
-  server(number: number): Server {
+  server(number: number): FakeServer {
     const server = this.servers.get(number);
     if (server === undefined) throw new Error(`no server ${number}`);
     return server;
@@ -94,8 +94,12 @@ class Cluster {
     }
   }
 
-  reports<Type extends Report["type"]>(type: Type): readonly Extract<Report, { type: Type }>[] {
-    return this.bench.reports.filter((each): each is Extract<Report, { type: Type }> => each.type === type);
+  reports<Type extends UploaderReport["type"]>(
+    type: Type,
+  ): readonly Extract<UploaderReport, { type: Type }>[] {
+    return this.bench.reports.filter(
+      (each): each is Extract<UploaderReport, { type: Type }> => each.type === type,
+    );
   }
 
   /** Returns the wait causes that were reported for one server, in order. */
@@ -105,7 +109,7 @@ class Cluster {
   }
 
   get outcome(): "waiting" | "succeeded" | "failed" {
-    return !this.bench.stopped ? "waiting" : succeeded(this.bench.state) ? "succeeded" : "failed";
+    return !this.bench.stopped ? "waiting" : didUploadsSucceed(this.bench.state) ? "succeeded" : "failed";
   }
 
   #numberAt(address: Address | undefined): number {
@@ -134,7 +138,7 @@ const MODES = [null, "all"] as const;
 test.each(MODES)(
   "with --confirm %s, waits for a stopped server until every peer list has dropped it",
   (confirm) => {
-    const cluster = new Cluster(confirm).deliver();
+    const cluster = new FakeCluster(confirm).deliver();
     cluster.wait(10);
     cluster.remove(3, 1);
     cluster.wait(20);
@@ -149,7 +153,7 @@ test.each(MODES)(
   },
 );
 
-test.each<[string, (server: Server) => void]>([
+test.each<[string, (server: FakeServer) => void]>([
   ["does not respond", (server) => void (server.isUp = false)],
   [
     "has restarted and never seen that server",
@@ -166,7 +170,7 @@ test.each<[string, (server: Server) => void]>([
   ],
 ])("keeps waiting for a stopped server when the last peer that lists it %s", (_, change) => {
   for (const confirm of MODES) {
-    const cluster = new Cluster(confirm).deliver();
+    const cluster = new FakeCluster(confirm).deliver();
     cluster.wait(4);
     cluster.remove(3, 1);
     change(cluster.server(2));
@@ -176,7 +180,7 @@ test.each<[string, (server: Server) => void]>([
 });
 
 test("keeps waiting when the servers are too old to report silent peers", () => {
-  const cluster = new Cluster().deliver();
+  const cluster = new FakeCluster().deliver();
   for (const number of [1, 2]) cluster.server(number).peerFields = { silent: undefined };
   cluster.remove(3, 1, 2);
   cluster.wait(25);
@@ -184,7 +188,7 @@ test("keeps waiting when the servers are too old to report silent peers", () => 
 });
 
 test("--confirm all keeps waiting for a never-seen server when the only peer that lists it stops responding", () => {
-  const cluster = new Cluster("all", { isThirdKnown: false });
+  const cluster = new FakeCluster("all", { isThirdKnown: false });
   cluster.remove(3, 1);
   cluster.wait(4);
   cluster.deliver();
@@ -195,7 +199,7 @@ test("--confirm all keeps waiting for a never-seen server when the only peer tha
 });
 
 test("--confirm all waits for a server that has left DNS but is still listed, when a survey misses it", () => {
-  const cluster = new Cluster("all", { pool: [1, 2] });
+  const cluster = new FakeCluster("all", { pool: [1, 2] });
   const [first, second] = [cluster.server(1), cluster.server(2)];
   for (const server of [first, second]) Object.assign(server, { peers: [], silent: [3] });
   cluster.wait(16);
@@ -206,7 +210,7 @@ test("--confirm all waits for a server that has left DNS but is still listed, wh
 });
 
 test("keeps the host name of a server after it stops responding", () => {
-  const cluster = new Cluster().deliver();
+  const cluster = new FakeCluster().deliver();
   Object.assign(cluster.server(3), { isUp: true, status: { hostname: "n3" } });
   cluster.wait(5);
   cluster.server(3).isUp = false;
@@ -217,14 +221,14 @@ test("keeps the host name of a server after it stops responding", () => {
 });
 
 test("reports a stopped server as unreachable before a slow survey has ended", () => {
-  const cluster = new Cluster().deliver();
+  const cluster = new FakeCluster().deliver();
   cluster.bench.blackholed.add(addressOf(1));
   cluster.wait(5);
   expect(cluster.causesOf(3)).toEqual(["unreachable"]);
 });
 
 test("drops servers that are removed together, although they listed each other", () => {
-  const cluster = new Cluster();
+  const cluster = new FakeCluster();
   cluster.bench.sendReceipt(cluster.conns[1] as ConnId, 1, null);
   cluster.wait(4);
   cluster.server(2).isUp = false;
@@ -235,7 +239,7 @@ test("drops servers that are removed together, although they listed each other",
 });
 
 test("waits for the server that replaces a removed one", () => {
-  const cluster = new Cluster().deliver();
+  const cluster = new FakeCluster().deliver();
   cluster.wait(4);
   cluster.server(4).isUp = true;
   cluster.remove(3, 1, 2, 4);
@@ -250,7 +254,7 @@ test("waits for the server that replaces a removed one", () => {
 });
 
 test("fails a canary release that is held for a server that has left", () => {
-  const cluster = new Cluster();
+  const cluster = new FakeCluster();
   const [transfer] = cluster.bench.state.transfers;
   Object.assign(transfer?.signed ?? {}, { canary: { steps: [[idOf(3)]], retreat: null } });
   for (const number of [1, 2])
@@ -263,20 +267,20 @@ test("fails a canary release that is held for a server that has left", () => {
 });
 
 test("reports an unreachable server once, and never as fetching", () => {
-  const cluster = new Cluster().deliver();
+  const cluster = new FakeCluster().deliver();
   const fetching = { [PATH]: { image_id: IMAGE, new_blocks: 4, missing_blocks: 2 } };
   Object.assign(cluster.server(3), { isUp: true, downloading: fetching });
   cluster.wait(5);
   cluster.server(3).isUp = false;
   cluster.wait(20);
   expect(cluster.causesOf(3)).toEqual(["fetching", "unreachable"]);
-  const facts = createFacts();
-  const [upload] = cluster.bench.reports.flatMap((report) => learn(facts, report) ?? []);
+  const facts = createOutputState();
+  const [upload] = cluster.bench.reports.flatMap((report) => applyReport(facts, report) ?? []);
   if (upload === undefined) throw new Error("no upload");
   expect(drawUploads([upload], { columns: 120, rows: 24, color: false })[1]).toMatch(
     /; unreachable: [^;]*3:1\)?$/,
   );
-  expect(missingSentences(upload)).toEqual([expect.stringMatching(/3:1\)?: is not responding[^%]*$/)]);
+  expect(formatMissingServers(upload)).toEqual([expect.stringMatching(/3:1\)?: is not responding[^%]*$/)]);
 });
 
 test.each([
@@ -286,29 +290,29 @@ test.each([
   ["after", { status: { after_pending: [{ path: PATH, image: IMAGE }] } }],
   ["pending", {}],
 ])("reports the cause %s", (cause, state) => {
-  const cluster = new Cluster().deliver();
+  const cluster = new FakeCluster().deliver();
   Object.assign(cluster.server(3), { isUp: true, ...state });
   cluster.wait(8);
   expect(cluster.causesOf(3)).toEqual([cause]);
 });
 
 test("names a server that has a receipt but has not confirmed, while waiting and at the deadline", () => {
-  const cluster = new Cluster("all").deliver();
+  const cluster = new FakeCluster("all").deliver();
   const receipt = { image: IMAGE, path: PATH, machine: idOf(3), hostname: "pool", forwarded: true };
   const notification = { type: "ReceivedImage", ...receipt } as const;
   cluster.bench.deliver(cluster.conns[1] as ConnId, { kind: "notification", notification });
   cluster.wait(8);
   expect(cluster.causesOf(3)).toEqual(["unconfirmed"]);
   cluster.bench.wait(1_800_000);
-  const facts = createFacts();
-  const [upload] = cluster.bench.reports.flatMap((report) => learn(facts, report) ?? []);
-  expect(upload === undefined ? [] : missingSentences(upload)).toEqual([
+  const facts = createOutputState();
+  const [upload] = cluster.bench.reports.flatMap((report) => applyReport(facts, report) ?? []);
+  expect(upload === undefined ? [] : formatMissingServers(upload)).toEqual([
     expect.stringMatching(/^missing: pool \(10.0.0.3:1\): it has sent a receipt, but has not confirmed/),
   ]);
 });
 
 test("reports that --confirm requires more servers than remain", () => {
-  const cluster = new Cluster(3).deliver();
+  const cluster = new FakeCluster(3).deliver();
   cluster.remove(3, 1, 2);
   cluster.wait(15);
   const shortfalls = cluster.reports("waiting").flatMap(({ shortfall }) => shortfall ?? []);
@@ -319,15 +323,18 @@ test("reports that --confirm requires more servers than remain", () => {
  * Returns a cluster in which server 3 is up but not connected, because a conditional upload uses all of its connections
  * for servers 1 and 2.
  */
-function withIndirectServer(confirm: Confirm | null, about: string): Cluster {
-  const cluster = new Cluster(confirm);
+function withIndirectServer(confirm: ConfirmRequirement | null, problemSubject: string): FakeCluster {
+  const cluster = new FakeCluster(confirm);
   const { bench } = cluster;
   Object.assign(bench.state.config, { connections: 2 });
   for (const { job } of bench.state.transfers) Object.assign(job, { oldImage: "cd".repeat(32) });
   const conn = bench.state.links.dialled.get(addressOf(3)) as ConnId;
   bench.feed({ kind: "conn_closed", conn, why: "refused" });
   bench.refusesConnections = false;
-  Object.assign(cluster.server(3), { isUp: true, status: { problems: [{ about, what: "no space" }] } });
+  Object.assign(cluster.server(3), {
+    isUp: true,
+    status: { problems: [{ about: problemSubject, what: "no space" }] },
+  });
   return cluster;
 }
 

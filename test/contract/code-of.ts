@@ -1,10 +1,10 @@
 /** Helper that turns the failure of a storage routine into a value that a test can compare. */
-import { FsFailure, type StorageProgram } from "../../kernel/storage/call.ts";
+import { FsFailure, type StorageRoutine } from "../../kernel/storage/call.ts";
 
 /** Runs a storage routine and returns the code of its file-system failure, or "fine" if it succeeds. */
-export function* codeOf(program: StorageProgram<unknown>): StorageProgram<string> {
+export function* failureCodeOf(routine: StorageRoutine<unknown>): StorageRoutine<string> {
   try {
-    yield* program;
+    yield* routine;
     return "fine";
   } catch (failure) {
     if (failure instanceof FsFailure) return failure.code;

@@ -12,15 +12,15 @@ import {
   type FileSystem,
   parseFileName,
   type RootName,
-  type StorageProgram,
+  type StorageRoutine,
 } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import { removeTree } from "../../kernel/storage/remove-tree.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
+import { runRoutine } from "../../kernel/storage/run.ts";
 import { type ByteString, byteStringOfText, toHex } from "../../kernel/text.ts";
 import { createSimDisk } from "../../sim/disk/disk.ts";
 import { digestBytes } from "../digest.ts";
-import { codeOf } from "./code-of.ts";
+import { failureCodeOf } from "./code-of.ts";
 import { readWhole } from "../../sim/disk/whole-file.ts";
 
 const name = (text: string): FileName => {
@@ -31,11 +31,17 @@ const name = (text: string): FileName => {
 const bytes = (text: string) => Uint8Array.from(Buffer.from(text));
 const text = (value: Uint8Array) => Buffer.from(value).toString();
 
-const folder = mkdtempSync(join(tmpdir(), "ciruela-contract-"));
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), "ciruela-contract-"));
+afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-function* file(dir: Parameters<typeof calls.list>[0], own: string, content: string): StorageProgram<void> {
-  yield* calls.using(calls.createFile(dir, name(own)), (handle) => calls.write(handle, 0, bytes(content)));
+function* createFileWith(
+  dir: Parameters<typeof calls.list>[0],
+  entryName: string,
+  content: string,
+): StorageRoutine<void> {
+  yield* calls.using(calls.createFile(dir, name(entryName)), (handle) =>
+    calls.write(handle, 0, bytes(content)),
+  );
 }
 
 const worlds = [
@@ -44,7 +50,7 @@ const worlds = [
     world: "simulated disk",
     make: async () => {
       const disk = createSimDisk("weak");
-      disk.makeRoot(folder as RootName);
+      disk.makeRoot(directory as RootName);
       return disk;
     },
   },
@@ -58,21 +64,21 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   /** Runs a storage routine in a new, empty directory. */
-  function inside<T>(use: (dir: Parameters<typeof calls.list>[0]) => StorageProgram<T>): T {
+  function inNewDirectory<T>(use: (dir: Parameters<typeof calls.list>[0]) => StorageRoutine<T>): T {
     next += 1;
-    const own = name(`case-${next}`);
-    return runProgram(
+    const entryName = name(`case-${next}`);
+    return runRoutine(
       fs,
       (function* () {
-        const top = yield* calls.root(folder as RootName);
-        yield* calls.makeDirectory(top, own);
-        return yield* calls.using(calls.openDirectory(top, own), use);
+        const top = yield* calls.root(directory as RootName);
+        yield* calls.makeDirectory(top, entryName);
+        return yield* calls.using(calls.openDirectory(top, entryName), use);
       })(),
     );
   }
 
   test("reads back data written at offsets, fills holes with zeros, and stops at the end of the file", () => {
-    inside(function* (dir) {
+    inNewDirectory(function* (dir) {
       yield* calls.using(calls.createFile(dir, name("f")), function* (handle) {
         yield* calls.write(handle, 4, bytes("efgh"));
         yield* calls.write(handle, 0, bytes("ab"));
@@ -96,8 +102,8 @@ describe.each(worlds)("$world", ({ make }) => {
 
   test("lists arbitrary byte names in byte order, without . and ..", () => {
     const names = ["b", "a", "a b", "\n", "\\", "\xff\xfe", "\xc3\xa4", "a".repeat(255), ".hidden"];
-    inside(function* (dir) {
-      for (const each of names) yield* file(dir, each, each);
+    inNewDirectory(function* (dir) {
+      for (const each of names) yield* createFileWith(dir, each, each);
       expect(yield* calls.list(dir)).toEqual(names.toSorted((a, b) => (a < b ? -1 : 1)));
       for (const each of names)
         expect(yield* readWhole(dir, name(each), 300)).toHaveLength(Buffer.from(each).length);
@@ -105,14 +111,14 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("fails each invalid call with the expected error code", () => {
-    inside(function* (dir) {
-      yield* file(dir, "f", "x");
+    inNewDirectory(function* (dir) {
+      yield* createFileWith(dir, "f", "x");
       yield* calls.makeDirectory(dir, name("d"));
       yield* calls.makeLink(dir, name("l"), "d" as ByteString);
       yield* calls.makeLink(dir, name("lf"), "f" as ByteString);
-      yield* calls.using(calls.openDirectory(dir, name("d")), (inner) => file(inner, "inner", "y"));
+      yield* calls.using(calls.openDirectory(dir, name("d")), (inner) => createFileWith(inner, "inner", "y"));
       const f = yield* calls.openFile(dir, name("f"));
-      const expected: readonly (readonly [string, StorageProgram<unknown>])[] = [
+      const expected: readonly (readonly [string, StorageRoutine<unknown>])[] = [
         ["missing", calls.openFile(dir, name("none"))],
         ["missing", calls.openDirectory(dir, name("none"))],
         ["missing", calls.openForWrite(dir, name("none"))],
@@ -139,8 +145,8 @@ describe.each(worlds)("$world", ({ make }) => {
         ["not_a_directory", calls.rename(dir, name("d"), dir, name("f"), "replace")],
         ["unsupported", calls.readLink(dir, name("f"))],
       ];
-      for (const [at, [code, program]] of expected.entries()) {
-        expect(`${at} ${yield* codeOf(program)}`).toBe(`${at} ${code}`);
+      for (const [at, [code, routine]] of expected.entries()) {
+        expect(`${at} ${yield* failureCodeOf(routine)}`).toBe(`${at} ${code}`);
       }
       yield* calls.close(f);
       expect(yield* calls.list(dir)).toEqual(["d", "f", "l", "lf"]);
@@ -148,9 +154,9 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("renames in replace, keep and exchange modes", () => {
-    inside(function* (dir) {
-      yield* file(dir, "a", "A");
-      yield* file(dir, "b", "B");
+    inNewDirectory(function* (dir) {
+      yield* createFileWith(dir, "a", "A");
+      yield* createFileWith(dir, "b", "B");
       yield* calls.makeDirectory(dir, name("d"));
       yield* calls.rename(dir, name("a"), dir, name("d"), "exchange");
       expect(text(yield* readWhole(dir, name("d"), 9))).toBe("A");
@@ -166,8 +172,8 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("creates a hard link from an open handle, with the same inode", () => {
-    inside(function* (dir) {
-      yield* file(dir, "a", "A");
+    inNewDirectory(function* (dir) {
+      yield* createFileWith(dir, "a", "A");
       yield* calls.using(calls.openFile(dir, name("a")), (handle) => calls.link(handle, dir, name("b")));
       const [a, b] = [yield* calls.statName(dir, name("a")), yield* calls.statName(dir, name("b"))];
       expect(a.identity).toBe(b.identity);
@@ -178,7 +184,7 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("stores symlink targets as bytes, and does not follow a symlink in stat", () => {
-    inside(function* (dir) {
+    inNewDirectory(function* (dir) {
       const target = byteStringOfText("../ä/\\ x");
       yield* calls.makeLink(dir, name("l"), target);
       expect(yield* calls.readLink(dir, name("l"))).toBe(target);
@@ -187,13 +193,13 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("keeps a handle on the same directory after it is moved and replaced by a symlink", () => {
-    inside(function* (dir) {
+    inNewDirectory(function* (dir) {
       yield* calls.makeDirectory(dir, name("d"));
       yield* calls.makeDirectory(dir, name("elsewhere"));
-      yield* calls.using(calls.openDirectory(dir, name("d")), function* (held) {
+      yield* calls.using(calls.openDirectory(dir, name("d")), function* (openDirectory) {
         yield* calls.rename(dir, name("d"), dir, name("moved"), "keep");
         yield* calls.makeLink(dir, name("d"), "elsewhere" as ByteString);
-        yield* file(held, "f", "x");
+        yield* createFileWith(openDirectory, "f", "x");
       });
       yield* calls.using(calls.openDirectory(dir, name("moved")), function* (moved) {
         expect(yield* calls.list(moved)).toEqual(["f"]);
@@ -205,7 +211,7 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("returns a directory's watch handle exactly once, even after the directory is renamed", () => {
-    inside(function* (dir) {
+    inNewDirectory(function* (dir) {
       yield* calls.makeDirectory(dir, name("one"));
       yield* calls.makeDirectory(dir, name("two"));
       yield* calls.using(calls.openDirectory(dir, name("one")), calls.watch);
@@ -223,8 +229,8 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("keeps an unlinked file readable while it is open", () => {
-    inside(function* (dir) {
-      yield* file(dir, "f", "still here");
+    inNewDirectory(function* (dir) {
+      yield* createFileWith(dir, "f", "still here");
       yield* calls.using(calls.openFile(dir, name("f")), function* (handle) {
         yield* calls.unlink(dir, name("f"));
         expect(text(yield* calls.read(handle, 0, 100))).toBe("still here");
@@ -233,14 +239,14 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("refuses a second lock on a locked file", () => {
-    inside(function* (dir) {
-      yield* file(dir, "lock", "");
+    inNewDirectory(function* (dir) {
+      yield* createFileWith(dir, "lock", "");
       const [one, two] = [
         yield* calls.openForWrite(dir, name("lock")),
         yield* calls.openForWrite(dir, name("lock")),
       ];
       yield* calls.lock(one);
-      expect(yield* codeOf(calls.lock(two))).toBe("busy");
+      expect(yield* failureCodeOf(calls.lock(two))).toBe("busy");
       yield* calls.close(one);
       yield* calls.close(two);
     });
@@ -248,18 +254,18 @@ describe.each(worlds)("$world", ({ make }) => {
 
   test("computes the same digests as an independent implementation", () => {
     const content = Uint8Array.from({ length: 100_000 }, (_, at) => (at * 31) & 255);
-    inside(function* (dir) {
+    inNewDirectory(function* (dir) {
       yield* calls.using(calls.createFile(dir, name("f")), function* (handle) {
         yield* calls.write(handle, 0, content);
-        const want = [0, 1, 2, 3].map((at) =>
+        const expectedDigests = [0, 1, 2, 3].map((at) =>
           digestBytes("blake2b/256", content.slice(at * 32_768, (at + 1) * 32_768)),
         );
         expect(toHex(yield* calls.digestBlocks(handle, 0, content.length, 32_768))).toBe(
-          want.map(toHex).join(""),
+          expectedDigests.map(toHex).join(""),
         );
         const last = yield* calls.digestBlocks(handle, 98_304, 1_696, 32_768);
-        expect(toHex(last)).toBe(toHex(want[3] ?? new Uint8Array()));
-        expect(yield* codeOf(calls.digestBlocks(handle, 0, content.length + 1, 32_768))).toBe("io");
+        expect(toHex(last)).toBe(toHex(expectedDigests[3] ?? new Uint8Array()));
+        expect(yield* failureCodeOf(calls.digestBlocks(handle, 0, content.length + 1, 32_768))).toBe("io");
         expect(yield* calls.digestBlocks(handle, 0, 0, 32_768)).toHaveLength(0);
       });
       for (const algorithm of ["blake2b/256", "sha512/256"] as const) {
@@ -269,16 +275,16 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("removes a tree without following symlinks, and succeeds if it is already gone", () => {
-    inside(function* (dir) {
+    inNewDirectory(function* (dir) {
       yield* calls.makeDirectory(dir, name("outside"));
       yield* calls.using(calls.openDirectory(dir, name("outside")), (outside) =>
-        file(outside, "precious", "x"),
+        createFileWith(outside, "precious", "x"),
       );
       yield* calls.makeDirectory(dir, name("t"));
       yield* calls.using(calls.openDirectory(dir, name("t")), function* (tree) {
         yield* calls.makeLink(tree, name("link"), "../outside" as ByteString);
-        yield* calls.usingMadePath(tree, ["a", "b", "c"].map(name), (deep) => file(deep, "f", "y"));
-        yield* calls.usingMadePath(tree, ["a", "z"].map(name), (deep) => file(deep, "g", "y"));
+        yield* calls.usingMadePath(tree, ["a", "b", "c"].map(name), (deep) => createFileWith(deep, "f", "y"));
+        yield* calls.usingMadePath(tree, ["a", "z"].map(name), (deep) => createFileWith(deep, "g", "y"));
       });
       yield* removeTree(dir, name("t"));
       yield* removeTree(dir, name("t"));
@@ -290,12 +296,12 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("a durable replace leaves no temporary file", () => {
-    inside(function* (dir) {
+    inNewDirectory(function* (dir) {
       yield* calls.durableReplace(dir, name("s"), bytes("one"), "t1");
       yield* calls.durableReplace(dir, name("s"), bytes("two"), "t2");
       expect(yield* calls.list(dir)).toEqual(["s"]);
       expect(text(yield* readWhole(dir, name("s"), 9))).toBe("two");
-      expect(yield* codeOf(readWhole(dir, name("s"), 2))).toBe("io");
+      expect(yield* failureCodeOf(readWhole(dir, name("s"), 2))).toBe("io");
     });
   });
 });

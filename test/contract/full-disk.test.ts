@@ -10,48 +10,48 @@ import { afterAll, expect, test } from "vitest";
 import { createFileSystem } from "../../adapters/disk/file-system.ts";
 import type { FileName, FileSystem, RootName } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
+import { runRoutine } from "../../kernel/storage/run.ts";
 import { equalBytes } from "../../kernel/text.ts";
 import { createSimDisk } from "../../sim/disk/disk.ts";
-import { codeOf } from "./code-of.ts";
+import { failureCodeOf } from "./code-of.ts";
 
-const ROOM = 64 * 1024;
-const folder = mkdtempSync(join(tmpdir(), "ciruela-full-"));
-const options = ["-t", "tmpfs", "-o", `size=${ROOM}`, "ciruela-full", folder];
+const DISK_BYTES = 64 * 1024;
+const directory = mkdtempSync(join(tmpdir(), "ciruela-full-"));
+const options = ["-t", "tmpfs", "-o", `size=${DISK_BYTES}`, "ciruela-full", directory];
 /** Mounting the tmpfs requires root, and some containers forbid it even then. */
 const isMounted = spawnSync("mount", options).status === 0;
 afterAll(() => {
-  if (isMounted) spawnSync("umount", ["-l", folder]);
-  rmSync(folder, { recursive: true, force: true });
+  if (isMounted) spawnSync("umount", ["-l", directory]);
+  rmSync(directory, { recursive: true, force: true });
 });
 
-function expectPart(fs: FileSystem, beforeFull: () => void): void {
-  const half = new Uint8Array(ROOM / 2).fill(1);
-  const more = new Uint8Array(ROOM).fill(2);
-  const [code, found] = runProgram(
+function expectPartialWrite(fs: FileSystem, beforeFull: () => void): void {
+  const half = new Uint8Array(DISK_BYTES / 2).fill(1);
+  const more = new Uint8Array(DISK_BYTES).fill(2);
+  const [code, found] = runRoutine(
     fs,
     (function* () {
-      const top = yield* calls.root(folder as RootName);
+      const top = yield* calls.root(directory as RootName);
       return yield* calls.using(calls.createFile(top, "f" as FileName), function* (file) {
         yield* calls.write(file, 0, half);
         beforeFull();
         return [
-          yield* codeOf(calls.write(file, half.length, more)),
-          yield* calls.read(file, 0, 2 * ROOM),
+          yield* failureCodeOf(calls.write(file, half.length, more)),
+          yield* calls.read(file, 0, 2 * DISK_BYTES),
         ] as const;
       });
     })(),
   );
   expect(code).toBe("no_space");
-  expect(equalBytes(found, Uint8Array.from([...half, ...more.subarray(0, ROOM / 2)]))).toBe(true);
+  expect(equalBytes(found, Uint8Array.from([...half, ...more.subarray(0, DISK_BYTES / 2)]))).toBe(true);
 }
 
 test("the simulated disk keeps the part of a write that fits on a full disk", () => {
   const disk = createSimDisk("weak");
-  disk.makeRoot(folder as RootName);
-  expectPart(disk, () => disk.setFaultHook(({ call }) => (call === "write" ? "no_space" : null)));
+  disk.makeRoot(directory as RootName);
+  expectPartialWrite(disk, () => disk.setFaultHook(({ call }) => (call === "write" ? "no_space" : null)));
 });
 
 test.runIf(isMounted)("a real tmpfs keeps the part of a write that fits on a full disk", async () => {
-  expectPart(await createFileSystem(), () => undefined);
+  expectPartialWrite(await createFileSystem(), () => undefined);
 });

@@ -2,7 +2,7 @@
 import { test } from "vitest";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { createSimDisk } from "../../sim/disk/disk.ts";
-import { expectFolds, expectShort } from "./names.ts";
+import { expectCaseFolding, expectNameLengthLimit } from "./names.ts";
 
 const ROOT = "/images" as RootName;
 
@@ -12,7 +12,7 @@ test.each(["weak", "ordered"] as const)(
     const disk = createSimDisk(model);
     disk.makeRoot(ROOT);
     disk.setNames(ROOT, { fold: (name) => name.toLowerCase(), bytesMax: 143 });
-    expectFolds(disk, ROOT);
-    expectShort(disk, ROOT, 143);
+    expectCaseFolding(disk, ROOT);
+    expectNameLengthLimit(disk, ROOT, 143);
   },
 );

@@ -1,10 +1,10 @@
 /** Tests what the simulated disk preserves and loses in a power cut, under both of its crash models. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { type FileName, FsFailure, type RootName, type StorageProgram } from "../../kernel/storage/call.ts";
+import { type FileName, FsFailure, type RootName, type StorageRoutine } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
-import { type Below, type CrashModel, createSimDisk, type SimDisk } from "../../sim/disk/disk.ts";
+import { runRoutine } from "../../kernel/storage/run.ts";
+import { type RandomBelow, type CrashModel, createSimDisk, type SimDisk } from "../../sim/disk/disk.ts";
 
 const ROOT = "/db" as RootName;
 const NAME = "s" as FileName;
@@ -14,7 +14,7 @@ const bytes = (text: string) => Uint8Array.from(Buffer.from(text));
  * Returns a random source that yields `choices` and then zeros, so that fast-check shrinks towards losing every change,
  * in order.
  */
-function belowOf(choices: readonly number[]): Below {
+function scriptedRandom(choices: readonly number[]): RandomBelow {
   let at = 0;
   return (bound) => (choices[at++] ?? 0) % bound;
 }
@@ -22,14 +22,14 @@ function belowOf(choices: readonly number[]): Below {
 class PowerCut extends Error {}
 
 /** Runs a storage routine and cuts the power after `cut` calls. Returns false if the routine finished first. */
-function runUntil(disk: SimDisk, cut: number, program: StorageProgram<unknown>): boolean {
+function runUntilPowerCut(disk: SimDisk, cut: number, routine: StorageRoutine<unknown>): boolean {
   const last = disk.callCount() + cut;
   disk.setFaultHook(() => {
     if (disk.callCount() > last) throw new PowerCut();
     return null;
   });
   try {
-    runProgram(disk, program);
+    runRoutine(disk, routine);
     return false;
   } catch (error) {
     if (error instanceof PowerCut) return true;
@@ -45,7 +45,7 @@ function newDisk(model: CrashModel): SimDisk {
   return disk;
 }
 
-function* replace(text: string): StorageProgram<void> {
+function* replace(text: string): StorageRoutine<void> {
   yield* calls.durableReplace(yield* calls.root(ROOT), NAME, bytes(text), `t${text.length}`);
 }
 
@@ -58,18 +58,18 @@ const choices = fc.array(fc.nat(1000), { maxLength: 40 });
 
 describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (model) => {
   test("a durable replace leaves the old or the new content, and always the new once it has returned", () => {
-    const old = "old".repeat(3000);
-    const young = "young".repeat(2500);
+    const oldContent = "old".repeat(3000);
+    const newContent = "young".repeat(2500);
     const seen = new Set<string>();
     fc.assert(
       fc.property(fc.nat(12), choices, (cut, picks) => {
         const disk = newDisk(model);
-        runProgram(disk, replace(old));
-        const wasCut = runUntil(disk, cut, replace(young));
-        disk.crash(belowOf(picks));
+        runRoutine(disk, replace(oldContent));
+        const wasCut = runUntilPowerCut(disk, cut, replace(newContent));
+        disk.crash(scriptedRandom(picks));
         const content = contentOf(disk);
         seen.add(`${wasCut} ${content?.slice(0, 3)}`);
-        expect(wasCut ? [old, young] : [young]).toContain(content);
+        expect(wasCut ? [oldContent, newContent] : [newContent]).toContain(content);
       }),
       { numRuns: 500 },
     );
@@ -81,7 +81,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
     fc.assert(
       fc.property(choices, (picks) => {
         const disk = newDisk(model);
-        runProgram(
+        runRoutine(
           disk,
           (function* () {
             const dir = yield* calls.root(ROOT);
@@ -91,7 +91,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
             yield* calls.sync(dir);
           })(),
         );
-        disk.crash(belowOf(picks));
+        disk.crash(scriptedRandom(picks));
         if (contentOf(disk) !== "x".repeat(9000)) torn += 1;
       }),
     );
@@ -103,7 +103,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
     fc.assert(
       fc.property(choices, fc.constantFrom("without" as const, "with" as const), (picks, sync) => {
         const disk = newDisk(model);
-        runProgram(
+        runRoutine(
           disk,
           (function* () {
             const dir = yield* calls.root(ROOT);
@@ -111,7 +111,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
             if (sync === "with") yield* calls.sync(dir);
           })(),
         );
-        disk.crash(belowOf(picks));
+        disk.crash(scriptedRandom(picks));
         if (!disk.tree(ROOT).has(NAME)) lost[sync] += 1;
       }),
     );
@@ -124,7 +124,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
     fc.assert(
       fc.property(choices, (picks) => {
         const disk = newDisk(model);
-        runProgram(
+        runRoutine(
           disk,
           (function* () {
             const dir = yield* calls.root(ROOT);
@@ -133,12 +133,12 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
             yield* calls.rename(dir, "a" as FileName, dir, "b" as FileName, "exchange");
           })(),
         );
-        disk.crash(belowOf(picks));
-        const of = (name: string) => {
+        disk.crash(scriptedRandom(picks));
+        const contentAt = (name: string) => {
           const entry = disk.tree(ROOT).get(name);
           return entry?.kind === "file" ? Buffer.from(entry.bytes).toString() : "-";
         };
-        seen.add(of("a") + of("b"));
+        seen.add(contentAt("a") + contentAt("b"));
       }),
     );
     expect([...seen].toSorted()).toEqual(["AB", "BA"]);
@@ -146,7 +146,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
 
   test("a failed sync discards the dirty pages, and a second sync does not restore them", () => {
     const disk = newDisk(model);
-    const code = runProgram(
+    const code = runRoutine(
       disk,
       (function* () {
         const dir = yield* calls.root(ROOT);
@@ -165,7 +165,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
         return null;
       })(),
     );
-    disk.crash(belowOf([]));
+    disk.crash(scriptedRandom([]));
     expect(code).toBe("io");
     expect(contentOf(disk)).toBe("");
   });

@@ -7,24 +7,24 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { createFileSystem, type RealFileSystem } from "../../adapters/disk/file-system.ts";
-import type { FileName, Handle, RootName, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../../kernel/storage/call.ts";
 import { checkpoint, imagesRoot, makeDirectory, root } from "../../kernel/storage/calls.ts";
-import { driven, resume, runProgram } from "../../kernel/storage/run.ts";
-import { codeOf } from "./code-of.ts";
+import { flattenRoutine, resumeRoutine, runRoutine } from "../../kernel/storage/run.ts";
+import { failureCodeOf } from "./code-of.ts";
 
-let folder: string;
+let directory: string;
 let images: RootName;
 let fs: RealFileSystem;
 
 beforeEach(async () => {
-  folder = mkdtempSync(join(tmpdir(), "ciruela-moved-"));
-  images = join(folder, "images") as RootName;
+  directory = mkdtempSync(join(tmpdir(), "ciruela-moved-"));
+  images = join(directory, "images") as RootName;
   mkdirSync(images);
   fs = await createFileSystem();
 });
-afterEach(() => rmSync(folder, { recursive: true, force: true }));
+afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-function* make(open: StorageProgram<Handle>, ...names: readonly string[]): StorageProgram<void> {
+function* makeDirectories(open: StorageRoutine<Handle>, ...names: readonly string[]): StorageRoutine<void> {
   const dir = yield* open;
   for (const name of names) {
     yield* makeDirectory(dir, name as FileName);
@@ -32,50 +32,50 @@ function* make(open: StorageProgram<Handle>, ...names: readonly string[]): Stora
   }
 }
 
-const place = () => imagesRoot(images);
-const moveAway = () => renameSync(images, join(folder, "moved"));
-const at = (name: string) => readdirSync(join(folder, name));
-const held = () =>
+const openImagesRoot = () => imagesRoot(images);
+const moveAway = () => renameSync(images, join(directory, "moved"));
+const namesIn = (name: string) => readdirSync(join(directory, name));
+const handlesToMovedDirectory = () =>
   readdirSync("/proc/self/fd").filter((fd) => {
     try {
-      return readlinkSync(`/proc/self/fd/${fd}`) === join(folder, "moved");
+      return readlinkSync(`/proc/self/fd/${fd}`) === join(directory, "moved");
     } catch {
       return false; // the descriptor that `readdirSync` itself used
     }
   });
 
 test("writes to the new directory at the configured path after a move", () => {
-  runProgram(fs, make(place(), "before"));
+  runRoutine(fs, makeDirectories(openImagesRoot(), "before"));
   moveAway();
   mkdirSync(images);
-  runProgram(fs, make(place(), "after"));
-  expect([at("moved"), at("images")]).toEqual([["before"], ["after"]]);
+  runRoutine(fs, makeDirectories(openImagesRoot(), "after"));
+  expect([namesIn("moved"), namesIn("images")]).toEqual([["before"], ["after"]]);
 });
 
 test("a running routine finishes in the moved directory, whose handle is closed once the disk is idle", () => {
-  const program = driven(make(place(), "first", "second"));
-  expect(resume(fs, program).kind).toBe("paused");
+  const routine = flattenRoutine(makeDirectories(openImagesRoot(), "first", "second"));
+  expect(resumeRoutine(fs, routine).kind).toBe("paused");
   moveAway();
   mkdirSync(images);
-  runProgram(fs, make(place(), "other"));
-  while (resume(fs, program).kind === "paused");
-  expect([at("moved"), at("images")]).toEqual([["first", "second"], ["other"]]);
-  expect(held()).toHaveLength(1);
+  runRoutine(fs, makeDirectories(openImagesRoot(), "other"));
+  while (resumeRoutine(fs, routine).kind === "paused");
+  expect([namesIn("moved"), namesIn("images")]).toEqual([["first", "second"], ["other"]]);
+  expect(handlesToMovedDirectory()).toHaveLength(1);
   fs.onIdle();
-  expect(held()).toHaveLength(0);
+  expect(handlesToMovedDirectory()).toHaveLength(0);
 });
 
 test("fails without writing when the configured path no longer exists", () => {
-  runProgram(fs, make(place(), "before"));
+  runRoutine(fs, makeDirectories(openImagesRoot(), "before"));
   moveAway();
-  expect(runProgram(fs, codeOf(make(place(), "after")))).toBe("missing");
-  expect(at("moved")).toEqual(["before"]);
+  expect(runRoutine(fs, failureCodeOf(makeDirectories(openImagesRoot(), "after")))).toBe("missing");
+  expect(namesIn("moved")).toEqual(["before"]);
 });
 
 test("keeps using the original directory for a database or source root that is moved", () => {
-  runProgram(fs, make(root(images), "before"));
+  runRoutine(fs, makeDirectories(root(images), "before"));
   moveAway();
   mkdirSync(images);
-  runProgram(fs, make(root(images), "after"));
-  expect([at("moved"), at("images")]).toEqual([["after", "before"], []]);
+  runRoutine(fs, makeDirectories(root(images), "after"));
+  expect([namesIn("moved"), namesIn("images")]).toEqual([["after", "before"], []]);
 });

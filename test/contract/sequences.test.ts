@@ -13,66 +13,71 @@ import { createFileSystem } from "../../adapters/disk/file-system.ts";
 import type { FileName, FileSystem, Handle, RootName } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import { removeTree } from "../../kernel/storage/remove-tree.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
+import { runRoutine } from "../../kernel/storage/run.ts";
 import { createSimDisk } from "../../sim/disk/disk.ts";
-import { anyStep, Side } from "./steps.ts";
+import { anyRandomCall, ComparedFileSystem } from "./steps.ts";
 
 const RUNS = process.env["CONTRACT_RUNS"];
-const MEMORY = "/dev/shm";
-const own = "sequence" as FileName;
+const TMPFS_PATH = "/dev/shm";
+const SEQUENCE_DIRECTORY = "sequence" as FileName;
 
-const folders = [tmpdir(), ...(existsSync(MEMORY) ? [MEMORY] : [])].map((parent) =>
+const directories = [tmpdir(), ...(existsSync(TMPFS_PATH) ? [TMPFS_PATH] : [])].map((parent) =>
   mkdtempSync(join(parent, "ciruela-contract-")),
 );
 afterAll(() => {
-  for (const folder of folders) rmSync(folder, { recursive: true, force: true });
+  for (const directory of directories) rmSync(directory, { recursive: true, force: true });
 });
 
-function begin(fs: FileSystem, root: RootName): Handle {
-  return runProgram(
+function createSequenceDirectory(fs: FileSystem, root: RootName): Handle {
+  return runRoutine(
     fs,
     (function* () {
       const top = yield* calls.root(root);
-      yield* calls.makeDirectory(top, own);
-      return yield* calls.openDirectory(top, own);
+      yield* calls.makeDirectory(top, SEQUENCE_DIRECTORY);
+      return yield* calls.openDirectory(top, SEQUENCE_DIRECTORY);
     })(),
   );
 }
 
-function end(fs: FileSystem, root: RootName): void {
-  runProgram(
+function removeSequenceDirectory(fs: FileSystem, root: RootName): void {
+  runRoutine(
     fs,
     (function* () {
-      yield* removeTree(yield* calls.root(root), own);
+      yield* removeTree(yield* calls.root(root), SEQUENCE_DIRECTORY);
     })(),
   );
 }
 
-test.each(folders)(
+test.each(directories)(
   "the simulated disk matches the real file system for random call sequences in %s",
-  async (folder) => {
-    const root = folder as RootName;
+  async (directory) => {
+    const root = directory as RootName;
     const disk = createSimDisk("weak");
     disk.makeRoot(root);
     const systems = [disk, await createFileSystem()] as const;
-    const property = fc.property(fc.array(anyStep, { minLength: 1, maxLength: 60, size: "max" }), (steps) => {
-      const [simulated, real] = systems.map((fs) => new Side(fs, begin(fs, root))) as [Side, Side];
-      try {
-        for (const [at, step] of steps.entries()) {
-          const where = `step ${at}, ${step.call}: `;
-          expect(where + simulated.perform(step)).toBe(where + real.perform(step));
-          // Two changes within one tick of a real clock share a timestamp, so the real disk may show fewer changes.
-          const changed = simulated.changed();
-          const missed = real.changed().filter((handle) => !changed.includes(handle));
-          expect(`${where}times of open file ${String(missed)}`).toBe(`${where}times of open file `);
+    const property = fc.property(
+      fc.array(anyRandomCall, { minLength: 1, maxLength: 60, size: "max" }),
+      (steps) => {
+        const [simulated, real] = systems.map(
+          (fs) => new ComparedFileSystem(fs, createSequenceDirectory(fs, root)),
+        ) as [ComparedFileSystem, ComparedFileSystem];
+        try {
+          for (const [at, step] of steps.entries()) {
+            const where = `step ${at}, ${step.call}: `;
+            expect(where + simulated.perform(step)).toBe(where + real.perform(step));
+            // Two changes within one tick of a real clock share a timestamp, so the real disk may show fewer changes.
+            const changed = simulated.changed();
+            const missed = real.changed().filter((handle) => !changed.includes(handle));
+            expect(`${where}times of open file ${String(missed)}`).toBe(`${where}times of open file `);
+          }
+          expect(simulated.describeAll().join("\n")).toBe(real.describeAll().join("\n"));
+        } finally {
+          simulated.closeAll();
+          real.closeAll();
+          for (const fs of systems) removeSequenceDirectory(fs, root);
         }
-        expect(simulated.describeAll().join("\n")).toBe(real.describeAll().join("\n"));
-      } finally {
-        simulated.closeAll();
-        real.closeAll();
-        for (const fs of systems) end(fs, root);
-      }
-    });
+      },
+    );
     fc.assert(property, RUNS === undefined ? { seed: 1, numRuns: 150 } : { numRuns: Number(RUNS) });
   },
 );

@@ -12,15 +12,15 @@ import {
   FsFailure,
   type FsValue,
   type Handle,
-  type NamesFound,
+  type BatchStat,
 } from "../../kernel/storage/call.ts";
 import { type ByteString, toHex } from "../../kernel/text.ts";
 
 /** A file-system call whose handles are given as indexes into the list of open handles, modulo its length. */
-export type Step = { readonly call: FsCall["call"]; readonly [member: string]: unknown };
+export type RandomCall = { readonly call: FsCall["call"]; readonly [field: string]: unknown };
 
 /** The fields of a call that hold handles. */
-const HANDLES = ["handle", "dir", "fromDir", "toDir"];
+const HANDLE_FIELDS = ["handle", "dir", "fromDir", "toDir"];
 const NAMES = ["a", "b", "c", "\xff\xc3", "n".repeat(255)].map((text) => text as FileName);
 const TARGETS = ["a", "../\xff", "t".repeat(4095), "t".repeat(4096), ""].map((text) => text as ByteString);
 /** The gaps between these offsets span either many whole pages and blocks, or none. */
@@ -30,46 +30,49 @@ const SECONDS = [1_000_000_000, 4_300_000_000] as const;
 /** Every mode gives the owner full access, as in all of a server's directories. */
 const MODES = [0o755, 0o700, 0o777] as const;
 
-const place = fc.nat({ max: 11 });
+const handleIndex = fc.nat({ max: 11 });
 const name = fc.constantFrom(...NAMES);
 const names = fc.array(name, { minLength: 1, maxLength: 3 });
 const offset = fc.constantFrom(...OFFSETS);
 const bytes = fc.constantFrom("", "x", "some bytes").map((text) => Uint8Array.from(Buffer.from(text)));
 
-function step(call: FsCall["call"], members: Readonly<Record<string, fc.Arbitrary<unknown>>>, weight = 2) {
-  return { weight, arbitrary: fc.record({ call: fc.constant(call), ...members }) as fc.Arbitrary<Step> };
+function step(call: FsCall["call"], fields: Readonly<Record<string, fc.Arbitrary<unknown>>>, weight = 2) {
+  return { weight, arbitrary: fc.record({ call: fc.constant(call), ...fields }) as fc.Arbitrary<RandomCall> };
 }
 
-const named = { dir: place, name };
+const named = { dir: handleIndex, name };
 
-export const anyStep: fc.Arbitrary<Step> = fc.oneof(
+export const anyRandomCall: fc.Arbitrary<RandomCall> = fc.oneof(
   step("open_directory", named, 6),
   step("open_file", named, 3),
   step("open_for_write", named, 3),
   step("create_file", named, 8),
   step("make_directory", named, 8),
-  step("close", { handle: place }, 3),
-  step("stat", { handle: place }),
+  step("close", { handle: handleIndex }, 3),
+  step("stat", { handle: handleIndex }),
   step("stat_name", named),
-  step("list", { dir: place }),
-  step("read", { handle: place, offset, length: offset }),
-  step("write", { handle: place, offset, bytes }, 6),
-  step("truncate", { handle: place, size: offset }),
-  step("set_mode", { handle: place, mode: fc.constantFrom(...MODES) }),
-  step("set_times", { handle: place, ms: fc.constantFrom(...SECONDS.map((each) => each * 1_000 + 123)) }),
-  step("sync", { handle: place }, 1),
-  step("watch", { dir: place }, 1),
-  step("take_watch", { dir: place }, 1),
-  step("check_written", { handle: place }, 1),
-  step("link", { handle: place, ...named }, 4),
+  step("list", { dir: handleIndex }),
+  step("read", { handle: handleIndex, offset, length: offset }),
+  step("write", { handle: handleIndex, offset, bytes }, 6),
+  step("truncate", { handle: handleIndex, size: offset }),
+  step("set_mode", { handle: handleIndex, mode: fc.constantFrom(...MODES) }),
+  step("set_times", {
+    handle: handleIndex,
+    ms: fc.constantFrom(...SECONDS.map((each) => each * 1_000 + 123)),
+  }),
+  step("sync", { handle: handleIndex }, 1),
+  step("watch", { dir: handleIndex }, 1),
+  step("take_watch", { dir: handleIndex }, 1),
+  step("check_written", { handle: handleIndex }, 1),
+  step("link", { handle: handleIndex, ...named }, 4),
   step("make_link", { ...named, target: fc.constantFrom(...TARGETS) }, 3),
   step("read_link", named),
   step(
     "rename",
     {
-      fromDir: place,
+      fromDir: handleIndex,
       from: name,
-      toDir: place,
+      toDir: handleIndex,
       to: name,
       mode: fc.constantFrom("replace", "keep", "exchange"),
     },
@@ -77,23 +80,23 @@ export const anyStep: fc.Arbitrary<Step> = fc.oneof(
   ),
   step("unlink", named, 4),
   step("remove_directory", named, 3),
-  step("lock", { handle: place }),
-  step("digest_blocks", { handle: place, offset, length: offset, blockBytes: fc.constant(32_768) }),
-  step("sum_blocks", { handle: place, offset, length: offset, blockBytes: fc.constant(32_768) }),
+  step("lock", { handle: handleIndex }),
+  step("digest_blocks", { handle: handleIndex, offset, length: offset, blockBytes: fc.constant(32_768) }),
+  step("sum_blocks", { handle: handleIndex, offset, length: offset, blockBytes: fc.constant(32_768) }),
   // All-zero checksums match runs of zeros, which come from holes and from files that were truncated and then extended.
   step("find_block", {
-    handle: place,
+    handle: handleIndex,
     offset,
     length: offset,
     blockBytes: fc.constant(32_768),
     sums: fc.constant(new Uint8Array(8)),
     wanted: fc.constantFrom(0, 1).map((bit) => Uint8Array.of(bit)),
   }),
-  step("stat_names", { dir: place, names }),
+  step("stat_names", { dir: handleIndex, names }),
 );
 
 /** One of the two file systems under comparison. It starts in an empty directory. */
-export class Side {
+export class ComparedFileSystem {
   readonly #fs: FileSystem;
   /** The top directory, followed by every handle that a step has opened. */
   readonly #open: Handle[];
@@ -106,12 +109,12 @@ export class Side {
   }
 
   /** Performs a step, and describes its result in a form that is comparable across file systems. */
-  perform(taken: Step): string {
-    const places = Object.entries(taken).map(([member, value]) => [
-      member,
-      HANDLES.includes(member) ? this.#open[Number(value) % this.#open.length] : value,
+  perform(randomCall: RandomCall): string {
+    const resolvedFields = Object.entries(randomCall).map(([field, value]) => [
+      field,
+      HANDLE_FIELDS.includes(field) ? this.#open[Number(value) % this.#open.length] : value,
     ]);
-    const call = Object.fromEntries(places) as FsCall;
+    const call = Object.fromEntries(resolvedFields) as FsCall;
     if (call.call === "close") {
       const at = this.#open.indexOf(call.handle);
       if (at === 0) return "stays open";
@@ -144,24 +147,25 @@ export class Side {
       files.set(identity, number);
       return number;
     };
-    const below = (dir: Handle, path: string): readonly string[] =>
+    const describeTree = (dir: Handle, path: string): readonly string[] =>
       (this.#fs.perform({ call: "list", dir }) as readonly FileName[]).flatMap((own) => {
         const stat = this.#fs.perform({ call: "stat_name", dir, name: own }) as FileStat;
-        const line = `${path}${own} #${numberOf(stat)} ${wordsOfStat(stat)}`;
+        const line = `${path}${own} #${numberOf(stat)} ${describeStat(stat)}`;
         if (stat.kind === "link")
           return [`${line} ${this.#fs.perform({ call: "read_link", dir, name: own }) as ByteString}`];
         const call = stat.kind === "file" ? "open_file" : "open_directory";
         const handle = this.#fs.perform({ call, dir, name: own }) as Handle;
-        const inner = stat.kind === "file" ? [this.#contentOf(handle)] : below(handle, `${path}${own}/`);
+        const inner =
+          stat.kind === "file" ? [this.#contentOf(handle)] : describeTree(handle, `${path}${own}/`);
         this.#fs.perform({ call: "close", handle });
         return [line, ...inner];
       });
     const [top] = this.#open as [Handle];
     const open = this.#open.map((handle) => {
       const stat = this.#stat(handle);
-      return `open #${numberOf(stat)} ${wordsOfStat(stat)} ${stat.kind === "file" ? this.#contentOf(handle) : ""}`;
+      return `open #${numberOf(stat)} ${describeStat(stat)} ${stat.kind === "file" ? this.#contentOf(handle) : ""}`;
     });
-    return [...below(top, ""), ...open];
+    return [...describeTree(top, ""), ...open];
   }
 
   /** Closes every handle that a step has opened. */
@@ -187,11 +191,11 @@ export class Side {
     if (typeof value === "string") return value;
     if (value instanceof Uint8Array) return toHex(value.subarray(0, 64)) + value.length;
     if (call === "stat_names") {
-      const { kinds, modes, sizes } = value as NamesFound;
+      const { kinds, modes, sizes } = value as BatchStat;
       return JSON.stringify([kinds, modes, sizes.map((size, at) => (kinds[at] === "file" ? size : 0))]);
     }
     if (call === "find_block") return JSON.stringify(value);
-    return Array.isArray(value) ? value.join("/") : wordsOfStat(value as FileStat);
+    return Array.isArray(value) ? value.join("/") : describeStat(value as FileStat);
   }
 }
 
@@ -199,7 +203,7 @@ export class Side {
  * Describes a stat result. Omits fields that vary between file systems: the size and link count of a directory, and
  * holes in anything but a file.
  */
-function wordsOfStat({ kind, size, mode, links, own, modified, hasHoles }: FileStat): string {
+function describeStat({ kind, size, mode, links, own, modified, hasHoles }: FileStat): string {
   const time = (SECONDS as readonly number[]).includes(modified) ? modified : "now";
   const counts = kind === "directory" ? (links === 0 ? "removed" : "there") : `${size} bytes, ${links} names`;
   return `${kind} ${mode.toString(8)} ${counts} ${time}${own ? " own" : ""}${kind === "file" && hasHoles ? " holes" : ""}`;

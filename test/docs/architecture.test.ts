@@ -2,20 +2,20 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { importsOf } from "../tidy.ts";
-import { pageOf } from "./markdown.ts";
+import { parseMarkdown } from "./markdown.ts";
 
 const PATH = "docs/dev/architecture.md";
 const text = readFileSync(PATH, "utf8");
-const page = pageOf(PATH, text);
+const page = parseMarkdown(PATH, text);
 
 /** The top-level directories that contain the production code. */
-const ROOMS = ["kernel", "adapters"];
+const SOURCE_ROOTS = ["kernel", "adapters"];
 
-function packages(): readonly string[] {
-  const names = ROOMS.flatMap((room) =>
-    readdirSync(room, { recursive: true, encoding: "utf8" })
+function importedPackages(): readonly string[] {
+  const names = SOURCE_ROOTS.flatMap((root) =>
+    readdirSync(root, { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(".ts"))
-      .flatMap((name) => importsOf(readFileSync(`${room}/${name}`, "utf8"))),
+      .flatMap((name) => importsOf(readFileSync(`${root}/${name}`, "utf8"))),
   ).filter((name) => !name.startsWith(".") && !name.startsWith("node:"));
   return [...new Set(names.map((name) => /^(?:@[^/]+\/)?[^/]+/.exec(name)?.[0] ?? name))];
 }
@@ -25,18 +25,18 @@ test("the architecture guide's dependency table lists every imported package", (
   const listed = Array.from(table.matchAll(/^\| ([^|]+) \|/gm), ([, names = ""]) =>
     names.split(/[ ,]+/),
   ).flat();
-  expect(packages()).toContain("koffi");
-  expect(packages().filter((name) => !listed.includes(name))).toEqual([]);
+  expect(importedPackages()).toContain("koffi");
+  expect(importedPackages().filter((name) => !listed.includes(name))).toEqual([]);
 });
 
 test("the architecture guide's map lists every source directory", () => {
   const [, map = ""] = /^## Map$([\s\S]*?)^##/m.exec(text) ?? []; // Includes the diagram.
 
-  const folders = ROOMS.flatMap((room) =>
-    readdirSync(room, { withFileTypes: true })
+  const directories = SOURCE_ROOTS.flatMap((root) =>
+    readdirSync(root, { withFileTypes: true })
       .filter((entry) => entry.isDirectory())
       .map(({ name }) => name),
   );
-  expect(folders.length).toBeGreaterThan(10);
-  expect(folders.filter((name) => !new RegExp(`\\b${name}\\b`).test(map))).toEqual([]);
+  expect(directories.length).toBeGreaterThan(10);
+  expect(directories.filter((name) => !new RegExp(`\\b${name}\\b`).test(map))).toEqual([]);
 });

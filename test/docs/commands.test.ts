@@ -2,16 +2,21 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { loadClient } from "../../adapters/cli/words/command-line.ts";
-import { tableOf } from "../../adapters/cli/words/option-table.ts";
-import { describeServer } from "../../adapters/config/server-options.ts";
-import { commandsOf, type Known, strayOptions, wrongCommands } from "./commands.ts";
-import { pageOf } from "./markdown.ts";
+import { loadAllCommands } from "../../adapters/cli/words/command-line.ts";
+import { buildHelpModel } from "../../adapters/cli/words/option-table.ts";
+import { defineServerCommand } from "../../adapters/config/server-options.ts";
+import {
+  parseShellCommands,
+  type CommandInventory,
+  findUnknownOptions,
+  findInvalidCommands,
+} from "./commands.ts";
+import { parseMarkdown } from "./markdown.ts";
 import { readPages } from "./tree.ts";
 
-const describeClient = await loadClient();
+const describeClient = await loadAllCommands();
 
-const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as Pick<Known, "scripts">;
+const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as Pick<CommandInventory, "scripts">;
 
 /**
  * Returns the text of all sources in the directory of an npm script's entry point, which includes its `--help` text.
@@ -27,35 +32,35 @@ function sourcesOf(script: string): string | null {
     .join("\n");
 }
 
-const known: Known = {
-  client: tableOf((write) => describeClient("1.2.3", write)),
-  server: tableOf((write) => describeServer("1.2.3", write)),
+const inventory: CommandInventory = {
+  client: buildHelpModel((write) => describeClient("1.2.3", write)),
+  server: buildHelpModel((write) => defineServerCommand("1.2.3", write)),
   scripts,
   sourcesOf,
   exists: existsSync,
 };
 
-const wrongIn = (text: string) => wrongCommands([pageOf("docs/a.md", text)], known);
+const findErrors = (text: string) => findInvalidCommands([parseMarkdown("docs/a.md", text)], inventory);
 
 test("every npm script, command and option in the documentation exists", () => {
   const pages = readPages();
-  const commands = pages.flatMap(({ code }) => code.flatMap(({ text }) => commandsOf(text)));
+  const commands = pages.flatMap(({ code }) => code.flatMap(({ text }) => parseShellCommands(text)));
   expect(commands.length).toBeGreaterThan(50);
-  expect(wrongCommands(pages, known)).toEqual([]);
+  expect(findInvalidCommands(pages, inventory)).toEqual([]);
 });
 
 /** Pages that also mention options of other tools, and are therefore skipped. */
-const OTHERS = /^docs\/(?:dev\/|performance|reference\/compatibility)/;
+const EXEMPT_PAGES = /^docs\/(?:dev\/|performance|reference\/compatibility)/;
 
 test("every option mentioned in the manual's prose exists", () => {
-  const manual = readPages().filter(({ path }) => !OTHERS.test(path));
+  const manual = readPages().filter(({ path }) => !EXEMPT_PAGES.test(path));
   expect(manual.length).toBeGreaterThan(5);
-  expect(strayOptions(manual, known)).toEqual([]);
+  expect(findUnknownOptions(manual, inventory)).toEqual([]);
 });
 
 test("reports a nonexistent option that is mentioned in prose", () => {
   const text = "`--confirm all`, `sync --dry-run`, `rsync --fsync`, `--confirmed`, `status --dry-run`";
-  expect(strayOptions([pageOf("docs/a.md", text)], known)).toEqual([
+  expect(findUnknownOptions([parseMarkdown("docs/a.md", text)], inventory)).toEqual([
     "docs/a.md:1: --confirmed: no option --confirmed",
     "docs/a.md:1: status --dry-run: no option --dry-run",
   ]);
@@ -73,14 +78,14 @@ test.each([
   ["npm run sim -- hunt --minute 10", "no option --minute"],
   ["npm run test:system -- test/missing", "no file test/missing"],
   ["npx tsx test/bench/missing.ts 65", "no file test/bench/missing.ts"],
-])("reports an invalid command in both inline code and a fenced block: %s", (command, what) => {
+])("reports an invalid command in both inline code and a fenced block: %s", (command, error) => {
   const [text, asSpan, asBlock] = [
     command.replace(/^npx /, ""),
     `\`${command}\``,
     `\`\`\`sh\nls -Q\n${command}  # why\n\`\`\``,
   ];
-  expect(wrongIn(asSpan)).toEqual([`docs/a.md:1: ${text}: ${what}`]);
-  expect(wrongIn(asBlock)).toEqual([`docs/a.md:3: ${text}: ${what}`]);
+  expect(findErrors(asSpan)).toEqual([`docs/a.md:1: ${text}: ${error}`]);
+  expect(findErrors(asBlock)).toEqual([`docs/a.md:3: ${text}: ${error}`]);
 });
 
 test.each([
@@ -89,7 +94,7 @@ test.each([
   "cd /srv && CIRUELA_LOG=debug ciruela-server --wrong",
   "tar c x | ciruela-server -c /etc/ciruela \\\n  --wrong",
 ])("finds an invalid command after a wrapper, pipe or other shell command: %s", (command) => {
-  expect(wrongIn(`\`\`\`\n${command}\n\`\`\``)).toEqual([expect.stringMatching(/: no option --wrong$/)]);
+  expect(findErrors(`\`\`\`\n${command}\n\`\`\``)).toEqual([expect.stringMatching(/: no option --wrong$/)]);
 });
 
 test.each([
@@ -102,9 +107,9 @@ test.each([
   "echo 'ciruela --wrong'",
   "npm ci && npm start",
 ])("accepts a valid or unrelated command: %s", (command) => {
-  expect(wrongIn(`\`\`\`\n${command}\n\`\`\``)).toEqual([]);
+  expect(findErrors(`\`\`\`\n${command}\n\`\`\``)).toEqual([]);
 });
 
 test("does not check code blocks in languages other than shell", () => {
-  expect(wrongIn("```yaml\nciruela --wrong\n```")).toEqual([]);
+  expect(findErrors("```yaml\nciruela --wrong\n```")).toEqual([]);
 });

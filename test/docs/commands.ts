@@ -1,11 +1,11 @@
 /** Finds command lines in the documentation that refer to a nonexistent npm script, command, option or file. */
-import type { OptionRow, Table } from "../../adapters/cli/words/option-table.ts";
-import type { Code, Page } from "./markdown.ts";
+import type { OptionModel, CommandModel } from "../../adapters/cli/words/option-table.ts";
+import type { MarkdownCode, MarkdownPage } from "./markdown.ts";
 
 /** The commands, options, scripts and files that the documentation may refer to. */
-export type Known = {
-  readonly client: Table;
-  readonly server: Table;
+export type CommandInventory = {
+  readonly client: CommandModel;
+  readonly server: CommandModel;
   /** The npm scripts from `package.json`. */
   readonly scripts: Readonly<Record<string, string>>;
   /**
@@ -16,10 +16,10 @@ export type Known = {
   readonly exists: (path: string) => boolean;
 };
 
-type Command = { readonly line: number; readonly words: readonly string[] };
+type ShellCommand = { readonly line: number; readonly words: readonly string[] };
 
 /** Fenced blocks in these languages, or with no language, are parsed as shell commands. */
-const SHELLS = new Set(["", "sh", "shell", "bash", "console"]);
+const SHELL_LANGUAGES = new Set(["", "sh", "shell", "bash", "console"]);
 /** Commands that run another program, whose name follows the wrapper's own options. */
 const WRAPPERS = new Set([
   "sudo",
@@ -38,19 +38,22 @@ const PROGRAMS = new Set(["ciruela", "ciruela-server", "npm", "tsx"]);
 const SEPARATOR = /^(?:&&|\|\||[;|&()]|\$\()/;
 
 /** Returns true if inline code or a fenced block should be parsed as shell commands. */
-export function isShell({ language }: Code): boolean {
-  return language === null || SHELLS.has(language);
+export function isShell({ language }: MarkdownCode): boolean {
+  return language === null || SHELL_LANGUAGES.has(language);
 }
 
 /** Returns one `page:line: command: error` message for each invalid command line in `pages`. */
-export function wrongCommands(pages: readonly Page[], known: Known): readonly string[] {
+export function findInvalidCommands(
+  pages: readonly MarkdownPage[],
+  inventory: CommandInventory,
+): readonly string[] {
   return pages.flatMap((page) =>
     page.code.filter(isShell).flatMap(({ line, text }) =>
-      commandsOf(text).flatMap((command) => {
-        const wrong = wrongIn(command.words, known);
-        return wrong === null
+      parseShellCommands(text).flatMap((command) => {
+        const error = checkCommand(command.words, inventory);
+        return error === null
           ? []
-          : [`${page.path}:${line + command.line}: ${command.words.join(" ")}: ${wrong}`];
+          : [`${page.path}:${line + command.line}: ${command.words.join(" ")}: ${error}`];
       }),
     ),
   );
@@ -60,9 +63,12 @@ export function wrongCommands(pages: readonly Page[], known: Known): readonly st
  * Finds options in inline code, such as `--confirm all` or `sync --dry-run`, that neither the client nor the server
  * has.
  */
-export function strayOptions(pages: readonly Page[], { client, server }: Known): readonly string[] {
+export function findUnknownOptions(
+  pages: readonly MarkdownPage[],
+  { client, server }: CommandInventory,
+): readonly string[] {
   const commands = new Map(client.commands.map((command) => [command.name, command]));
-  const anywhere: Table = {
+  const allOptions: CommandModel = {
     ...client,
     options: [client, server, ...client.commands, ...server.commands].flatMap(({ options }) => options),
   };
@@ -73,94 +79,97 @@ export function strayOptions(pages: readonly Page[], { client, server }: Known):
       const command = commands.get(first);
       if (language !== null || (command === undefined && !first.startsWith("--"))) return [];
       const long = (command === undefined ? words : rest).filter((word) => word.startsWith("--"));
-      const wrong = wrongOption(long, command ?? anywhere);
-      return wrong === null ? [] : [`${path}:${line}: ${text}: ${wrong}`];
+      const error = checkOptions(long, command ?? allOptions);
+      return error === null ? [] : [`${path}:${line}: ${text}: ${error}`];
     }),
   );
 }
 
-function wrongIn(words: readonly string[], known: Known): string | null {
+function checkCommand(words: readonly string[], inventory: CommandInventory): string | null {
   const [program, ...rest] = words;
   switch (program) {
     case "ciruela":
-      return wrongForClient(rest, known.client);
+      return checkClientArguments(rest, inventory.client);
     case "ciruela-server":
-      return wrongForServer(rest, known.server);
+      return checkServerArguments(rest, inventory.server);
     case "npm":
-      return wrongScript(rest, known);
+      return checkNpmScript(rest, inventory);
     case "tsx":
-      return rest[0] === undefined || known.exists(rest[0]) ? null : `no file ${rest[0]}`;
+      return rest[0] === undefined || inventory.exists(rest[0]) ? null : `no file ${rest[0]}`;
     default:
       return null;
   }
 }
 
-function wrongForClient(words: readonly string[], client: Table): string | null {
+function checkClientArguments(words: readonly string[], client: CommandModel): string | null {
   const [first = ""] = words;
   // Skip placeholders such as `ciruela COMMAND` and version numbers such as `ciruela 0.6.12`.
   if (first === "" || /^[A-Z0-9{[<.…]/.test(first)) return null;
-  if (first.startsWith("-")) return wrongOption(words.slice(0, 1), client);
-  if (first === "help") return wrongForClient(words.slice(1, 2), client);
+  if (first.startsWith("-")) return checkOptions(words.slice(0, 1), client);
+  if (first === "help") return checkClientArguments(words.slice(1, 2), client);
   const command = client.commands.find(({ name }) => name === first);
-  return command === undefined ? `no command ${first}` : wrongOption(words.slice(1), command);
+  return command === undefined ? `no command ${first}` : checkOptions(words.slice(1), command);
 }
 
 /** Checks the server's arguments. The subcommand is optional, because the server runs as a daemon without one. */
-function wrongForServer(words: readonly string[], server: Table): string | null {
+function checkServerArguments(words: readonly string[], server: CommandModel): string | null {
   const at = words.findIndex((word) => server.commands.some(({ name }) => name === word));
   const command = server.commands.find(({ name }) => name === words[at]);
-  if (command === undefined) return wrongOption(words, server);
-  return wrongOption(words.slice(0, at), server) ?? wrongOption(words.slice(at + 1), command);
+  if (command === undefined) return checkOptions(words, server);
+  return checkOptions(words.slice(0, at), server) ?? checkOptions(words.slice(at + 1), command);
 }
 
-function wrongOption(words: readonly string[], { options }: Table): string | null {
+function checkOptions(words: readonly string[], { options }: CommandModel): string | null {
   const isKnown = (word: string): boolean =>
     word.startsWith("--")
       ? options.some(({ long }) => long === word.split("=")[0])
       : options.some(
           (option) => option.short === word.slice(0, 2) && (word.length === 2 || takesValue(option)),
         );
-  const wrong = words.find((word) => /^-{1,2}[a-zA-Z]/.test(word) && !isKnown(word));
-  return wrong === undefined ? null : `no option ${wrong}`;
+  const unknown = words.find((word) => /^-{1,2}[a-zA-Z]/.test(word) && !isKnown(word));
+  return unknown === undefined ? null : `no option ${unknown}`;
 }
 
-function takesValue({ form }: OptionRow): boolean {
+function takesValue({ form }: OptionModel): boolean {
   return form !== null;
 }
 
-function wrongScript(words: readonly string[], { scripts, sourcesOf, exists }: Known): string | null {
+function checkNpmScript(
+  words: readonly string[],
+  { scripts, sourcesOf, exists }: CommandInventory,
+): string | null {
   const [verb = "", ...rest] = words;
   if (verb !== "run" && verb !== "test" && verb !== "start") return null;
-  const named = verb === "run" ? rest.filter((word) => !word.startsWith("-"))[0] : verb;
-  if (named === undefined || /^[A-Z]+$/.test(named)) return null;
-  if (!Object.hasOwn(scripts, named)) return `no script ${named}`;
-  const given = rest.includes("--") ? rest.slice(rest.indexOf("--") + 1) : [];
-  const sources = sourcesOf(named);
+  const scriptName = verb === "run" ? rest.filter((word) => !word.startsWith("-"))[0] : verb;
+  if (scriptName === undefined || /^[A-Z]+$/.test(scriptName)) return null;
+  if (!Object.hasOwn(scripts, scriptName)) return `no script ${scriptName}`;
+  const scriptArguments = rest.includes("--") ? rest.slice(rest.indexOf("--") + 1) : [];
+  const sources = sourcesOf(scriptName);
   if (sources === null) {
-    const file = given.find((word) => /^test\/[\w./-]+$/.test(word) && !exists(word));
+    const file = scriptArguments.find((word) => /^test\/[\w./-]+$/.test(word) && !exists(word));
     return file === undefined ? null : `no file ${file}`;
   }
-  const options = given.flatMap((word) => /^--[a-z][\w-]*/.exec(word)?.[0] ?? []);
-  const wrong = options.find((option) => !new RegExp(`${option}(?![\\w-])`).test(sources));
-  return wrong === undefined ? null : `no option ${wrong}`;
+  const options = scriptArguments.flatMap((word) => /^--[a-z][\w-]*/.exec(word)?.[0] ?? []);
+  const unknown = options.find((option) => !new RegExp(`${option}(?![\\w-])`).test(sources));
+  return unknown === undefined ? null : `no option ${unknown}`;
 }
 
 /** Splits shell text into commands, and returns the words of each command that runs one of `PROGRAMS`. */
-export function commandsOf(text: string): readonly Command[] {
-  const found: Command[] = [];
+export function parseShellCommands(text: string): readonly ShellCommand[] {
+  const found: ShellCommand[] = [];
   let words: string[] = [];
   let word: string | null = null;
   let quote = "";
   let line = 0;
-  let begun = 0;
+  let startLine = 0;
   const endWord = (): void => {
     if (word !== null) words.push(word);
     word = null;
   };
   const endCommand = (): void => {
     endWord();
-    const own = programOf(words);
-    if (own !== null) found.push({ line: begun, words: own });
+    const command = unwrapCommand(words);
+    if (command !== null) found.push({ line: startLine, words: command });
     words = [];
   };
   for (let at = 0; at < text.length; at += 1) {
@@ -180,7 +189,7 @@ export function commandsOf(text: string): readonly Command[] {
     } else if (/\s/.test(char)) endWord();
     else if (SEPARATOR.test(text.slice(at, at + 2))) endCommand();
     else {
-      if (words.length === 0 && word === null) begun = line;
+      if (words.length === 0 && word === null) startLine = line;
       if (/["']/.test(char)) {
         quote = char;
         word ??= "";
@@ -194,14 +203,14 @@ export function commandsOf(text: string): readonly Command[] {
 /**
  * Strips prompts, variable assignments and wrappers from a command. Returns null if it does not run one of `PROGRAMS`.
  */
-function programOf(words: readonly string[]): readonly string[] | null {
+function unwrapCommand(words: readonly string[]): readonly string[] | null {
   const rest = words.slice(words.findIndex((word) => !/^(?:\$|%|do|then|!|[A-Za-z_]\w*=.*)$/.test(word)));
   const [first = ""] = rest;
   if (PROGRAMS.has(first)) return rest;
   if (!WRAPPERS.has(first)) return null;
-  const behind = rest.includes("--") ? rest.indexOf("--") + 1 : 1;
+  const searchFrom = rest.includes("--") ? rest.indexOf("--") + 1 : 1;
   const at = rest.findIndex(
-    (word, index) => index >= behind && PROGRAMS.has(word) && !/^-\w$/.test(rest[index - 1] ?? ""),
+    (word, index) => index >= searchFrom && PROGRAMS.has(word) && !/^-\w$/.test(rest[index - 1] ?? ""),
   );
   return at < 0 ? null : rest.slice(at);
 }

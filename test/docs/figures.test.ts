@@ -1,26 +1,32 @@
 /** Checks that benchmark results quoted in the documentation match their source pages, and tests the checker itself. */
 import { expect, test } from "vitest";
-import { BENCHMARKS, MEASURED, repeated, strayRates, unmeasured } from "./figures.ts";
-import { pageOf } from "./markdown.ts";
+import {
+  BENCHMARKS_PAGE,
+  PERFORMANCE_PAGE,
+  findDuplicateResults,
+  findUncitedRates,
+  findUnsupportedFigures,
+} from "./figures.ts";
+import { parseMarkdown } from "./markdown.ts";
 import { readPages } from "./tree.ts";
 
 const pages = readPages();
 
 test("every quoted benchmark figure appears on a benchmark page", () => {
   expect(pages.find(({ path }) => path === "README.md")?.sections.has("figures")).toBe(true);
-  expect(unmeasured(pages)).toEqual([]);
-  expect(strayRates(pages)).toEqual([]);
+  expect(findUnsupportedFigures(pages)).toEqual([]);
+  expect(findUncitedRates(pages)).toEqual([]);
 });
 
 test("no benchmark command or result row is duplicated", () => {
-  expect(repeated(pages)).toEqual([]);
+  expect(findDuplicateResults(pages)).toEqual([]);
 });
 
 const table = "| Work | Time | Memory |\n| --- | --- | --- |\n| upload of 20,000 files | 2.59 s | 96 MiB |";
-const measured = `# Performance\n\n\`\`\`\nnpm run bench\n\`\`\`\n\n${table}\n`;
-const of = (readme: string, performance = measured) => [
-  pageOf("README.md", readme),
-  pageOf(MEASURED, performance),
+const performancePage = `# Performance\n\n\`\`\`\nnpm run bench\n\`\`\`\n\n${table}\n`;
+const pagesWith = (readme: string, performance = performancePage) => [
+  parseMarkdown("README.md", readme),
+  parseMarkdown(PERFORMANCE_PAGE, performance),
 ];
 
 test.each([
@@ -28,31 +34,34 @@ test.each([
   ["## Figures\n\n- 20,000 files take 2.5 s", ["2.5"]],
   ["It takes 2.59 s ([measured](docs/performance.md)).\n\nIt has 12 options.", []],
   ["It takes 3.1 s ([measured](docs/performance.md)).", ["3.1"]],
-])("compares quoted figures with the measured ones, allowing for rounding: %j", (readme, wrong) => {
-  expect(unmeasured(of(readme))).toEqual(
-    wrong.map((number) => expect.stringContaining(`README.md: ${number} is not in ${MEASURED}`)),
+])("compares quoted figures with the measured ones, allowing for rounding: %j", (readme, mismatches) => {
+  expect(findUnsupportedFigures(pagesWith(readme))).toEqual(
+    mismatches.map((number) => expect.stringContaining(`README.md: ${number} is not in ${PERFORMANCE_PAGE}`)),
   );
 });
 
 test("checks a figure against the page that its paragraph links to", () => {
-  const quoting = (text: string) => [pageOf(MEASURED, text), pageOf(BENCHMARKS, measured)];
-  expect(unmeasured(quoting("It [uses](dev/benchmarks.md) 96 MiB."))).toEqual([]);
-  expect(unmeasured(quoting("It [uses](dev/benchmarks.md) 97 MiB."))).toEqual([
-    expect.stringContaining(`${MEASURED}: 97 is not in ${BENCHMARKS}`),
+  const quoting = (text: string) => [
+    parseMarkdown(PERFORMANCE_PAGE, text),
+    parseMarkdown(BENCHMARKS_PAGE, performancePage),
+  ];
+  expect(findUnsupportedFigures(quoting("It [uses](dev/benchmarks.md) 96 MiB."))).toEqual([]);
+  expect(findUnsupportedFigures(quoting("It [uses](dev/benchmarks.md) 97 MiB."))).toEqual([
+    expect.stringContaining(`${PERFORMANCE_PAGE}: 97 is not in ${BENCHMARKS_PAGE}`),
   ]);
-  expect(repeated(quoting(table))).toEqual(["upload of 20,000 files | 2.59 s | 96 MiB"]);
+  expect(findDuplicateResults(quoting(table))).toEqual(["upload of 20,000 files | 2.59 s | 96 MiB"]);
 });
 
 test("reports a throughput figure that has no link to its source", () => {
-  expect(strayRates(of("It reads 900 MB/s.\n\n## Figures\n\nIt reads 96 MB/s."))).toEqual([
+  expect(findUncitedRates(pagesWith("It reads 900 MB/s.\n\n## Figures\n\nIt reads 96 MB/s."))).toEqual([
     "README.md: It reads 900 MB/s.",
   ]);
 });
 
 test("reports a duplicated benchmark command, and a result row that appears on two pages", () => {
-  expect(repeated(of("# Ciruela"))).toEqual([]);
-  expect(repeated(of("# Ciruela", `${measured}\n\`\`\`\nnpm run bench\n\`\`\`\n`))).toEqual([
-    "npm run bench",
-  ]);
-  expect(repeated(of(table))).toEqual(["upload of 20,000 files | 2.59 s | 96 MiB"]);
+  expect(findDuplicateResults(pagesWith("# Ciruela"))).toEqual([]);
+  expect(
+    findDuplicateResults(pagesWith("# Ciruela", `${performancePage}\n\`\`\`\nnpm run bench\n\`\`\`\n`)),
+  ).toEqual(["npm run bench"]);
+  expect(findDuplicateResults(pagesWith(table))).toEqual(["upload of 20,000 files | 2.59 s | 96 MiB"]);
 });

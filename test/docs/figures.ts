@@ -4,17 +4,17 @@
  * A section titled "Figures" implicitly quotes the performance page.
  */
 import { basename } from "node:path";
-import type { Page } from "./markdown.ts";
+import type { MarkdownPage } from "./markdown.ts";
 
-export const MEASURED = "docs/performance.md";
-export const BENCHMARKS = "docs/dev/benchmarks.md";
-const SOURCES: readonly string[] = [MEASURED, BENCHMARKS];
+export const PERFORMANCE_PAGE = "docs/performance.md";
+export const BENCHMARKS_PAGE = "docs/dev/benchmarks.md";
+const SOURCE_PAGES: readonly string[] = [PERFORMANCE_PAGE, BENCHMARKS_PAGE];
 /** Matches figures that can only come from a benchmark: throughput, microseconds and CPU usage. */
 const RATE = /\d ?(?:[kMG]i?B\/s|µs)(?![\w/])|\d ?% of a core|times the (?:processor|CPU) time/;
 
 /** Finds quoted figures that do not appear on the page that they cite. */
-export function unmeasured(pages: readonly Page[]): readonly string[] {
-  return SOURCES.flatMap((path) => {
+export function findUnsupportedFigures(pages: readonly MarkdownPage[]): readonly string[] {
+  return SOURCE_PAGES.flatMap((path) => {
     const known = pages.flatMap((page) => (page.path === path ? numbersOf(textOf(page)).map(Number) : []));
     return pages.flatMap((page) =>
       quotesIn(page, path).flatMap((quote) =>
@@ -27,10 +27,10 @@ export function unmeasured(pages: readonly Page[]): readonly string[] {
 }
 
 /** Finds performance figures in user documentation that do not link to a benchmark page. */
-export function strayRates(pages: readonly Page[]): readonly string[] {
+export function findUncitedRates(pages: readonly MarkdownPage[]): readonly string[] {
   return pages.flatMap((page) => {
-    if (page.path === MEASURED || page.path.startsWith("docs/dev/")) return [];
-    const quotes = SOURCES.flatMap((source) => quotesIn(page, source));
+    if (page.path === PERFORMANCE_PAGE || page.path.startsWith("docs/dev/")) return [];
+    const quotes = SOURCE_PAGES.flatMap((source) => quotesIn(page, source));
     return paragraphsOf(page.prose)
       .filter((text) => RATE.test(text) && !quotes.some((quote) => quote.includes(text)))
       .map((text) => `${page.path}: ${text.trim().slice(0, 80)}`);
@@ -38,26 +38,26 @@ export function strayRates(pages: readonly Page[]): readonly string[] {
 }
 
 /** Finds benchmark commands and result rows that appear more than once. */
-export function repeated(pages: readonly Page[]): readonly string[] {
-  const sources = pages.filter(({ path }) => SOURCES.includes(path));
+export function findDuplicateResults(pages: readonly MarkdownPage[]): readonly string[] {
+  const sources = pages.filter(({ path }) => SOURCE_PAGES.includes(path));
   const commands = sources
     .flatMap(({ code }) => code)
     .filter(({ language }) => language !== null)
     .flatMap(({ text }) => text.split("\n"));
-  const own = sources.flatMap(({ prose }) => rowsOf(prose));
+  const sourceRows = sources.flatMap(({ prose }) => rowsOf(prose));
   const others = pages
     .filter((page) => !sources.includes(page))
     .flatMap(({ prose }) => rowsOf(prose))
-    .filter((row) => own.includes(row));
-  const isAgain = (text: string, at: number, all: readonly string[]): boolean => all.indexOf(text) !== at;
-  return [...commands.filter(isAgain), ...own.filter(isAgain), ...others];
+    .filter((row) => sourceRows.includes(row));
+  const isDuplicate = (text: string, at: number, all: readonly string[]): boolean => all.indexOf(text) !== at;
+  return [...commands.filter(isDuplicate), ...sourceRows.filter(isDuplicate), ...others];
 }
 
-function quotesIn(page: Page, source: string): readonly string[] {
+function quotesIn(page: MarkdownPage, source: string): readonly string[] {
   if (page.path === source) return [];
   const link = new RegExp(`\\]\\([^)]*\\b${basename(source, ".md")}\\.md`);
   const linked = paragraphsOf(page.prose).filter((text) => link.test(text));
-  const section = source === MEASURED ? page.sections.get("figures") : undefined;
+  const section = source === PERFORMANCE_PAGE ? page.sections.get("figures") : undefined;
   return section === undefined ? linked : [section, ...linked.filter((text) => !section.includes(text))];
 }
 
@@ -80,7 +80,7 @@ function rowsOf(prose: string): readonly string[] {
   });
 }
 
-function textOf({ prose, code }: Page): string {
+function textOf({ prose, code }: MarkdownPage): string {
   return [prose, ...code.map(({ text }) => text)].join("\n");
 }
 

@@ -1,27 +1,27 @@
 /** Checks the links and file paths in the documentation, and tests the checker itself. */
 import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
-import { brokenLinks, missingFiles } from "./links.ts";
-import { pageOf, slugOf } from "./markdown.ts";
+import { findBrokenLinks, findMissingFiles } from "./links.ts";
+import { parseMarkdown, slugOf } from "./markdown.ts";
 import { readPages } from "./tree.ts";
 
 const pages = readPages();
 
 test("every relative link in the documentation points to an existing file and heading", () => {
   expect(pages.flatMap(({ links }) => links).length).toBeGreaterThan(3);
-  expect(brokenLinks(pages, existsSync)).toEqual([]);
+  expect(findBrokenLinks(pages, existsSync)).toEqual([]);
 });
 
 test("every repository path mentioned in the documentation exists", () => {
-  expect(missingFiles(pages, existsSync)).toEqual([]);
+  expect(findMissingFiles(pages, existsSync)).toEqual([]);
 });
 
 const files = new Set(["README.md", "docs/a.md", "docs/dev/b.md", "docs/picture.png", "test/x.ts"]);
-const linked = (text: string) =>
-  brokenLinks(
+const checkLinks = (text: string) =>
+  findBrokenLinks(
     [
-      pageOf("docs/a.md", `# Top\n\n## Two words\n\n${text}\n`),
-      pageOf("docs/dev/b.md", "# `b`: its use\n\n## Same\n\n## Same\n\n```\n# no heading\n```\n"),
+      parseMarkdown("docs/a.md", `# Top\n\n## Two words\n\n${text}\n`),
+      parseMarkdown("docs/dev/b.md", "# `b`: its use\n\n## Same\n\n## Same\n\n```\n# no heading\n```\n"),
     ],
     (path) => files.has(path),
   );
@@ -36,7 +36,7 @@ test.each([
   "```\n[code](missing.md)\n```",
   "[b][1]\n\n[1]: dev/b.md#same",
 ])("accepts a valid or ignored link: %s", (text) => {
-  expect(linked(text)).toEqual([]);
+  expect(checkLinks(text)).toEqual([]);
 });
 
 test.each([
@@ -50,14 +50,15 @@ test.each([
   ["[b](dev/b.md#same-2)", "no such heading"],
   ["[b](dev/b.md#no-heading)", "no such heading"],
   ["[b](dev/b.md#Same)", "no such heading"],
-])("reports a broken link: %s", (text, why) => {
-  expect(linked(text)).toEqual([expect.stringMatching(new RegExp(`^docs/a\\.md:\\d+: .*: ${why}$`))]);
+])("reports a broken link: %s", (text, reason) => {
+  expect(checkLinks(text)).toEqual([expect.stringMatching(new RegExp(`^docs/a\\.md:\\d+: .*: ${reason}$`))]);
 });
 
 test("reports a nonexistent path, but ignores placeholders and globs", () => {
-  const named = (text: string) => missingFiles([pageOf("docs/a.md", text)], (path) => files.has(path));
-  expect(named("`test/x.ts` `docs/NAME.md` `test/*.ts` `/docs/y` `npm run test/y.ts`")).toEqual([]);
-  expect(named("see\n`test/y.ts`")).toEqual(["docs/a.md:2: test/y.ts: no such file"]);
+  const checkPaths = (text: string) =>
+    findMissingFiles([parseMarkdown("docs/a.md", text)], (path) => files.has(path));
+  expect(checkPaths("`test/x.ts` `docs/NAME.md` `test/*.ts` `/docs/y` `npm run test/y.ts`")).toEqual([]);
+  expect(checkPaths("see\n`test/y.ts`")).toEqual(["docs/a.md:2: test/y.ts: no such file"]);
 });
 
 /** The expected anchors follow GitHub's rules for headings. */

@@ -1,22 +1,22 @@
 /** A minimal Markdown parser for the documentation tests. It extracts a page's anchors, sections, links and code. */
 
-export type Code = {
+export type MarkdownCode = {
   readonly line: number;
   readonly text: string;
   /** The language of a fenced block ("" if unspecified), or null for inline code. */
   readonly language: string | null;
 };
 
-export type Link = { readonly line: number; readonly to: string; readonly text: string };
+export type MarkdownLink = { readonly line: number; readonly to: string; readonly text: string };
 
-export type Page = {
+export type MarkdownPage = {
   readonly path: string;
   /** The heading anchors, generated as on GitHub, and explicit HTML anchors. */
   readonly anchors: ReadonlySet<string>;
   /** Maps each anchor to the text from its heading up to the next heading of the same or a higher level. */
   readonly sections: ReadonlyMap<string, string>;
-  readonly links: readonly Link[];
-  readonly code: readonly Code[];
+  readonly links: readonly MarkdownLink[];
+  readonly code: readonly MarkdownCode[];
   /** The page text with fenced code blocks blanked out. */
   readonly prose: string;
 };
@@ -29,23 +29,23 @@ const DEFINED_LINK = /^ {0,3}\[([^\]]+)\]:\s*(\S+)/gm;
 const HTML_LINK = /<(?:a|img)\s[^>]*?\b(?:href|src)="([^"]*)"/g;
 const HTML_ANCHOR = /<a\s[^>]*?\b(?:id|name)="([^"]*)"/g;
 
-export function pageOf(path: string, text: string): Page {
-  const { prose, blocks } = withoutBlocks(text);
-  const spans: Code[] = [];
+export function parseMarkdown(path: string, text: string): MarkdownPage {
+  const { prose, blocks } = extractFencedBlocks(text);
+  const spans: MarkdownCode[] = [];
   // Mask inline code so that it is not parsed as links. The mask has the same length, which preserves line numbers.
-  const plain = prose.replace(SPAN, (whole, _ticks: string, inner: string, at: number) => {
+  const masked = prose.replace(SPAN, (whole, _ticks: string, inner: string, at: number) => {
     spans.push({ line: lineAt(prose, at), text: inner.trim(), language: null });
     return whole.replaceAll(/[^\n]/g, "x");
   });
   const links = [
-    ...Array.from(plain.matchAll(INLINE_LINK), ({ 1: words = "", 2: to = "", index }) => ({
-      line: lineAt(plain, index),
+    ...Array.from(masked.matchAll(INLINE_LINK), ({ 1: words = "", 2: to = "", index }) => ({
+      line: lineAt(masked, index),
       to: to.replace(/^<|>$/g, ""),
       text: prose.slice(index + 1, index + 1 + words.length),
     })),
     ...[DEFINED_LINK, HTML_LINK].flatMap((pattern) =>
-      Array.from(plain.matchAll(pattern), (match) => ({
-        line: lineAt(plain, match.index),
+      Array.from(masked.matchAll(pattern), (match) => ({
+        line: lineAt(masked, match.index),
         to: match.at(-1) ?? "",
         text: "",
       })),
@@ -54,7 +54,7 @@ export function pageOf(path: string, text: string): Page {
   const sections = sectionsOf(prose);
   const anchors = new Set([
     ...sections.keys(),
-    ...Array.from(plain.matchAll(HTML_ANCHOR), ([, name = ""]) => name),
+    ...Array.from(masked.matchAll(HTML_ANCHOR), ([, name = ""]) => name),
   ]);
   return { path, anchors, sections, links, code: [...blocks, ...spans], prose };
 }
@@ -73,23 +73,26 @@ export function slugOf(heading: string): string {
 function sectionsOf(prose: string): ReadonlyMap<string, string> {
   const headings = Array.from(
     prose.matchAll(/^ {0,3}(#{1,6})[ \t]+(.*?)[ \t]*#*[ \t]*$/gm),
-    ({ 1: marks = "", 2: title = "", index }) => ({ level: marks.length, title, index }),
+    ({ 1: hashes = "", 2: title = "", index }) => ({ level: hashes.length, title, index }),
   );
   const found = new Map<string, string>();
   for (const [at, { level, title, index }] of headings.entries()) {
     const end = headings.slice(at + 1).find((other) => other.level <= level)?.index;
     const slug = slugOf(title);
     let anchor = slug;
-    for (let again = 1; found.has(anchor); again += 1) anchor = `${slug}-${again}`;
+    for (let suffix = 1; found.has(anchor); suffix += 1) anchor = `${slug}-${suffix}`;
     found.set(anchor, prose.slice(index, end));
   }
   return found;
 }
 
 /** Extracts the fenced code blocks, and replaces them with empty lines in the remaining text. */
-function withoutBlocks(text: string): { readonly prose: string; readonly blocks: readonly Code[] } {
+function extractFencedBlocks(text: string): {
+  readonly prose: string;
+  readonly blocks: readonly MarkdownCode[];
+} {
   const prose: string[] = [];
-  const blocks: Code[] = [];
+  const blocks: MarkdownCode[] = [];
   let open: { fence: string; language: string; line: number; lines: string[] } | null = null;
   for (const [at, line] of text.split("\n").entries()) {
     const [, fence = "", language = ""] = FENCE.exec(line) ?? [];

@@ -1,12 +1,12 @@
 /** Runs every command line in the manual through the real argument parser of the client or the server. */
 import { expect, test } from "vitest";
-import { loadClient, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
+import { loadAllCommands, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
 import { parseServerOptions } from "../../adapters/config/server-options.ts";
-import { commandsOf, isShell } from "./commands.ts";
-import { type Page, pageOf } from "./markdown.ts";
+import { parseShellCommands, isShell } from "./commands.ts";
+import { type MarkdownPage, parseMarkdown } from "./markdown.ts";
 import { readPages } from "./tree.ts";
 
-await loadClient(); // Load the client here, so that it does not count against a test's timeout.
+await loadAllCommands(); // Load the client here, so that it does not count against a test's timeout.
 
 /** Sample values for the placeholders that a reader would replace. */
 const PLACEHOLDERS: Readonly<Record<string, string>> = {
@@ -23,13 +23,13 @@ const HOST = /^(?:HOST|(?:node|web|mirror)\d.*|127\.0\.0\.1)$/;
  * Errors that are tolerated in inline code, which may show a partial command such as `ciruela mount commit`. A command
  * that includes a host must be complete.
  */
-const INCOMPLETE =
+const MISSING_ARGUMENT_ERROR =
   /required option|missing required|argument missing|^no server|^nothing to |^give the path to mount|^no directory/;
 
 /** Returns the parser's error message for a command line, or null if the command line is valid. */
-async function refusalOf([program, ...written]: readonly string[]): Promise<string | null> {
-  const end = written.findIndex((word) => REDIRECTION.test(word));
-  const words = (end < 0 ? written : written.slice(0, end)).map((word) => PLACEHOLDERS[word] ?? word);
+async function parseErrorOf([program, ...args]: readonly string[]): Promise<string | null> {
+  const end = args.findIndex((word) => REDIRECTION.test(word));
+  const words = (end < 0 ? args : args.slice(0, end)).map((word) => PLACEHOLDERS[word] ?? word);
   if (program === "ciruela") {
     const parsed = await parseCommandLine(words, "1.2.3");
     return parsed.ok ? null : parsed.detail;
@@ -38,13 +38,13 @@ async function refusalOf([program, ...written]: readonly string[]): Promise<stri
   return parsed.kind === "stop" && parsed.exit === 64 ? parsed.text : null;
 }
 
-function linesOf(pages: readonly Page[]) {
+function commandLinesOf(pages: readonly MarkdownPage[]) {
   return pages.flatMap(({ path, code }) =>
     code.filter(isShell).flatMap(({ line, text, language }) =>
-      commandsOf(text)
+      parseShellCommands(text)
         .filter(({ words }) => words[0]?.startsWith("ciruela"))
-        .map(({ line: below, words }) => ({
-          place: `${path}:${line + below}`,
+        .map(({ line: offset, words }) => ({
+          place: `${path}:${line + offset}`,
           words,
           isWhole: language !== null || words.some((word) => HOST.test(word)),
         })),
@@ -52,20 +52,20 @@ function linesOf(pages: readonly Page[]) {
   );
 }
 
-async function refusedIn(pages: readonly Page[]): Promise<readonly string[]> {
-  const refused: string[] = [];
-  for (const { place, words, isWhole } of linesOf(pages)) {
-    const refusal = await refusalOf(words);
-    const isSound = refusal === null || (!isWhole && INCOMPLETE.test(refusal));
-    if (!isSound) refused.push(`${place}: ${words.join(" ")}: ${refusal}`);
+async function findParseErrors(pages: readonly MarkdownPage[]): Promise<readonly string[]> {
+  const errors: string[] = [];
+  for (const { place, words, isWhole } of commandLinesOf(pages)) {
+    const error = await parseErrorOf(words);
+    const isValid = error === null || (!isWhole && MISSING_ARGUMENT_ERROR.test(error));
+    if (!isValid) errors.push(`${place}: ${words.join(" ")}: ${error}`);
   }
-  return refused;
+  return errors;
 }
 
 test("the client and the server accept every command line in the manual", async () => {
   const pages = readPages();
-  expect(linesOf(pages).filter(({ isWhole }) => isWhole).length).toBeGreaterThan(40);
-  expect(await refusedIn(pages)).toEqual([]);
+  expect(commandLinesOf(pages).filter(({ isWhole }) => isWhole).length).toBeGreaterThan(40);
+  expect(await findParseErrors(pages)).toEqual([]);
 });
 
 test.each([
@@ -76,10 +76,10 @@ test.each([
   "ciruela-server --keep-replaced 1ms",
 ])("reports a command line that uses known options but fails to parse: %s", async (line) => {
   for (const text of [`\`${line}\``, `\`\`\`\n${line}\n\`\`\``])
-    expect(await refusedIn([pageOf("a.md", text)])).toHaveLength(1);
+    expect(await findParseErrors([parseMarkdown("a.md", text)])).toHaveLength(1);
 });
 
 test("allows an incomplete command in inline code, but not in a fenced block", async () => {
-  expect(await refusedIn([pageOf("a.md", "`ciruela rollback`")])).toEqual([]);
-  expect(await refusedIn([pageOf("a.md", "```\nciruela rollback\n```")])).toHaveLength(1);
+  expect(await findParseErrors([parseMarkdown("a.md", "`ciruela rollback`")])).toEqual([]);
+  expect(await findParseErrors([parseMarkdown("a.md", "```\nciruela rollback\n```")])).toHaveLength(1);
 });

@@ -6,13 +6,13 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { COMMANDS } from "../../adapters/cli/command-list.ts";
-import { OBJECTS, PARTS } from "../../adapters/cli/output/objects.ts";
+import { JSON_SCHEMAS, NESTED_JSON_SCHEMAS } from "../../adapters/cli/output/objects.ts";
 import { SERVER_OPTIONS } from "../../adapters/config/server-file.ts";
 import { EXIT as SERVER_EXIT } from "../../adapters/daemon/daemon.ts";
 import { FEATURES } from "../../kernel/features/feature.ts";
-import { codeIn, tableBelow } from "../reference.ts";
+import { codeSpansOf, tableBelow } from "../reference.ts";
 
-type Table = Readonly<Record<string, string>>;
+type FieldTypes = Readonly<Record<string, string>>;
 
 const CLI = "docs/reference/cli.md";
 const COMPATIBILITY = "docs/reference/compatibility.md";
@@ -27,38 +27,39 @@ function headingOf(name: string): string {
 }
 
 function firstColumn(page: string, heading: string): readonly string[] {
-  return tableBelow(page, heading).flatMap(([names]) => codeIn(names));
+  return tableBelow(page, heading).flatMap(([names]) => codeSpansOf(names));
 }
 
 /** The documented fields and their types, in the notation of `objects.ts`. */
-function documentedFields(heading: string): Table {
+function documentedFields(heading: string): FieldTypes {
   const fields = tableBelow(JSON_PAGE, heading).flatMap(([names, type = ""]) =>
-    codeIn(names).map((name) =>
+    codeSpansOf(names).map((name) =>
       type.endsWith(", optional") ? [`${name}?`, type.replace(", optional", "")] : [name, type],
     ),
   );
-  return Object.fromEntries(fields) as Table;
+  return Object.fromEntries(fields) as FieldTypes;
 }
 
 test("documents every object of --json, with the fields and types that the client prints", () => {
   const headings = objectSections.map((text) => text.slice(0, text.indexOf("\n")));
   const described = headings.map((heading) => [heading, documentedFields(heading)] as const);
-  const printed = [...Object.entries<Table>(OBJECTS), ...Object.entries<Table>(PARTS)].map(
-    ([name, table]) => [headingOf(name), table] as const,
-  );
+  const printed = [
+    ...Object.entries<FieldTypes>(JSON_SCHEMAS),
+    ...Object.entries<FieldTypes>(NESTED_JSON_SCHEMAS),
+  ].map(([name, table]) => [headingOf(name), table] as const);
   expect(Object.fromEntries(described)).toEqual(Object.fromEntries(printed));
   expect(described).toHaveLength(printed.length);
 });
 
 /** Compares an object's fields with a field table, recursively, and returns the unexpected and missing ones. */
-function mistakesIn(value: object, table: Table, name: string): readonly string[] {
+function findFieldMismatches(value: object, table: FieldTypes, name: string): readonly string[] {
   const names = Object.keys(value);
-  const inner = Object.entries(value).flatMap(([member, each]: [string, unknown]) => {
-    const kind = (table[member] ?? table[`${member}?`] ?? "").replace(/\[\]$/, "");
-    const part = (PARTS as Readonly<Record<string, Table>>)[kind];
+  const inner = Object.entries(value).flatMap(([field, each]: [string, unknown]) => {
+    const kind = (table[field] ?? table[`${field}?`] ?? "").replace(/\[\]$/, "");
+    const part = (NESTED_JSON_SCHEMAS as Readonly<Record<string, FieldTypes>>)[kind];
     return part === undefined || !Array.isArray(each)
       ? []
-      : each.flatMap((item: object) => mistakesIn(item, part, `${name}.${member}`));
+      : each.flatMap((item: object) => findFieldMismatches(item, part, `${name}.${field}`));
   });
   return [
     ...names.filter((each) => table[each] === undefined && table[`${each}?`] === undefined),
@@ -67,14 +68,14 @@ function mistakesIn(value: object, table: Table, name: string): readonly string[
   ].map((each) => (each.includes(": ") ? each : `${name}: ${each}`));
 }
 
-test.each(Object.entries<Table>(OBJECTS))(
+test.each(Object.entries<FieldTypes>(JSON_SCHEMAS))(
   "the documented JSON example of %s has exactly the declared fields",
   (name, table) => {
     const section = objectSections.find((text) => text.startsWith(`${headingOf(name)}\n`)) ?? "";
     const [, line = ""] = /```json\n(.*)\n```/.exec(section) ?? [];
-    const { type, ...members } = JSON.parse(line) as { readonly type: string };
+    const { type, ...fields } = JSON.parse(line) as { readonly type: string };
     expect(type).toBe(name.split(" ")[0]);
-    expect(mistakesIn(members, table, name)).toEqual([]);
+    expect(findFieldMismatches(fields, table, name)).toEqual([]);
   },
 );
 

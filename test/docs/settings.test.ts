@@ -2,16 +2,16 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parseDirectoryFile } from "../../adapters/config/directory-file.ts";
-import { printProblem } from "../../adapters/config/problem.ts";
+import { formatConfigProblem } from "../../adapters/config/problem.ts";
 import { parseServerFile } from "../../adapters/config/server-file.ts";
-import { pageOf } from "./markdown.ts";
+import { parseMarkdown } from "./markdown.ts";
 
 /** The guides tell the reader to append directory settings to this file. */
 const PACKAGED_DIRECTORY = readFileSync("packaging/etc/configs/site.yaml", "utf8");
 
 /** Returns the YAML block of a page that sets `option`. */
 function findExample(page: string, option: string): string {
-  const found = pageOf(page, readFileSync(page, "utf8")).code.find(
+  const found = parseMarkdown(page, readFileSync(page, "utf8")).code.find(
     ({ language, text }) => language === "yaml" && text.includes(`${option}:`),
   );
   if (found === undefined) throw new Error(`${page} has no example that sets ${option}`);
@@ -25,7 +25,7 @@ test.each([
 ])("%s sets %s in a valid directory configuration", (page, option) => {
   const text = PACKAGED_DIRECTORY + findExample(page, option);
   const parsed = parseDirectoryFile("site.yaml", "site", Buffer.from(text));
-  expect((parsed.ok ? parsed.warnings : parsed.problems).map(printProblem)).toEqual([]);
+  expect((parsed.ok ? parsed.warnings : parsed.problems).map(formatConfigProblem)).toEqual([]);
 });
 
 test.each([
@@ -34,5 +34,5 @@ test.each([
   ["docs/reference/behaviour.md", "directories"],
 ])("%s sets %s in a valid server.yaml", (page, option) => {
   const parsed = parseServerFile("server.yaml", Buffer.from(findExample(page, option)));
-  expect((parsed.ok ? parsed.warnings : parsed.problems).map(printProblem)).toEqual([]);
+  expect((parsed.ok ? parsed.warnings : parsed.problems).map(formatConfigProblem)).toEqual([]);
 });

@@ -10,17 +10,17 @@ import { decodeFrame, encodeFrame } from "../../kernel/wire/frame.ts";
 import type { Response } from "../../kernel/wire/message.ts";
 import { build } from "../adapters/built.ts";
 import { digestBytes } from "../digest.ts";
-import { Rig, type Row, rowsOf } from "../rig/rig.ts";
+import { ClusterRig, type JsonRow, parseJsonRows } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 let source: string;
 /** Text of the index of the deployed image. The first test sets it. */
 let index: string;
-const hostile: Server[] = [];
+const fakeServers: Server[] = [];
 
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.29");
+  rig = await ClusterRig.create("127.0.29");
   await rig.startAll(2);
   source = rig.path("source");
   mkdirSync(`${source}/sub`, { recursive: true });
@@ -31,26 +31,28 @@ beforeAll(async () => {
   if (sent.status !== 0) throw new Error(sent.stderr);
 });
 afterAll(async () => {
-  for (const each of hostile) each.close();
+  for (const each of fakeServers) each.close();
   await rig.close();
 });
 
-async function audit(...args: readonly string[]): Promise<{ status: number | null; rows: readonly Row[] }> {
+async function audit(
+  ...args: readonly string[]
+): Promise<{ status: number | null; rows: readonly JsonRow[] }> {
   const ended = await rig.client(["audit", "-d", "/site/current", "--json", ...args]);
-  return { status: ended.status, rows: rowsOf(ended) };
+  return { status: ended.status, rows: parseJsonRows(ended) };
 }
 
-const states = (rows: readonly Row[]) =>
+const states = (rows: readonly JsonRow[]) =>
   rows.filter(({ type }) => type === "server").map(({ state }) => state);
-const differences = (rows: readonly Row[]) =>
+const differences = (rows: readonly JsonRow[]) =>
   rows.filter(({ type }) => type === "difference").map(({ kind, path }) => `${String(kind)} ${String(path)}`);
 
 /**
  * Starts a fake server that returns `text` as its index and lists the image ID `listed`. Its status pages return 404.
  */
-async function pretend(number: number, text: Uint8Array, listed: string): Promise<string> {
+async function startFakeServer(number: number, text: Uint8Array, listed: string): Promise<string> {
   const http = createServer((_, response) => response.writeHead(404).end());
-  hostile.push(http);
+  fakeServers.push(http);
   new WebSocketServer({ server: http }).on("connection", (socket) => {
     socket.on("message", (bytes: Buffer) => {
       const decoded = decodeFrame(new Uint8Array(bytes));
@@ -72,10 +74,10 @@ async function pretend(number: number, text: Uint8Array, listed: string): Promis
 
 test("passes on a healthy cluster, with no reference and with --expect, --local, --remember or --index", async () => {
   const remembered = rig.path("remembered.ds1");
-  const alone = await audit("--remember", remembered, "--list", rig.addressOf(1));
-  expect(alone.status).toBe(0);
-  expect(states(alone.rows)).toEqual(["ok", "ok"]);
-  expect(alone.rows.filter(({ type }) => type === "entry").length).toBe(4);
+  const withoutReference = await audit("--remember", remembered, "--list", rig.addressOf(1));
+  expect(withoutReference.status).toBe(0);
+  expect(states(withoutReference.rows)).toEqual(["ok", "ok"]);
+  expect(withoutReference.rows.filter(({ type }) => type === "entry").length).toBe(4);
   index = readFileSync(remembered, "utf8");
   const image = /([0-9a-f]{64})\n$/.exec(index)?.[1] ?? "";
   for (const args of [
@@ -94,8 +96,8 @@ test("reports a suspended server as silent and exits with status 75", async () =
   try {
     const { status, rows } = await audit("-t", "4s", rig.addressOf(1));
     expect([status, ...states(rows)]).toEqual([75, "ok", "silent"]);
-    const [, still] = rows.filter(({ type }) => type === "server");
-    expect(still?.["detail"]).toMatch(/: no response$/);
+    const [, suspended] = rows.filter(({ type }) => type === "server");
+    expect(suspended?.["detail"]).toMatch(/: no response$/);
   } finally {
     process.kill(rig.pidOf(2), "SIGCONT");
   }
@@ -121,14 +123,14 @@ test("distinguishes a wrong image ID, a missing file, a changed mode and a corru
   const image = parsed.value.image;
   const text = (from: RegExp, to: string) => utf8Encode(index.replace(from, to));
   const flip = /f 3 0/.test(index) ? "1" : "0";
-  const sound = (body: string) => {
+  const withValidId = (body: string) => {
     const lines = body.split("\n").slice(0, -2);
-    const rest = utf8Encode(`${lines.slice(1).join("\n")}\n`);
-    const id = Buffer.from(digestBytes("blake2b/256", rest)).toString("hex");
+    const hashedText = utf8Encode(`${lines.slice(1).join("\n")}\n`);
+    const id = Buffer.from(digestBytes("blake2b/256", hashedText)).toString("hex");
     return { text: utf8Encode(`${lines.join("\n")}\n${id}\n`), id };
   };
-  const without = sound(index.replace(/\/sub\n {2}run .*\n/, ""));
-  const mode = sound(index.replace("run x ", "run f "));
+  const without = withValidId(index.replace(/\/sub\n {2}run .*\n/, ""));
+  const mode = withValidId(index.replace("run x ", "run f "));
   const cases = [
     [text(/[0-9a-f]{64}\n$/, `${"1".repeat(64)}\n`), image, "wrong_id", []],
     [without.text, without.id, "wrong_image", ["missing /sub", "missing /sub/run"]],
@@ -138,7 +140,7 @@ test("distinguishes a wrong image ID, a missing file, a changed mode and a corru
   ] as const;
   const found: string[] = [];
   for (const [at, [sent, listed, state, entries]] of cases.entries()) {
-    const address = await pretend(50 + at, sent, listed);
+    const address = await startFakeServer(50 + at, sent, listed);
     const { status, rows } = await audit("--expect", image, "-t", "2s", rig.addressOf(1), address);
     expect(status, state).toBe(2);
     const own = rows.filter((row) => String(row["address"]).startsWith(`${address}:`));
@@ -160,7 +162,7 @@ test("exits with a distinct status for an unreachable server, a missing local di
 test.each([
   ["/site/curent", "no server has a version at this path"],
   ["/stie/current", "no server is configured for this path"],
-])('explains the mistyped path %s with "%s"', async (path, words) => {
+])('explains the mistyped path %s with "%s"', async (path, message) => {
   const { status, stderr } = await rig.client(["audit", "-d", path, rig.addressOf(1)]);
-  expect([status, stderr]).toEqual([2, expect.stringContaining(`${path}: ${words}: check the path`)]);
+  expect([status, stderr]).toEqual([2, expect.stringContaining(`${path}: ${message}: check the path`)]);
 });

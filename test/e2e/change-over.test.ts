@@ -7,43 +7,43 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { parseClusterKeys } from "../../adapters/trust/cluster-key.ts";
 import { build } from "../adapters/built.ts";
-import { securePage } from "../rig/closed.ts";
-import { pause, start, until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
-import { SERVER } from "../rig/server.ts";
+import { fetchSecurePage } from "../rig/closed.ts";
+import { pause, spawnProcess, until } from "../rig/process.ts";
+import { ClusterRig } from "../rig/rig.ts";
+import { SERVER_PROGRAM } from "../rig/server.ts";
 
 const SERVERS = [1, 2, 3, 4, 5];
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.182");
+  rig = await ClusterRig.create("127.0.182");
 });
 afterAll(() => rig.close());
 
-type Security = {
+type SecurityStatus = {
   readonly mode: string;
   readonly keys: readonly string[];
   readonly next_step: string | null;
 };
 /** Reads the security section of a server's status page, using the token that `ciruela-server token` would print. */
-async function securityOf(server: number): Promise<Security> {
+async function securityOf(server: number): Promise<SecurityStatus> {
   const file = join(rig.configOf(server), "cluster.key");
   const [key] = existsSync(file) ? parseClusterKeys(file, readFileSync(file)).keys : [];
-  const { status, body } = await securePage(rig.addressOf(server), rig.port, "/status/", key);
+  const { status, body } = await fetchSecurePage(rig.addressOf(server), rig.port, "/status/", key);
   if (status !== 200) throw new Error(`server ${server} answers ${status}: ${body}`);
-  return (JSON.parse(body) as { readonly security: Security }).security;
+  return (JSON.parse(body) as { readonly security: SecurityStatus }).security;
 }
 
-type Uploads = { readonly results: readonly string[]; stop(): Promise<void> };
+type UploadLoop = { readonly results: readonly string[]; stop(): Promise<void> };
 
 /** Ignores the TLS handshake error from a server that has not loaded its key yet, and rethrows any other error. */
-function isInPlain(error: unknown): null {
+function ignorePlaintextError(error: unknown): null {
   if (error instanceof Error && "code" in error && error.code === "EPROTO") return null;
   throw error;
 }
 
 /** Uploads new versions until stopped, through each server in rotation. */
-function uploadSteadily(): Uploads {
+function uploadContinuously(): UploadLoop {
   const tree = rig.path("tree");
   mkdirSync(tree, { recursive: true });
   const results: string[] = [];
@@ -68,21 +68,24 @@ function uploadSteadily(): Uploads {
 
 test("no upload fails while the cluster switches to closed mode and rotates its key", async () => {
   await rig.startAll(SERVERS.length);
-  const uploads = uploadSteadily();
+  const uploads = uploadContinuously();
   const file = rig.path("cluster.key");
   const keygen = async (...more: readonly string[]): Promise<string> =>
-    (await start([process.execPath, SERVER, "keygen", file, ...more]).ended).stdout.trim();
-  const copy = (): void => {
+    (await spawnProcess([process.execPath, SERVER_PROGRAM, "keygen", file, ...more]).ended).stdout.trim();
+  const distributeKeyFile = (): void => {
     for (const each of SERVERS) copyFileSync(file, join(rig.configOf(each), "cluster.key"));
   };
   /** Waits, as an operator would, until every server reports these keys and the expected next step. */
-  const untilNext = async (says: RegExp | null, keys: readonly string[]): Promise<void> => {
+  const waitForNextStep = async (expectedStep: RegExp | null, keys: readonly string[]): Promise<void> => {
     for (const each of SERVERS)
-      await until(`server ${each}: ${String(says)}`, async () => {
-        const found = await securityOf(each).catch(isInPlain);
+      await until(`server ${each}: ${String(expectedStep)}`, async () => {
+        const found = await securityOf(each).catch(ignorePlaintextError);
         if (found === null) return false;
         const { next_step: next, keys: own } = found;
-        return own.join() === keys.join() && (says === null ? next === null : says.test(next ?? ""));
+        return (
+          own.join() === keys.join() &&
+          (expectedStep === null ? next === null : expectedStep.test(next ?? ""))
+        );
       });
     // Wait for two more results, so that at least one whole upload runs during this migration step.
     const before = uploads.results.length;
@@ -90,25 +93,25 @@ test("no upload fails while the cluster switches to closed mode and rotates its 
   };
 
   const one = await keygen();
-  copy();
-  await untilNext(/set mode: closed/, [one]);
+  distributeKeyFile();
+  await waitForNextStep(/set mode: closed/, [one]);
   for (const each of SERVERS) {
     writeFileSync(join(rig.configOf(each), "server.yaml"), "mode: closed\n");
     process.kill(rig.pidOf(each), "SIGHUP");
   }
-  await untilNext(null, [one]);
+  await waitForNextStep(null, [one]);
   for (const each of SERVERS) expect((await securityOf(each)).mode).toBe("closed");
 
   const two = await keygen("--add");
-  copy();
-  await untilNext(/put the new one first/, [one, two]);
+  distributeKeyFile();
+  await waitForNextStep(/put the new one first/, [one, two]);
   const [first = "", second = ""] = readFileSync(file, "utf8").split("\n");
   writeFileSync(file, `${second}\n${first}\n`);
-  copy();
-  await untilNext(/remove the old one/, [two, one]);
+  distributeKeyFile();
+  await waitForNextStep(/remove the old one/, [two, one]);
   writeFileSync(file, `${second}\n`);
-  copy();
-  await untilNext(null, [two]);
+  distributeKeyFile();
+  await waitForNextStep(null, [two]);
 
   await uploads.stop();
   const { results } = uploads;

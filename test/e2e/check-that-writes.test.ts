@@ -7,14 +7,14 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3] as const;
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.152");
+  rig = await ClusterRig.create("127.0.152");
   const check = rig.script(
     `[ ! -e writes ] || printf LINE | dd of=same.log conv=notrunc; exit "$(cat status)"`,
   );
@@ -29,7 +29,7 @@ afterAll(() => rig.close());
 const upload = (files: Record<string, string>) => {
   const source = rig.path("source");
   rmSync(source, { recursive: true, force: true });
-  plant(source, { "same.log": "line", status: "0", ...files });
+  writeFileTree(source, { "same.log": "line", status: "0", ...files });
   return rig.sync("--replace", `${source}:/site/current`, "--early-timeout", "1s", rig.addressOf(1));
 };
 const fileOf = (server: number, name: string): string =>

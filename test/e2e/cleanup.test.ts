@@ -6,14 +6,14 @@ import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
-const LOOKS_MS = 60_000; // Auto-clean passes run ten seconds apart.
+const CLEANUP_TIMEOUT_MS = 60_000; // Auto-clean passes run ten seconds apart.
 const SERVERS = [1, 2, 3];
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.69");
+  rig = await ClusterRig.create("127.0.69");
 });
 afterAll(() => rig.close());
 
@@ -22,9 +22,9 @@ const imagesOn = (server: number): readonly string[] =>
     .filter((name) => !name.startsWith("."))
     .toSorted();
 
-function indexesOf(server: number): number {
-  const folder = rig.path(`server-${server}`, "db/indexes");
-  return readdirSync(folder, { recursive: true }).filter((name) => String(name).endsWith(".ds1")).length;
+function countIndexes(server: number): number {
+  const directory = rig.path(`server-${server}`, "db/indexes");
+  return readdirSync(directory, { recursive: true }).filter((name) => String(name).endsWith(".ds1")).length;
 }
 
 function configure(server: number, peers: readonly number[]): void {
@@ -52,31 +52,32 @@ test("removes expired images from every server permanently, and removes nothing 
     const ended = await rig.sync("--append", `${source}:/old/${version}`, rig.addressOf(1));
     expect(ended.stderr + String(ended.status)).toMatch(/0$/);
   }
-  const kept = ["v1", "v3", "v4"];
+  const retained = ["v1", "v3", "v4"];
   await until(
     "v2 is gone everywhere",
-    () => SERVERS.every((each) => imagesOn(each).join() === kept.join()),
-    LOOKS_MS,
+    () => SERVERS.every((each) => imagesOn(each).join() === retained.join()),
+    CLEANUP_TIMEOUT_MS,
   );
 
-  await until("its index is gone as well", () => indexesOf(1) === kept.length);
+  await until("its index is gone as well", () => countIndexes(1) === retained.length);
 
   // No files of the removed image remain, and neither a restarted nor a new server brings it back.
   await until("no tree is left behind", () =>
-    SERVERS.every((each) => readdirSync(rig.rootOf(each, "old")).length === kept.length),
+    SERVERS.every((each) => readdirSync(rig.rootOf(each, "old")).length === retained.length),
   );
   await rig.stop(2);
   configure(4, [1]);
   await Promise.all([rig.start(2), rig.start(4)]);
-  await until("the new server has the same images", () => imagesOn(4).join() === kept.join());
-  expect(imagesOn(2)).toEqual(kept);
+  await until("the new server has the same images", () => imagesOn(4).join() === retained.join());
+  expect(imagesOn(2)).toEqual(retained);
 
   // If the keep list is missing, the server removes nothing and reports a problem.
   rmSync(rig.path("keep"));
   writeFileSync(`${source}/file`, "v5");
   await rig.sync("--append", `${source}:/old/v5`, rig.addressOf(1));
-  const told = async (): Promise<boolean> => JSON.stringify(await rig.page(1)).includes("keep list of old");
-  await until("the missing keep list is reported", told, LOOKS_MS);
-  expect(imagesOn(1)).toEqual([...kept, "v5"]);
+  const isReported = async (): Promise<boolean> =>
+    JSON.stringify(await rig.page(1)).includes("keep list of old");
+  await until("the missing keep list is reported", isReported, CLEANUP_TIMEOUT_MS);
+  expect(imagesOn(1)).toEqual([...retained, "v5"]);
   expect(rig.logOf(1)).toContain("keep_list_problem");
 });

@@ -6,24 +6,24 @@ import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { closeServer, CLUSTER } from "../rig/closed.ts";
+import { configureClosedMode, TEST_CLUSTER_KEY } from "../rig/closed.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.185");
+  rig = await ClusterRig.create("127.0.185");
   for (const each of [1, 2, 3]) {
     rig.configure(each, each === 1 ? [1, 2] : [1, each]);
-    closeServer(rig.configOf(each));
+    configureClosedMode(rig.configOf(each));
     if (each > 1) rmSync(join(rig.configOf(each), "server.yaml"));
   }
   await rig.start(1);
-  const source = plant(rig.path("source"), { file: "secret" });
+  const source = writeFileTree(rig.path("source"), { file: "secret" });
   const sent = await rig.sync(
     "--cluster",
-    CLUSTER.id,
+    TEST_CLUSTER_KEY.id,
     "--append",
     `${source}:/site/secret`,
     rig.addressOf(1),
@@ -33,21 +33,21 @@ beforeAll(async () => {
 afterAll(() => rig.close());
 
 /** Polls a status page over plain HTTP until the server has the image, and returns the distinct responses. */
-async function answersInPlain(server: number, path: string): Promise<ReadonlySet<string>> {
-  const answers = new Set<string>();
+async function collectPlaintextResponses(server: number, path: string): Promise<ReadonlySet<string>> {
+  const responses = new Set<string>();
   const hasImage = (): boolean => existsSync(rig.rootOf(server, "site/secret/file"));
   await until(`server ${server} has the image`, async () => {
     const isLast = hasImage();
     const response = await fetch(`http://${rig.addressOf(server)}:${rig.port}${path}`).catch(() => null);
-    if (response !== null) answers.add(`${response.status} ${await response.text()}`.trim());
+    if (response !== null) responses.add(`${response.status} ${await response.text()}`.trim());
     return isLast;
   });
-  return answers;
+  return responses;
 }
 
 test("a new server that no peer lists switches to closed mode before it serves its first request", async () => {
-  const [answers] = await Promise.all([answersInPlain(3, "/configs/"), rig.start(3)]);
-  expect([...answers]).toEqual([
+  const [responses] = await Promise.all([collectPlaintextResponses(3, "/configs/"), rig.start(3)]);
+  expect([...responses]).toEqual([
     "426 This cluster requires HTTPS. Use https:// with the same host and port.",
   ]);
   await rig.stop(3);
@@ -59,8 +59,8 @@ test("a new server that restarts while its closed peers are down adopts closed m
   await rig.stop(2, "SIGKILL");
   await rig.start(2);
   expect(await rig.page(2)).toMatchObject({ security: { mode: "mixed", follows: true } });
-  const [answers] = await Promise.all([answersInPlain(2, "/base-dirs/"), rig.start(1)]);
-  expect([...answers].filter((each) => !/^426 |^200 \{\}$|"num_subdirs":0/.test(each))).toEqual([]);
+  const [responses] = await Promise.all([collectPlaintextResponses(2, "/base-dirs/"), rig.start(1)]);
+  expect([...responses].filter((each) => !/^426 |^200 \{\}$|"num_subdirs":0/.test(each))).toEqual([]);
   await Promise.all([rig.stop(1), rig.stop(2, "SIGKILL")]);
   await rig.start(2);
   expect(await rig.page(2)).toMatchObject({ security: { mode: "closed", follows: false } });

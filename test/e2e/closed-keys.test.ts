@@ -6,22 +6,22 @@ import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { CLUSTER, closeServer } from "../rig/closed.ts";
-import { type Ended, endOf, until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { TEST_CLUSTER_KEY, configureClosedMode } from "../rig/closed.ts";
+import { type ProcessResult, collectOutput, until } from "../rig/process.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 let agent: ChildProcess;
 let socket: string;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.39");
+  rig = await ClusterRig.create("127.0.39");
   for (const [server, mode] of [
     [1, "closed"],
     [2, "mixed"],
   ] as const) {
     rig.configure(server, []);
-    closeServer(rig.configOf(server), [CLUSTER], mode);
+    configureClosedMode(rig.configOf(server), [TEST_CLUSTER_KEY], mode);
     await rig.start(server);
     mkdirSync(rig.path("source"), { recursive: true });
     writeFileSync(rig.path("source/file"), "content");
@@ -39,23 +39,30 @@ afterAll(async () => {
 });
 
 /** Runs the client in its own session, so that it has no controlling terminal. */
-function run(words: readonly string[], environment: Record<string, string>, server = 1): Promise<Ended> {
+function run(
+  args: readonly string[],
+  environment: Record<string, string>,
+  server = 1,
+): Promise<ProcessResult> {
   const where = ["-d", "/site/a", rig.addressOf(server)];
-  return endOf(rig.spawnClient([...words, ...where], { detached: true, environment }));
+  return collectOutput(rig.spawnClient([...args, ...where], { detached: true, environment }));
 }
 
 /** Creates a home directory with a passphrase-protected key, and a slow SSH_ASKPASS script that counts its prompts. */
-function lockedHome(): { readonly environment: Record<string, string>; readonly promptCount: () => number } {
+function createHomeWithLockedKey(): {
+  readonly environment: Record<string, string>;
+  readonly promptCount: () => number;
+} {
   const home = rig.path(`locked-${Math.random().toString(36).slice(2)}`);
   mkdirSync(`${home}/.ssh`, { recursive: true });
   const file = `${home}/.ssh/id_ed25519`;
   writeFileSync(file, readFileSync(rig.keyFile), { mode: 0o600 });
   execFileSync("ssh-keygen", ["-q", "-p", "-P", "", "-N", "secret", "-f", file]);
-  const program = `${home}/ask`;
-  writeFileSync(program, `#!/bin/sh\necho "$1" >> ${home}/asked\nsleep 7\necho secret\n`);
-  chmodSync(program, 0o755);
+  const askpassScript = `${home}/ask`;
+  writeFileSync(askpassScript, `#!/bin/sh\necho "$1" >> ${home}/asked\nsleep 7\necho secret\n`);
+  chmodSync(askpassScript, 0o755);
   return {
-    environment: { HOME: home, SSH_ASKPASS: program, SSH_ASKPASS_REQUIRE: "force" },
+    environment: { HOME: home, SSH_ASKPASS: askpassScript, SSH_ASKPASS_REQUIRE: "force" },
     promptCount: () =>
       existsSync(`${home}/asked`) ? readFileSync(`${home}/asked`, "utf8").split("\n").length - 1 : 0,
   };
@@ -63,27 +70,27 @@ function lockedHome(): { readonly environment: Record<string, string>; readonly 
 
 test.each([["cat", "-f", "/file"], ["status"], ["audit"]])(
   "%s prompts for the passphrase once and does not time out on a slow user",
-  async (...words) => {
-    const { environment, promptCount: asked } = lockedHome();
-    const ended = await run(words, environment);
+  async (...args) => {
+    const { environment, promptCount } = createHomeWithLockedKey();
+    const ended = await run(args, environment);
     expect(ended, ended.stderr).toMatchObject({ status: 0 });
-    expect(asked()).toBe(1);
+    expect(promptCount()).toBe(1);
   },
   30_000,
 );
 
 test("does not prompt for a passphrase when the server is in mixed mode, even over TLS", async () => {
-  const { environment, promptCount: asked } = lockedHome();
-  for (const more of [[], ["--cluster", CLUSTER.id]]) {
+  const { environment, promptCount } = createHomeWithLockedKey();
+  for (const more of [[], ["--cluster", TEST_CLUSTER_KEY.id]]) {
     const ended = await run(["cat", ...more, "-f", "/file"], environment, 2);
     expect(ended, ended.stderr).toMatchObject({ status: 0, stdout: "content" });
   }
-  expect(asked()).toBe(0);
+  expect(promptCount()).toBe(0);
 });
 
 test("authenticates through ssh-agent, and reports or skips a key that the agent refuses to sign with", async () => {
-  const add = (...words: readonly string[]) =>
-    execFileSync("ssh-add", ["-q", ...words], {
+  const add = (...args: readonly string[]) =>
+    execFileSync("ssh-add", ["-q", ...args], {
       env: { ...process.env, SSH_AUTH_SOCK: socket },
       stdio: "ignore",
     });

@@ -7,49 +7,49 @@ import type { TLSSocket } from "node:tls";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { printPublicKey } from "../../adapters/keys/public.ts";
 import { connectTls } from "../../adapters/trust/connect-tls.ts";
-import { materialOf, PROOF_HEADER, proofPayload, userProof } from "../../adapters/trust/proof.ts";
+import { keyingMaterialOf, PROOF_HEADER, proofPayload, userProof } from "../../adapters/trust/proof.ts";
 import type { Address } from "../../kernel/ids.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { build } from "../adapters/built.ts";
-import { closeServer, CLUSTER } from "../rig/closed.ts";
-import { start, until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
-import { SERVER } from "../rig/server.ts";
+import { configureClosedMode, TEST_CLUSTER_KEY } from "../rig/closed.ts";
+import { spawnProcess, until } from "../rig/process.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
+import { SERVER_PROGRAM } from "../rig/server.ts";
 
 const pair = generateKeyPairSync("ed25519");
 const USER = Buffer.from(pair.publicKey.export({ format: "jwk" }).x ?? "", "base64url").toString(
   "hex",
 ) as PublicKey;
 
-let rig: Rig;
+let rig: ClusterRig;
 /** The user may read everything on server 1. On server 2, the user may read `shared` but not `secret`. */
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.186");
+  rig = await ClusterRig.create("127.0.186");
   const keys = { masterKeys: [rig.publicKey], namedKeys: { team: [printPublicKey(USER)] } };
-  const ofTeam = { more: "upload-keys: [team]\n" };
-  rig.writeFiles(1, [1, 2], { site: ofTeam }, keys);
-  rig.writeFiles(2, [1, 2], { site: ofTeam, shared: ofTeam, secret: {} }, keys);
-  for (const each of [1, 2]) closeServer(rig.configOf(each));
+  const teamConfig = { more: "upload-keys: [team]\n" };
+  rig.writeFiles(1, [1, 2], { site: teamConfig }, keys);
+  rig.writeFiles(2, [1, 2], { site: teamConfig, shared: teamConfig, secret: {} }, keys);
+  for (const each of [1, 2]) configureClosedMode(rig.configOf(each));
   await Promise.all([rig.start(1), rig.start(2)]);
-  const source = plant(rig.path("source"), { file: "text" });
+  const source = writeFileTree(rig.path("source"), { file: "text" });
   const targets = ["shared", "secret"].flatMap((key) => ["--append", `${source}:/${key}/a`]);
-  const sent = await rig.sync("--cluster", CLUSTER.id, ...targets, rig.addressOf(2));
+  const sent = await rig.sync("--cluster", TEST_CLUSTER_KEY.id, ...targets, rig.addressOf(2));
   if (sent.status !== 0) throw new Error(sent.stderr);
 }, 60_000);
 afterAll(() => rig.close());
 
-type Headers = (session: TLSSocket) => Readonly<Record<string, string>>;
-const asUser: Headers = (session) => {
-  const signature = sign(null, proofPayload(materialOf(session)), pair.privateKey);
+type HeaderFactory = (session: TLSSocket) => Readonly<Record<string, string>>;
+const asUser: HeaderFactory = (session) => {
+  const signature = sign(null, proofPayload(keyingMaterialOf(session)), pair.privateKey);
   return { [PROOF_HEADER]: userProof([{ publicKey: USER, signature }]) };
 };
 const withToken =
-  (token: string): Headers =>
+  (token: string): HeaderFactory =>
   () => ({ authorization: `Bearer ${token}` });
 
 /** Requests a page from server 1 over TLS and returns `STATUS BODY`. */
-async function get(path: string, headers: Headers): Promise<string> {
+async function get(path: string, headers: HeaderFactory): Promise<string> {
   const address = `${rig.addressOf(1)}:${rig.port}` as Address;
   const { socket } = await connectTls({ address, localAddress: undefined });
   return new Promise((done, failed) => {
@@ -87,20 +87,23 @@ test("shows a user a base directory of another server only if their key may read
 
 test("accepts a named token until its line is removed, and limits a metrics token to /metrics", async () => {
   const file = join(rig.configOf(1), "page-tokens.txt");
-  const add = (...words: readonly string[]) =>
-    start([process.execPath, SERVER, "token", "-c", rig.configOf(1), ...words]).ended;
+  const add = (...args: readonly string[]) =>
+    spawnProcess([process.execPath, SERVER_PROGRAM, "token", "-c", rig.configOf(1), ...args]).ended;
   const status = async (path: string, token: string) => (await get(path, withToken(token))).slice(0, 3);
   const [bad, unnamed] = await Promise.all([add("--add", "a b"), add("--metrics")]);
   expect([bad.status, unnamed.status, existsSync(file)]).toEqual([64, 64, false]);
   const anna = (await add("--add", "anna")).stdout.trim();
   appendFileSync(file, "# without an end of line");
-  const [made, again] = await Promise.all([add("--add", "prometheus", "--metrics"), add("--add", "anna")]);
-  expect(again).toMatchObject({
+  const [created, duplicate] = await Promise.all([
+    add("--add", "prometheus", "--metrics"),
+    add("--add", "anna"),
+  ]);
+  expect(duplicate).toMatchObject({
     status: 74,
     stdout: "",
     stderr: expect.stringContaining("already has a token named anna"),
   });
-  const metrics = made.stdout.trim();
+  const metrics = created.stdout.trim();
   const text = readFileSync(file, "utf8");
   expect([text.includes(anna), statSync(file).mode & 0o777]).toEqual([false, 0o644]);
   await until("the tokens are accepted", async () => (await status("/metrics", metrics)) === "200");

@@ -2,27 +2,28 @@
 import { writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { type Ended, endOf, until } from "../rig/process.ts";
-import { plant, resultOf, Rig } from "../rig/rig.ts";
+import { type ProcessResult, collectOutput, until } from "../rig/process.ts";
+import { writeFileTree, parseJsonResult, ClusterRig } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 let source: string;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.58");
+  rig = await ClusterRig.create("127.0.58");
   await rig.startAll(3);
-  source = plant(rig.path("source"), { "a/b": "one", c: "two" });
+  source = writeFileTree(rig.path("source"), { "a/b": "one", c: "two" });
 });
 afterAll(() => rig.close());
 
-type Result = {
+type UploadResult = {
   readonly uploads: readonly { readonly confirmed: readonly string[]; readonly reason: string }[];
 };
-const confirmedBy = (ended: Ended) => (resultOf(ended) as Result).uploads[0]?.confirmed.toSorted();
+const confirmedBy = (ended: ProcessResult) =>
+  (parseJsonResult(ended) as UploadResult).uploads[0]?.confirmed.toSorted();
 const addresses = (...servers: readonly number[]) =>
   servers.map((each) => `${rig.addressOf(each)}:${rig.port}`);
 
-function client(command: string, ...args: readonly string[]): Promise<Ended> {
+function client(command: string, ...args: readonly string[]): Promise<ProcessResult> {
   return rig.client(rig.signed(command, "--json", ...args, rig.addressOf(1)));
 }
 
@@ -49,20 +50,20 @@ test("--confirm all waits for a dead server to restart, while --confirm 2 succee
   const replace = ["--replace", `${source}:/site/current`] as const;
   const two = await client("sync", ...replace, "--confirm", "2");
   expect(two).toMatchObject({ status: 0 });
-  for (const [command, status, ...words] of [
+  for (const [command, status, ...args] of [
     ["sync", 3, ...replace],
     ["patch", 75, "-d", "/site/current", "--remove", "/c"],
   ] as const)
-    expect(await client(command, ...words, "--confirm", "all", "--deadline", "4s")).toMatchObject({ status });
+    expect(await client(command, ...args, "--confirm", "all", "--deadline", "4s")).toMatchObject({ status });
   writeFileSync(`${source}/c`, "five");
-  const words = rig.signed("sync", ...replace, "--confirm", "all", "--json", rig.addressOf(1));
-  const waiting = rig.spawnClient(words);
-  const ended = endOf(waiting);
+  const args = rig.signed("sync", ...replace, "--confirm", "all", "--json", rig.addressOf(1));
+  const waiting = rig.spawnClient(args);
+  const ended = collectOutput(waiting);
   const confirmed = new Promise<void>((done) => {
-    let said = "";
+    let output = "";
     waiting.stdout?.on("data", (bytes: Buffer) => {
-      said += bytes.toString();
-      if (addresses(1, 2).every((host) => said.includes(`"type":"confirmed","host":"${host}"`))) done();
+      output += bytes.toString();
+      if (addresses(1, 2).every((host) => output.includes(`"type":"confirmed","host":"${host}"`))) done();
     });
   });
   await Promise.race([confirmed, ended]);

@@ -4,13 +4,13 @@ import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import type { Ended } from "../rig/process.ts";
-import { plant, Rig, rowsOf } from "../rig/rig.ts";
+import type { ProcessResult } from "../rig/process.ts";
+import { writeFileTree, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.124");
+  rig = await ClusterRig.create("127.0.124");
   rig.configure(1, [1]);
   writeFileSync(join(rig.configOf(1), "server.yaml"), "keep-versions: 3\n");
   await rig.start(1);
@@ -18,12 +18,12 @@ beforeAll(async () => {
 afterAll(() => rig.close());
 
 const site = (...names: readonly string[]): string => join(rig.rootOf(1, "site"), ...names);
-const rollback = (name: string, ...more: readonly string[]): Promise<Ended> =>
+const rollback = (name: string, ...more: readonly string[]): Promise<ProcessResult> =>
   rig.client([...rig.signed("rollback", "-d", `/site/${name}`), ...more, rig.addressOf(1)]);
 
 async function uploadTwoVersions(name: string): Promise<void> {
   for (const version of ["one", "two"]) {
-    const source = plant(rig.path(`${name}-${version}`), { page: `${name} ${version}`, same: name });
+    const source = writeFileTree(rig.path(`${name}-${version}`), { page: `${name} ${version}`, same: name });
     const ended = await rig.sync("--replace", `${source}:/site/${name}`, rig.addressOf(1));
     expect(ended, ended.stderr).toMatchObject({ status: 0 });
   }
@@ -47,7 +47,7 @@ test("fails a rollback when a retained file is missing, names the server and fil
 
   const json = await rollback("lost", "-t", "60s", "--json");
   expect(json.status).toBe(3);
-  expect(rowsOf(json).find(({ type }) => type === "aborted")).toMatchObject({
+  expect(parseJsonRows(json).find(({ type }) => type === "aborted")).toMatchObject({
     reason: "cluster_abort_no_file_source",
     detail: expect.stringContaining(cause),
   });

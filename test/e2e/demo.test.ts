@@ -4,10 +4,10 @@ import { readdirSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
-import { build, PROGRAMS } from "../adapters/built.ts";
-import { endOf } from "../rig/process.ts";
+import { build, COMPILED_ADAPTERS } from "../adapters/built.ts";
+import { collectOutput } from "../rig/process.ts";
 
-const DEMO = join(PROGRAMS, "demo/main.js");
+const DEMO = join(COMPILED_ADAPTERS, "demo/main.js");
 beforeAll(build);
 
 const leftovers = () => readdirSync(tmpdir()).filter((name) => name.startsWith("ciruela-demo-"));
@@ -15,18 +15,21 @@ const leftovers = () => readdirSync(tmpdir()).filter((name) => name.startsWith("
 test("deploys one image to four servers, exits with status 0 and cleans up when run without a terminal", async () => {
   const before = leftovers();
   const child = spawn(process.execPath, [DEMO], { stdio: ["ignore", "pipe", "pipe"] });
-  const { status, stdout, stderr } = await endOf(child);
+  const { status, stdout, stderr } = await collectOutput(child);
   expect(stderr.includes("npm start:"), stderr).toBe(false);
   expect(status).toBe(0);
   const images = [...stdout.matchAll(/^127\.0\.0\.([1-4]) {2}\/site\/current {2}([0-9a-f]{64})$/gm)];
   expect(images.map(([, server]) => server)).toEqual(["1", "2", "3", "4"]);
   expect(new Set(images.map(([, , image]) => image)).size).toBe(1);
   expect(leftovers().filter((name) => !before.includes(name))).toEqual([]);
-  const folder = /(\/[^ ]*ciruela-demo-[A-Za-z0-9]+)/.exec(stdout)?.[1] ?? "no directory";
-  expect(spawnSync("ps", ["-eo", "args"], { encoding: "utf8" }).stdout).not.toContain(folder);
+  const directory = /(\/[^ ]*ciruela-demo-[A-Za-z0-9]+)/.exec(stdout)?.[1] ?? "no directory";
+  expect(spawnSync("ps", ["-eo", "args"], { encoding: "utf8" }).stdout).not.toContain(directory);
 });
 
 test("exits with status 64 and names the source directory when it does not exist", async () => {
   const child = spawn(process.execPath, [DEMO, "/no/such/place"], { stdio: ["ignore", "pipe", "pipe"] });
-  expect(await endOf(child)).toMatchObject({ status: 64, stderr: expect.stringContaining("/no/such/place") });
+  expect(await collectOutput(child)).toMatchObject({
+    status: 64,
+    stderr: expect.stringContaining("/no/such/place"),
+  });
 });

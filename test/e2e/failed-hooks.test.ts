@@ -5,13 +5,13 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import type { Ended } from "../rig/process.ts";
-import { plant, resultOf, Rig, rowsOf } from "../rig/rig.ts";
+import type { ProcessResult } from "../rig/process.ts";
+import { writeFileTree, parseJsonResult, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.164");
+  rig = await ClusterRig.create("127.0.164");
   rig.configure(1, [1]);
   const after = rig.script(`test ! -e ${rig.path("broken")}`);
   const settings = `keep-versions: 3\ncheck: [/bin/true]\nafter: [${after}]\n`;
@@ -24,48 +24,53 @@ afterAll(() => rig.close());
 async function upload(name: string, page: string, after: "done" | "failed"): Promise<string> {
   if (after === "failed") writeFileSync(rig.path("broken"), "");
   else rmSync(rig.path("broken"), { force: true });
-  const source = plant(rig.path("source"), { page });
+  const source = writeFileTree(rig.path("source"), { page });
   const ended = await rig.sync("--replace", `${source}:/site/${name}`, "--json", rig.addressOf(1));
   expect(ended, ended.stdout).toMatchObject({ status: after === "done" ? 0 : 3 });
-  return String(resultOf(ended)["image"]);
+  return String(parseJsonResult(ended)["image"]);
 }
-const read = (name: string, ...words: readonly string[]): Promise<Ended> =>
-  rig.client([...words, "-d", `/site/${name}`, rig.addressOf(1)]);
-const sign = (name: string, ...words: readonly string[]): Promise<Ended> =>
-  read(name, ...words, "-i", rig.keyFile);
+const runClient = (name: string, ...args: readonly string[]): Promise<ProcessResult> =>
+  rig.client([...args, "-d", `/site/${name}`, rig.addressOf(1)]);
+const runSignedClient = (name: string, ...args: readonly string[]): Promise<ProcessResult> =>
+  runClient(name, ...args, "-i", rig.keyFile);
 const served = (name: string): string => readFileSync(join(rig.rootOf(1), name, "page"), "utf8");
 
 test("rollback and release retry report hook results in JSON", async () => {
   await upload("json", "one", "done");
   const second = await upload("json", "two", "done");
-  for (const words of [["rollback"], ["release", "retry", "--to", second]]) {
-    const ended = await sign("json", ...words, "--json");
+  for (const args of [["rollback"], ["release", "retry", "--to", second]]) {
+    const ended = await runSignedClient("json", ...args, "--json");
     const hooks = { check: "passed", after: "done" };
-    expect(rowsOf(ended).filter(({ type }) => type === "received")).toMatchObject([{ hooks }]);
-    expect(resultOf(ended)).toMatchObject({ ok: true, uploads: [{ holders: [{ hooks }] }] });
+    expect(parseJsonRows(ended).filter(({ type }) => type === "received")).toMatchObject([{ hooks }]);
+    expect(parseJsonResult(ended)).toMatchObject({ ok: true, uploads: [{ holders: [{ hooks }] }] });
   }
 });
 
 test("history, diff and rollback use retained versions when every after hook has failed", async () => {
   for (const page of ["1", "22", "333"]) await upload("broken", page, "failed");
-  const versions = rowsOf(await read("broken", "history", "--json")).filter(({ type }) => type === "version");
+  const versions = parseJsonRows(await runClient("broken", "history", "--json")).filter(
+    ({ type }) => type === "version",
+  );
   expect(versions.map(({ bytes }) => bytes)).toEqual([3, 2, undefined]);
-  expect(await read("broken", "diff")).toMatchObject({ status: 0, stdout: "content  /page  2 B -> 3 B\n" });
-  expect(await sign("broken", "rollback")).toMatchObject({ status: 3 }); // The hook fails again.
+  expect(await runClient("broken", "diff")).toMatchObject({
+    status: 0,
+    stdout: "content  /page  2 B -> 3 B\n",
+  });
+  expect(await runSignedClient("broken", "rollback")).toMatchObject({ status: 3 }); // The hook fails again.
   expect(served("broken")).toBe("22");
 });
 
 test("rollback from a healthy version to a failed one requires --to", async () => {
   const failed = await upload("fixed", "bad", "failed");
   await upload("fixed", "good", "done");
-  const refused = await sign("fixed", "rollback", "--json");
-  expect(resultOf(refused)).toMatchObject({
+  const refused = await runSignedClient("fixed", "rollback", "--json");
+  expect(parseJsonResult(refused)).toMatchObject({
     status: 3,
     reason: "no_such_version",
     message: expect.stringMatching(`retained.*--to ${failed}`),
   });
   expect(served("fixed")).toBe("good");
-  expect(await sign("fixed", "rollback", "--to", failed)).toMatchObject({ status: 0 });
+  expect(await runSignedClient("fixed", "rollback", "--to", failed)).toMatchObject({ status: 0 });
   expect(served("fixed")).toBe("bad");
 });
 
@@ -74,8 +79,8 @@ test("rollback reports a version that it skips because its after hook failed", a
   const failed = await upload("skip", "bad", "failed");
   await upload("skip", "current", "done");
   const note = new RegExp(`skipped ${failed}.*\`after\` hook failed.*--to ${failed}`);
-  expect((await sign("skip", "rollback", "--dry-run")).stderr).toMatch(note);
-  expect((await sign("skip", "rollback")).stderr).toMatch(note);
+  expect((await runSignedClient("skip", "rollback", "--dry-run")).stderr).toMatch(note);
+  expect((await runSignedClient("skip", "rollback")).stderr).toMatch(note);
   expect(served("skip")).toBe("good");
-  expect((await sign("skip", "rollback", "--dry-run")).stderr).not.toContain("skipped");
+  expect((await runSignedClient("skip", "rollback", "--dry-run")).stderr).not.toContain("skipped");
 });

@@ -3,16 +3,16 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { FEATURES } from "../../kernel/features/feature.ts";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig, rowsOf } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
-const WITHOUT = FEATURES.flatMap((feature) => ["--disable-feature", feature]);
+const DISABLE_ALL_FEATURES = FEATURES.flatMap((feature) => ["--disable-feature", feature]);
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.97");
+  rig = await ClusterRig.create("127.0.97");
   for (const server of [1, 2]) rig.configure(server, [1, 2]);
-  await Promise.all([rig.start(1), rig.start(2, ...WITHOUT)]);
+  await Promise.all([rig.start(1), rig.start(2, ...DISABLE_ALL_FEATURES)]);
 });
 afterAll(() => rig.close());
 
@@ -39,7 +39,7 @@ test("status prints a single line that lists the features missing on each server
       /: n2 \(\S+\) without canary; n2 \(\S+\) without follow; n2 \(\S+\) without hooks; n2 \(\S+\) without index-differences; n2 \(\S+\) without long-answers; n2 \(\S+\) without many-blocks; n2 \(\S+\) without moved-blocks; n2 \(\S+\) without short-listings; n2 \(\S+\) without times: run the same release on every server/,
     ),
   ]);
-  expect(rowsOf(await rig.client(["status", "--json", rig.addressOf(1)]))).toContainEqual(
+  expect(parseJsonRows(await rig.client(["status", "--json", rig.addressOf(1)]))).toContainEqual(
     expect.objectContaining({
       reason: "features_differ",
       features: Object.fromEntries(FEATURES.map((name) => [name, [expect.any(String)]])),
@@ -49,14 +49,14 @@ test("status prints a single line that lists the features missing on each server
 
 test.each([
   ["with", []],
-  ["without", WITHOUT],
+  ["without", DISABLE_ALL_FEATURES],
 ])("a client %s optional features can upload through either server", async (name, options) => {
-  const source = plant(rig.path(name), { file: name, "other/file": "content" });
-  const words = ["--append", `${source}:/site/${name}`, "--confirm", "all"];
+  const source = writeFileTree(rig.path(name), { file: name, "other/file": "content" });
+  const args = ["--append", `${source}:/site/${name}`, "--confirm", "all"];
   for (const [at, server] of [1, 2].entries()) {
     const ended = await rig.client([
       ...options,
-      ...rig.signed("sync", ...words.with(1, `${source}:/site/${name}${at}`), rig.addressOf(server)),
+      ...rig.signed("sync", ...args.with(1, `${source}:/site/${name}${at}`), rig.addressOf(server)),
     ]);
     expect(ended, ended.stderr).toMatchObject({ status: 0 });
   }

@@ -13,19 +13,19 @@ import type { Response } from "../../kernel/wire/message.ts";
 import { decodeState } from "../../kernel/wire/state-file.ts";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.33");
+  rig = await ClusterRig.create("127.0.33");
   await rig.startAll(1);
 });
 afterAll(() => rig.close());
 
 const PATH = "/site/app" as VPath;
 const stateFile = (server = 1): string => rig.path(`server-${server}/db/signatures/site/app.state`);
-const shown = (server = 1): string => readFileSync(`${rig.rootOf(server)}/app/file`, "utf8");
+const servedContent = (server = 1): string => readFileSync(`${rig.rootOf(server)}/app/file`, "utf8");
 
 async function publish(text: string, server = 1): Promise<void> {
   const source = rig.path("source");
@@ -63,14 +63,14 @@ test("rejects a replayed old upload after the state file is corrupted, and repor
   writeFileSync(stateFile(), "x");
   await rig.start(1);
   expect(await replay(old)).toMatchObject({ accepted: false, reason: "older_than_present" });
-  expect(shown()).toBe("new");
+  expect(servedContent()).toBe("new");
   expect(await problems()).toEqual([
     expect.stringMatching(
       /app\.state cannot be read as a state.*the state file of the last deployed version.*is missing/,
     ),
   ]);
   await publish("new");
-  expect([shown(), await problems()]).toEqual(["new", []]);
+  expect([servedContent(), await problems()]).toEqual(["new", []]);
 });
 
 test("restores a corrupted state file from a peer", async () => {
@@ -83,6 +83,6 @@ test("restores a corrupted state file from a peer", async () => {
   await rig.start(2);
   await until("the state file is restored", () => existsSync(stateFile(2)));
   await until("the server reports no problems", async () => (await problems(2)).length === 0);
-  expect(shown(2)).toBe("kept");
+  expect(servedContent(2)).toBe("kept");
   await until("no temporary trees remain", () => readdirSync(rig.rootOf(2)).join(" ") === "app");
 });

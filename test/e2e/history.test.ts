@@ -3,17 +3,17 @@ import { readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import type { Ended } from "../rig/process.ts";
-import { plant, resultOf, Rig, rowsOf } from "../rig/rig.ts";
+import type { ProcessResult } from "../rig/process.ts";
+import { writeFileTree, parseJsonResult, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3] as const;
 const DEST = "/site/current";
 
-let rig: Rig;
+let rig: ClusterRig;
 const images: string[] = [];
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.153");
+  rig = await ClusterRig.create("127.0.153");
   for (const server of SERVERS) {
     rig.configure(server, SERVERS);
     // Server 3 retains no versions, so a rollback makes it fetch the old version from its peers.
@@ -27,48 +27,48 @@ beforeAll(async () => {
   ]) {
     const ended = await upload(files);
     expect(ended, ended.stderr).toMatchObject({ status: 0 });
-    images.push(String(resultOf(ended)["image"]));
+    images.push(String(parseJsonResult(ended)["image"]));
   }
 }, 120_000);
 afterAll(() => rig.close());
 
-const upload = (files: Record<string, string>): Promise<Ended> => {
+const upload = (files: Record<string, string>): Promise<ProcessResult> => {
   const source = rig.path("source");
   rmSync(source, { recursive: true, force: true });
-  return rig.sync("--replace", `${plant(source, files)}:${DEST}`, "--json", rig.addressOf(1));
+  return rig.sync("--replace", `${writeFileTree(source, files)}:${DEST}`, "--json", rig.addressOf(1));
 };
-const reads = (command: string, ...more: readonly string[]): Promise<Ended> =>
+const runReadCommand = (command: string, ...more: readonly string[]): Promise<ProcessResult> =>
   rig.client([command, "-d", DEST, ...more, rig.addressOf(1)]);
-const rollback = (...more: readonly string[]): Promise<Ended> =>
+const rollback = (...more: readonly string[]): Promise<ProcessResult> =>
   rig.client([...rig.signed("rollback", "-d", DEST), ...more, rig.addressOf(1)]);
 const page = (server: number): string => join(rig.rootOf(server, "site"), "current", "page");
 const pages = (): readonly string[] => SERVERS.map((server) => readFileSync(page(server), "utf8"));
 
 test("history lists each version with its signing key and its change counts", async () => {
-  const ended = await reads("history", "--json");
+  const ended = await runReadCommand("history", "--json");
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
-  const rows = rowsOf(ended).filter(({ type }) => type === "version");
+  const rows = parseJsonRows(ended).filter(({ type }) => type === "version");
   expect(rows).toMatchObject([
     { image: images[2], present: true, servers: 3, added: 0, changed: 1, removed: 1, bytes: 5 },
     { image: images[1], present: false, servers: 2, added: 1, changed: 1, removed: 0, bytes: 5 },
     { image: images[0], present: false, servers: 2 },
   ]);
   for (const { key } of rows) expect(key).toMatch(/^ssh-ed25519 /);
-  expect((await reads("history")).stdout).toContain(`${images[2]}  present  signed 20`);
+  expect((await runReadCommand("history")).stdout).toContain(`${images[2]}  present  signed 20`);
 });
 
 test("diff lists the files that differ between two versions", async () => {
-  expect((await reads("diff")).stdout).toBe("removed  /more  2 B\ncontent  /page  3 B -> 5 B\n");
+  expect((await runReadCommand("diff")).stdout).toBe("removed  /more  2 B\ncontent  /page  3 B -> 5 B\n");
   const [first = "", second = ""] = images;
-  const named = await reads("diff", "--from", first.slice(0, 8), "--to", second.slice(0, 8));
+  const named = await runReadCommand("diff", "--from", first.slice(0, 8), "--to", second.slice(0, 8));
   expect(named.stdout).toBe("content  /page  3 B -> 3 B\nadded  /more  2 B\n");
-  expect(await reads("diff", "--to", "0000")).toMatchObject({ status: 66 });
+  expect(await runReadCommand("diff", "--to", "0000")).toMatchObject({ status: 66 });
 });
 
 test("rollback restores the previous version on every server, with newer modification times", async () => {
   const before = statSync(page(1)).mtimeMs;
-  const tried = await rollback("--dry-run");
-  expect(tried, tried.stderr).toMatchObject({
+  const dryRun = await rollback("--dry-run");
+  expect(dryRun, dryRun.stderr).toMatchObject({
     status: 0,
     stdout: "content  /page  5 B -> 3 B\nadded  /more  2 B\n",
   });
@@ -89,7 +89,7 @@ test("rollback --to restores an older version after a restart, and does nothing 
   expect(again.stderr).toContain("nothing to do");
   const ended = await rollback("--to", first.slice(0, 12), "--json");
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
-  expect(resultOf(ended)).toMatchObject({ ok: true, image: first, bytes: 0 });
+  expect(parseJsonResult(ended)).toMatchObject({ ok: true, image: first, bytes: 0 });
   expect(pages()).toEqual(["one", "one", "one"]);
   expect(await rollback("--to", "0000")).toMatchObject({ status: 3 });
 });

@@ -4,15 +4,15 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, resultOf, Rig, rowsOf } from "../rig/rig.ts";
+import { writeFileTree, parseJsonResult, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3, 4] as const;
 const WITH_HOOKS = [1, 2, 3] as const;
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.147");
+  rig = await ClusterRig.create("127.0.147");
   const check = rig.script(`
     cd "$CIRUELA_DIR" || exit 9
     echo "$CIRUELA_PATH $CIRUELA_EVENT"
@@ -35,13 +35,13 @@ beforeAll(async () => {
 afterAll(() => rig.close());
 
 const DEST = "/site/current";
-const logOf = (server: number): string => join(rig.rootOf(server, "site"), "..", "log");
+const hookLogOf = (server: number): string => join(rig.rootOf(server, "site"), "..", "log");
 const upload = (files: Record<string, string>, ...more: readonly string[]) => {
   const source = rig.path("source");
   rmSync(source, { recursive: true, force: true });
-  return rig.sync("--replace", `${plant(source, files)}:${DEST}`, ...more, rig.addressOf(1));
+  return rig.sync("--replace", `${writeFileTree(source, files)}:${DEST}`, ...more, rig.addressOf(1));
 };
-const here = (server: number): string =>
+const pageOn = (server: number): string =>
   readFileSync(join(rig.rootOf(server, "site"), "current", "page"), "utf8");
 
 test("installs each version that passes the check hook, and runs the after hook once with the list of changes", async () => {
@@ -49,15 +49,15 @@ test("installs each version that passes the check hook, and runs the after hook 
   expect(first, first.stderr + first.stdout).toMatchObject({ status: 0 });
   const second = await upload({ page: "two", "new one": "x" }, "--json");
   expect(second, second.stderr + second.stdout).toMatchObject({ status: 0 });
-  const images = [first, second].map((ended) => String(resultOf(ended)["image"]));
+  const images = [first, second].map((ended) => String(parseJsonResult(ended)["image"]));
   for (const server of WITH_HOOKS) {
-    const folder = join(rig.rootOf(server, "site"), "current");
-    expect(readFileSync(logOf(server), "utf8")).toBe(
+    const directory = join(rig.rootOf(server, "site"), "current");
+    expect(readFileSync(hookLogOf(server), "utf8")).toBe(
       [
-        `${images[0]}  ${folder}`,
+        `${images[0]}  ${directory}`,
         "added /old",
         "added /page",
-        `${images[1]} ${images[0]} ${folder}`,
+        `${images[1]} ${images[0]} ${directory}`,
         "removed /old",
         "changed /page",
         "added /new\\x20one",
@@ -65,12 +65,12 @@ test("installs each version that passes the check hook, and runs the after hook 
       ].join("\n"),
     );
   }
-  expect(existsSync(logOf(4))).toBe(false);
-  const [upload2] = resultOf(second)["uploads"] as { holders: { hooks: unknown }[] }[];
-  const said = upload2?.holders.map(({ hooks }) => hooks);
-  expect(said).toHaveLength(4);
-  expect(said).toContainEqual(null);
-  expect(said).toContainEqual({ check: "passed", after: "done", how: "", output: "" });
+  expect(existsSync(hookLogOf(4))).toBe(false);
+  const [upload2] = parseJsonResult(second)["uploads"] as { holders: { hooks: unknown }[] }[];
+  const hookResults = upload2?.holders.map(({ hooks }) => hooks);
+  expect(hookResults).toHaveLength(4);
+  expect(hookResults).toContainEqual(null);
+  expect(hookResults).toContainEqual({ check: "passed", after: "done", how: "", output: "" });
 }, 60_000);
 
 test("never serves a version that the check hook rejects, and prints the hook's output on the client", async () => {
@@ -79,8 +79,8 @@ test("never serves a version that the check hook rejects, and prints the hook's 
   expect(ended.stderr).toContain("check_refused");
   expect(ended.stderr).toContain("exit code 1");
   expect(ended.stderr).toContain("    line 3: unexpected }");
-  for (const server of WITH_HOOKS) expect(here(server)).toBe("two");
-  const rows = rowsOf(await upload({ page: "three", broken: "x" }, "--json", "--early-timeout", "3s"));
+  for (const server of WITH_HOOKS) expect(pageOn(server)).toBe("two");
+  const rows = parseJsonRows(await upload({ page: "three", broken: "x" }, "--json", "--early-timeout", "3s"));
   const aborted = rows.filter(({ type }) => type === "aborted");
   expect(new Set(aborted.map((row) => row["machine_id"])).size).toBe(3); // One rejection is relayed by another server.
   expect(aborted[0]).toMatchObject({
@@ -95,8 +95,8 @@ test("never serves a version that the check hook rejects, and prints the hook's 
 test("keeps a version whose after hook fails, and the client exits with status 3", async () => {
   const ended = await upload({ page: "four", awkward: "x" }, "--json");
   expect(ended.status, ended.stdout).toBe(3);
-  expect(resultOf(ended)).toMatchObject({ reason: "hook" });
-  for (const server of SERVERS) expect(here(server)).toBe("four");
+  expect(parseJsonResult(ended)).toMatchObject({ reason: "hook" });
+  for (const server of SERVERS) expect(pageOn(server)).toBe("four");
   const { stdout } = await rig.client(["status", "-d", DEST, rig.addressOf(4)]);
   expect(stdout.match(/the `after` hook failed for/g)).toHaveLength(WITH_HOOKS.length);
 }, 60_000);

@@ -5,32 +5,32 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { openRelay, type Relay } from "../bench/relay.ts";
-import { expectSame } from "../bench/tree.ts";
+import { openCountingRelay, type CountingRelay } from "../bench/relay.ts";
+import { expectSameTree } from "../bench/tree.ts";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
 /** 400 files with these long names produce an index of 110 kB. */
 const nameOf = (at: number): string => `d${at % 4}/${at}-${"n".repeat(200)}`;
 const INDEX_BYTES = 110_000;
 const SERVERS = [1, 2, 3];
 
-let rig: Rig;
-let relay: Relay;
+let rig: ClusterRig;
+let relay: CountingRelay;
 let source: string;
 let version = 0;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.151");
+  rig = await ClusterRig.create("127.0.151");
   for (const server of SERVERS) rig.configure(server, SERVERS);
   await Promise.all([rig.start(1), rig.start(2), rig.start(3, "--disable-feature", "index-differences")]);
-  relay = await openRelay(rig.addressOf(9), rig.port, rig.addressOf(1));
-  source = plant(
+  relay = await openCountingRelay(rig.addressOf(9), rig.port, rig.addressOf(1));
+  source = writeFileTree(
     rig.path("source"),
     Object.fromEntries(Array.from({ length: 400 }, (_, at) => [nameOf(at), `${at}`])),
   );
-  await changed("sync");
+  await changeOneFile("sync");
 });
 afterAll(async () => {
   relay.close();
@@ -38,15 +38,17 @@ afterAll(async () => {
 });
 
 /** Changes one file on all servers, and returns the number of bytes that the client sent and received. */
-async function changed(command: "sync" | "put-file", ...before: readonly string[]) {
+async function changeOneFile(command: "sync" | "put-file", ...globalOptions: readonly string[]) {
   const [name, text] = [nameOf(++version * 7), `version ${version}`];
   writeFileSync(join(source, name), text);
-  const words =
+  const args =
     command === "sync"
       ? ["--replace", `${source}:/site/a`]
       : ["-d", "/site/a", "-s", join(source, name), "-f", `/${name}`];
   const { sent, received } = relay.counted;
-  expect(await rig.client([...before, ...rig.signed(command, ...words, rig.addressOf(9))])).toMatchObject({
+  expect(
+    await rig.client([...globalOptions, ...rig.signed(command, ...args, rig.addressOf(9))]),
+  ).toMatchObject({
     status: 0,
   });
   await until("all servers have it", () =>
@@ -57,8 +59,10 @@ async function changed(command: "sync" | "put-file", ...before: readonly string[
 }
 
 test("sync sends an index delta, or the whole index when the feature is disabled", async () => {
-  expect((await changed("sync")).sent).toBeLessThan(INDEX_BYTES / 5);
-  expect((await changed("sync", "--disable-feature", "index-differences")).sent).toBeGreaterThan(INDEX_BYTES);
+  expect((await changeOneFile("sync")).sent).toBeLessThan(INDEX_BYTES / 5);
+  expect((await changeOneFile("sync", "--disable-feature", "index-differences")).sent).toBeGreaterThan(
+    INDEX_BYTES,
+  );
   for (const each of SERVERS) expect(rig.logOf(each)).not.toMatch(/(difference|index)_refused/);
 });
 
@@ -66,19 +70,19 @@ test("a second put-file downloads only an index delta, unless the client's cache
   const caches = rig.path("caches");
   const environment = rig.environment.bind(rig);
   rig.environment = (more) => environment({ XDG_CACHE_HOME: caches, ...more });
-  expect((await changed("put-file")).received).toBeGreaterThan(INDEX_BYTES);
-  const { sent, received } = await changed("put-file");
+  expect((await changeOneFile("put-file")).received).toBeGreaterThan(INDEX_BYTES);
+  const { sent, received } = await changeOneFile("put-file");
   expect(sent + received).toBeLessThan(INDEX_BYTES / 3);
-  const shelves = readdirSync(join(caches, "ciruela")).filter((name) => name.endsWith(".digests"));
-  expect(shelves).toHaveLength(1);
-  for (const name of shelves) writeFileSync(join(caches, "ciruela", name), "x", { flag: "r+" });
-  expect((await changed("put-file")).received).toBeGreaterThan(INDEX_BYTES);
+  const cacheFiles = readdirSync(join(caches, "ciruela")).filter((name) => name.endsWith(".digests"));
+  expect(cacheFiles).toHaveLength(1);
+  for (const name of cacheFiles) writeFileSync(join(caches, "ciruela", name), "x", { flag: "r+" });
+  expect((await changeOneFile("put-file")).received).toBeGreaterThan(INDEX_BYTES);
 });
 
 test("put-file applies its change to the latest upload, not to its stale cached index", async () => {
-  await changed("put-file");
-  await changed("sync");
-  await changed("put-file");
-  await changed("put-file");
-  for (const each of SERVERS) await expectSame(source, join(rig.rootOf(each), "a"));
+  await changeOneFile("put-file");
+  await changeOneFile("sync");
+  await changeOneFile("put-file");
+  await changeOneFile("put-file");
+  for (const each of SERVERS) await expectSameTree(source, join(rig.rootOf(each), "a"));
 });

@@ -6,18 +6,18 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.34");
+  rig = await ClusterRig.create("127.0.34");
   rig.configure(1, [1]);
 });
 afterAll(() => rig.close());
 
 /** Returns true if the running server logged at startup that its previous run did not shut down cleanly. */
-async function isSaidCut(): Promise<boolean> {
+async function loggedUncleanShutdown(): Promise<boolean> {
   await until("the server has finished recovery", () => rig.logOf(1).includes('"recovered"'));
   return rig.logOf(1).includes('"last_run_cut"');
 }
@@ -34,14 +34,14 @@ test("writes a clean-shutdown marker on stop, removes it on start, and scrubs im
   writeFileSync(`${source}/file`, "a");
   expect((await rig.sync("--replace", `${source}:/site/app`, rig.addressOf(1))).status).toBe(0);
   expect(await rig.stop(1)).toBe(0);
-  const mark = rig.path("server-1/db/clean");
-  expect(existsSync(mark)).toBe(true);
+  const marker = rig.path("server-1/db/clean");
+  expect(existsSync(marker)).toBe(true);
   await rig.start(1);
-  expect([await isSaidCut(), existsSync(mark)]).toEqual([false, false]);
+  expect([await loggedUncleanShutdown(), existsSync(marker)]).toEqual([false, false]);
   await rig.stop(1, "SIGKILL");
-  expect(existsSync(mark)).toBe(false);
+  expect(existsSync(marker)).toBe(false);
   await rig.start(1);
-  expect(await isSaidCut()).toBe(true);
+  expect(await loggedUncleanShutdown()).toBe(true);
   writeFileSync(`${rig.rootOf(1)}/app/file`, "b");
   await rig.stop(1, "SIGKILL");
   await rig.start(1);

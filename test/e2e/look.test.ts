@@ -12,16 +12,16 @@ import {
 } from "node:fs";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { readTree } from "../../adapters/demo/tree.ts";
+import { digestTree } from "../../adapters/demo/tree.ts";
 import { build } from "../adapters/built.ts";
-import { type Ended, endOf } from "../rig/process.ts";
-import { Rig, rowsOf } from "../rig/rig.ts";
+import { type ProcessResult, collectOutput } from "../rig/process.ts";
+import { ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 let source: string;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.28");
+  rig = await ClusterRig.create("127.0.28");
   rig.configure(1, [1, 2, 3], { alone: {} });
   await rig.startAll(3);
   source = rig.path("source");
@@ -38,7 +38,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-const client = (...words: readonly string[]): Promise<Ended> => rig.client(words);
+const client = (...argv: readonly string[]): Promise<ProcessResult> => rig.client(argv);
 const dir = ["-d", "/site/current"];
 
 test("ls lists all entries and the signing key, or only the entry given with -f", async () => {
@@ -57,7 +57,7 @@ test("ls lists all entries and the signing key, or only the entry given with -f"
     "",
   ]);
   expect(ended.stderr).toMatch(/^\/site\/current: [0-9a-f]{64}, signed 20\S+ by ssh-ed25519 \S+, from /);
-  const part = rowsOf(await client("ls", ...dir, "-f", "/sub/link", "--json", rig.addressOf(2)));
+  const part = parseJsonRows(await client("ls", ...dir, "-f", "/sub/link", "--json", rig.addressOf(2)));
   expect(part).toMatchObject([
     { type: "image", signers: [] },
     { type: "entry", kind: "link", path: "/sub/link", target: "../data.json" },
@@ -70,7 +70,7 @@ test("cat prints text and binary files unchanged", async () => {
     status: 0,
     stdout: `{"rate": 1}\n`,
   });
-  const large = rowsOf(await client("cat", ...dir, "-f", "/sub/large", "--json", rig.addressOf(3)));
+  const large = parseJsonRows(await client("cat", ...dir, "-f", "/sub/large", "--json", rig.addressOf(3)));
   expect(
     Buffer.from(String(large[1]?.["base64"]), "base64").equals(readFileSync(`${source}/sub/large`)),
   ).toBe(true);
@@ -80,7 +80,7 @@ test("get creates an identical directory, leaves no temporary files, and refuses
   const out = rig.path("fetched");
   const ended = await client("get", ...dir, "-o", out, rig.addressOf(1));
   expect(ended).toMatchObject({ status: 0, stdout: expect.stringMatching(/ 9 entries/) });
-  expect(readTree(out).digest).toBe(readTree(source).digest);
+  expect(digestTree(out).digest).toBe(digestTree(source).digest);
   expect(readdirSync(rig.directory).filter((name) => name.startsWith(".tmp"))).toEqual([]);
   const again = await client("get", ...dir, "-o", out, rig.addressOf(1));
   expect(again).toMatchObject({ status: 74, stderr: expect.stringMatching(/already exists/) });
@@ -89,7 +89,7 @@ test("get creates an identical directory, leaves no temporary files, and refuses
 test("status discovers all servers and lists their images with the signing times", async () => {
   const ended = await client("status", ...dir, "--json", rig.addressOf(1));
   expect(ended.status).toBe(0);
-  const servers = rowsOf(ended).filter(({ type }) => type === "server");
+  const servers = parseJsonRows(ended).filter(({ type }) => type === "server");
   expect(new Set(servers.map(({ hostname }) => hostname))).toEqual(new Set(["n1", "n2", "n3"]));
   expect(servers.length).toBe(3);
   expect(new Set(servers.map(({ image }) => image)).size).toBe(1);
@@ -112,28 +112,31 @@ test("reads a path from a peer when the entry server does not have it, and fails
   expect(sent, sent.stderr).toMatchObject({ status: 0 });
   const ended = await client("ls", "-d", "/alone/x", "--json", rig.addressOf(2));
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
-  expect(rowsOf(ended)[0]).toMatchObject({ type: "image", address: `${rig.addressOf(1)}:${rig.port}` });
+  expect(parseJsonRows(ended)[0]).toMatchObject({
+    type: "image",
+    address: `${rig.addressOf(1)}:${rig.port}`,
+  });
   const absent = await client("ls", "-d", "/alone/absent", rig.addressOf(2));
   expect(absent).toMatchObject({ status: 66, stdout: "" });
   expect(absent.stderr).toContain("none of the servers queried has a version at this path");
   expect(absent.stderr).toContain("`ciruela status -d PATH`");
   const status = await client("status", "-d", "/alone/x", rig.addressOf(2));
   expect(status.stdout).toMatch(/n1 \(\S+\) {2}\/alone\/x .* complete/);
-  const audit = rowsOf(await client("audit", "-d", "/alone/x", "--json", rig.addressOf(1)));
+  const audit = parseJsonRows(await client("audit", "-d", "/alone/x", "--json", rig.addressOf(1)));
   const images = audit.filter(({ type }) => type === "server").map(({ image }) => image !== null);
   expect(images, "audit reports an image only for the server that has it").toEqual([true, false, false]);
 });
 
 test("get and sync fail cleanly when the working directory has been deleted", async () => {
-  const away = (words: readonly string[]) => {
-    const folder = rig.path("away");
-    const enter = `mkdir ${folder} && cd ${folder} && rmdir ${folder}`;
-    const child = spawn("sh", ["-c", `${enter} && ${rig.commandLine(words)}`], { env: rig.environment() });
-    return endOf(child);
+  const runInDeletedDirectory = (argv: readonly string[]) => {
+    const directory = rig.path("away");
+    const enter = `mkdir ${directory} && cd ${directory} && rmdir ${directory}`;
+    const child = spawn("sh", ["-c", `${enter} && ${rig.commandLine(argv)}`], { env: rig.environment() });
+    return collectOutput(child);
   };
-  const get = await away(["get", ...dir, "-o", "x", rig.addressOf(1)]);
+  const get = await runInDeletedDirectory(["get", ...dir, "-o", "x", rig.addressOf(1)]);
   expect(get).toMatchObject({ status: 74, stderr: expect.stringMatching(/^error: .* cannot be created/) });
-  const sync = await away(rig.signed("sync", "--replace", ".:/site/away", rig.addressOf(1)));
+  const sync = await runInDeletedDirectory(rig.signed("sync", "--replace", ".:/site/away", rig.addressOf(1)));
   expect(sync).toMatchObject({ status: 1, stderr: expect.stringMatching(/"\.": no such directory/) });
   expect(existsSync(`${rig.rootOf(1)}/away`)).toBe(false);
 });
@@ -149,12 +152,16 @@ describe("error messages and exit statuses of read commands", () => {
     [["ls", "HOST"], 64, /--dir/],
     [["ls", "-d", "/site/current"], 64, /no server/],
     [["ls", "-d", "/site/current", "--trusted-keys", "/no/such", "HOST"], 78, /cannot be read/],
-  ])("%j exits with status %i", async (args, status, says) => {
-    const words = args.map((word) => (word === "HOST" ? rig.addressOf(1) : word));
-    const ended = await client(...words);
-    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
-    const objects = rowsOf(await client(...words, "--json"));
-    expect(objects.at(-1)).toMatchObject({ type: "result", status, message: expect.stringMatching(says) });
+  ])("%j exits with status %i", async (args, status, expectedError) => {
+    const argv = args.map((word) => (word === "HOST" ? rig.addressOf(1) : word));
+    const ended = await client(...argv);
+    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
+    const objects = parseJsonRows(await client(...argv, "--json"));
+    expect(objects.at(-1)).toMatchObject({
+      type: "result",
+      status,
+      message: expect.stringMatching(expectedError),
+    });
   });
 
   test("get --trusted-keys fails when none of the trusted keys signed the image", async () => {
@@ -174,8 +181,8 @@ describe("error messages and exit statuses of read commands", () => {
 });
 
 test("get shows a progress bar in a terminal and erases it when it finishes", async () => {
-  const words = ["get", ...dir, "-o", rig.path("shown"), rig.addressOf(1)];
-  const { status, stdout } = await endOf(rig.spawnAtTerminal(words, { TERM: "xterm", NO_COLOR: "1" }));
+  const argv = ["get", ...dir, "-o", rig.path("shown"), rig.addressOf(1)];
+  const { status, stdout } = await collectOutput(rig.spawnAtTerminal(argv, { TERM: "xterm", NO_COLOR: "1" }));
   expect(status).toBe(0);
   expect(stdout).toMatch(/\r\/site\/current \[#+\] 100% (\d\.\d MiB) of \1/);
   expect(stdout.slice(stdout.lastIndexOf("100%"))).toContain("\r\u001b[K");

@@ -21,39 +21,39 @@ import {
   writeSync,
 } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { read } from "../../adapters/cli/steps/read.ts";
+import { readImage } from "../../adapters/cli/steps/read.ts";
 import { NO_TRUST } from "../../adapters/cli/steps/trust.ts";
-import { voiceWith } from "../cli/told.ts";
-import { readTree } from "../../adapters/demo/tree.ts";
+import { stubReporter } from "../cli/told.ts";
+import { digestTree } from "../../adapters/demo/tree.ts";
 import { ErrnoError } from "../../adapters/disk/libc.ts";
 import { findPrivateKeys } from "../../adapters/keys/private.ts";
-import { commitChanges, type CommitEnd } from "../../adapters/mount/commit.ts";
+import { commitChanges, type CommitOutcome } from "../../adapters/mount/commit.ts";
 import type { Draft, DraftEntry } from "../../adapters/mount/draft.ts";
-import { type FileSystem, ROOT } from "../../adapters/mount/file-system.ts";
+import { type MountFileSystem, ROOT_INO } from "../../adapters/mount/file-system.ts";
 import { openVersion } from "../../adapters/mount/open-version.ts";
-import { openSent } from "../../adapters/mount/sent.ts";
+import { openUploadLog } from "../../adapters/mount/sent.ts";
 import { readDraft } from "../../adapters/mount/tree/read-draft.ts";
-import { createTree } from "../../adapters/mount/tree/tree.ts";
-import type { Version } from "../../adapters/mount/version.ts";
+import { createOverlayTree } from "../../adapters/mount/tree/tree.ts";
+import type { VersionReader } from "../../adapters/mount/version.ts";
 import { FEATURES } from "../../kernel/features/feature.ts";
 import type { VPath } from "../../kernel/ids.ts";
-import { entryOf, placeOfBlock, pathOf } from "../../kernel/index/view.ts";
-import type { Report } from "../../kernel/report.ts";
+import { entryOf, locateBlock, pathOf } from "../../kernel/index/view.ts";
+import type { UploaderReport } from "../../kernel/report.ts";
 import type { ByteString } from "../../kernel/text.ts";
-import { dated } from "../adapters/mount/made-version.ts";
+import { withSignatureTimes } from "../adapters/mount/made-version.ts";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3];
 const PATH = "/site/current" as VPath;
 const LARGE_BYTES = 3_000_000;
-let rig: Rig;
+let rig: ClusterRig;
 let commits = 0;
 
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.191");
+  rig = await ClusterRig.create("127.0.191");
   await rig.startAll(3);
 });
 afterAll(() => rig.close());
@@ -74,15 +74,15 @@ async function upload(edit: (source: string) => void = () => {}): Promise<void> 
 async function replaceWith(source: string): Promise<void> {
   const sent = await rig.sync("--replace", `${source}:${PATH}`, rig.addressOf(1));
   if (sent.status !== 0) throw new Error(sent.stderr);
-  await allHave(source);
+  await waitForTreeOnAllServers(source);
 }
 
-async function allHave(wanted: string): Promise<void> {
-  const { digest } = readTree(wanted);
+async function waitForTreeOnAllServers(wanted: string): Promise<void> {
+  const { digest } = digestTree(wanted);
   await until("all servers have it", () =>
     SERVERS.every((server) => {
       try {
-        return readTree(current(server)).digest === digest;
+        return digestTree(current(server)).digest === digest;
       } catch {
         return false; // The tree is being replaced.
       }
@@ -97,8 +97,8 @@ const firstServer = () => ({
   deadlineMs: 30_000,
 });
 
-type Mount = {
-  readonly version: Version;
+type FakeMount = {
+  readonly version: VersionReader;
   /** Directory with the expected result. Tests make each change both here and in the draft. */
   readonly expectedTree: string;
   readonly changes: string;
@@ -108,20 +108,21 @@ type Mount = {
 };
 
 /** Simulates a fresh mount of the servers' current version. */
-async function mount(): Promise<Mount> {
-  const reading = await read(PATH, { kind: "index" }, firstServer(), NO_TRUST);
+async function mount(): Promise<FakeMount> {
+  const reading = await readImage(PATH, { kind: "index" }, firstServer(), NO_TRUST);
   if (!reading.ok) throw new Error(reading.code);
   const { index, origin } = reading;
   const name = rig.path(`mount${commits++}`);
-  const [pinned, seen, changes] = ["pinned", "seen", "changes"].map((each) => `${name}/${each}`) as [
+  const [pinned, expectedTree, changes] = ["pinned", "seen", "changes"].map((each) => `${name}/${each}`) as [
     string,
     string,
     string,
   ];
-  for (const each of [pinned, seen]) cpSync(current(1), each, { recursive: true, verbatimSymlinks: true });
+  for (const each of [pinned, expectedTree])
+    cpSync(current(1), each, { recursive: true, verbatimSymlinks: true });
   mkdirSync(`${changes}/data`, { recursive: true });
   const blocks: number[] = [];
-  const version: Version = {
+  const version: VersionReader = {
     index,
     text: new Uint8Array(),
     times: null,
@@ -129,7 +130,7 @@ async function mount(): Promise<Mount> {
     async read(first, count) {
       return Array.from({ length: count }, (_, at) => {
         blocks.push(first + at);
-        const { entry, offset, length } = placeOfBlock(index, first + at);
+        const { entry, offset, length } = locateBlock(index, first + at);
         return readFileSync(`${pinned}${pathOf(index, entry)}`).subarray(offset, offset + length);
       });
     },
@@ -141,12 +142,12 @@ async function mount(): Promise<Mount> {
     const base = { entry: at, size: entry.kind === "file" ? entry.size : 0 };
     entries.set(entry.path, entry.kind === "file" ? { ...entry, base, local: null } : entry);
   }
-  return { version, expectedTree: seen, changes, entries, blocks };
+  return { version, expectedTree, changes, entries, blocks };
 }
 
-type File = Extract<DraftEntry, { kind: "file" }>;
+type DraftFile = Extract<DraftEntry, { kind: "file" }>;
 
-function fileAt({ entries }: Mount, path: string): File {
+function fileAt({ entries }: FakeMount, path: string): DraftFile {
   const entry = entries.get(path);
   if (entry?.kind !== "file") throw new Error(`${path} is no file`);
   return entry;
@@ -155,18 +156,18 @@ function fileAt({ entries }: Mount, path: string): File {
 /**
  * Writes bytes to a file in both the draft and the expected tree. They replace any earlier local bytes in the draft.
  */
-function write(mounted: Mount, path: string, from: number, bytes: Buffer): void {
-  const { changes, entries, expectedTree: seen } = mounted;
-  const there = entries.get(path);
-  if (there === undefined) writeFileSync(`${seen}${path}`, "");
-  const before: File =
-    there?.kind === "file"
-      ? there
+function write(mounted: FakeMount, path: string, from: number, bytes: Buffer): void {
+  const { changes, entries, expectedTree } = mounted;
+  const existing = entries.get(path);
+  if (existing === undefined) writeFileSync(`${expectedTree}${path}`, "");
+  const before: DraftFile =
+    existing?.kind === "file"
+      ? existing
       : { kind: "file", path: path as ByteString, executable: false, size: 0, base: null, local: null };
   const file = `${changes}/data/${readdirSync(`${changes}/data`).length}`;
   for (const [name, flags] of [
     [file, "w"],
-    [`${seen}${path}`, "r+"],
+    [`${expectedTree}${path}`, "r+"],
   ] as const) {
     const fd = openSync(name, flags);
     writeSync(fd, bytes, 0, bytes.length, from);
@@ -177,7 +178,7 @@ function write(mounted: Mount, path: string, from: number, bytes: Buffer): void 
 }
 
 /** Builds the draft with its entries in index order: a directory, its files and links, then its subdirectories. */
-function draftOf({ entries }: Mount): Draft {
+function draftOf({ entries }: FakeMount): Draft {
   const keyOf = ({ kind, path }: DraftEntry): string => {
     const end = path.lastIndexOf("/");
     const [directory, name] = kind === "directory" ? [path, ""] : [path.slice(0, end), path.slice(end + 1)];
@@ -187,27 +188,28 @@ function draftOf({ entries }: Mount): Draft {
   return { entries: sorted, isChanged: true, privatePaths: [] };
 }
 
-type Committed = {
-  readonly end: CommitEnd;
-  readonly reports: readonly Report[];
+type CommitTestResult = {
+  readonly end: CommitOutcome;
+  readonly reports: readonly UploaderReport[];
   readonly messages: readonly string[];
 };
 
-const commit = (mounted: Mount, redo = 0): Promise<Committed> => commitDraft(mounted, draftOf(mounted), redo);
+const commit = (mounted: FakeMount, redo = 0): Promise<CommitTestResult> =>
+  commitDraft(mounted, draftOf(mounted), redo);
 
 async function commitDraft(
-  { version, changes }: Pick<Mount, "version" | "changes">,
+  { version, changes }: Pick<FakeMount, "version" | "changes">,
   draft: Draft,
   redo = 0,
   names = readdirSync(changes),
-): Promise<Committed> {
+): Promise<CommitTestResult> {
   const { keys } = findPrivateKeys({ files: [rig.keyFile], variables: [] }, {});
-  const reports: Report[] = [];
-  const said: string[] = [];
-  const voice = voiceWith({
+  const reports: UploaderReport[] = [];
+  const messages: string[] = [];
+  const reporter = stubReporter({
     report: (report) => void reports.push(report),
-    error: (code, message) => void said.push(`${code}: ${message}`),
-    note: (line) => void said.push(line),
+    error: (code, message) => void messages.push(`${code}: ${message}`),
+    note: (line) => void messages.push(line),
   });
   const host = `${rig.addressOf(2)}:${rig.port}`;
   const options = {
@@ -231,23 +233,23 @@ async function commitDraft(
     redo,
     allowEmpty: false,
   };
-  const sent = openSent(`${changes}-sent`);
+  const uploadLog = openUploadLog(`${changes}-sent`);
   const source = {
     directory: "./dir",
     keptMessage: 'your changes are kept in "./dir"',
     version,
     changes,
     draft,
-    uploadLog: sent,
+    uploadLog,
     cacheBytes: 0,
   };
-  const end = await commitChanges(options, source, voice, keys);
+  const end = await commitChanges(options, source, reporter, keys);
   expect(readdirSync(changes), "nothing is left over").toEqual(names);
-  return { end, reports, messages: said };
+  return { end, reports, messages };
 }
 
 /** Returns the total number of bytes that the client uploaded. */
-function sentBytes(reports: readonly Report[]): number {
+function sentBytes(reports: readonly UploaderReport[]): number {
   return reports.reduce((sum, report) => (report.type === "finished" ? sum + report.bytes : sum), 0);
 }
 
@@ -255,9 +257,9 @@ test("reads one block and uploads little more after one byte is appended to a la
   await upload();
   const mounted = await mount();
   write(mounted, "/large", LARGE_BYTES, Buffer.from("x"));
-  const { end, reports, messages: said } = await commit(mounted);
-  expect(end, said.join("\n")).toMatchObject({ kind: "made", status: 0 });
-  await allHave(mounted.expectedTree);
+  const { end, reports, messages } = await commit(mounted);
+  expect(end, messages.join("\n")).toMatchObject({ kind: "made", status: 0 });
+  await waitForTreeOnAllServers(mounted.expectedTree);
   expect(mounted.blocks).toHaveLength(1);
   expect(sentBytes(reports)).toBeLessThan(3 * 32_768);
 });
@@ -265,32 +267,32 @@ test("reads one block and uploads little more after one byte is appended to a la
 test("uploads written, truncated, extended and renamed files so that the servers match the mount", async () => {
   await upload();
   const mounted = await mount();
-  const { expectedTree: seen, entries } = mounted;
+  const { expectedTree, entries } = mounted;
   write(mounted, "/large", 1_000_000, randomBytes(200_000));
   write(mounted, "/new", 70_000, randomBytes(40_000)); // The file starts with a hole.
   write(mounted, "/folder/whole", 0, randomBytes(100_000));
   const moved = fileAt(mounted, "/folder/inner/moved");
   entries.delete("/folder/inner/moved");
   entries.set("/shorter", { ...moved, path: "/shorter" as ByteString, size: 50_000, executable: true });
-  renameSync(`${seen}/folder/inner/moved`, `${seen}/shorter`);
-  truncateSync(`${seen}/shorter`, 50_000);
-  chmodSync(`${seen}/shorter`, 0o755);
+  renameSync(`${expectedTree}/folder/inner/moved`, `${expectedTree}/shorter`);
+  truncateSync(`${expectedTree}/shorter`, 50_000);
+  chmodSync(`${expectedTree}/shorter`, 0o755);
   const small = fileAt(mounted, "/folder/small");
   // This file was truncated to three bytes and then extended.
   entries.set("/folder/small", { ...small, size: 200_000, base: { entry: small.base?.entry ?? 0, size: 3 } });
-  truncateSync(`${seen}/folder/small`, 3);
-  truncateSync(`${seen}/folder/small`, 200_000);
+  truncateSync(`${expectedTree}/folder/small`, 3);
+  truncateSync(`${expectedTree}/folder/small`, 200_000);
   entries.set("/link", { kind: "link", path: "/link" as ByteString, target: "large" as ByteString });
-  symlinkSync("large", `${seen}/link`);
+  symlinkSync("large", `${expectedTree}/link`);
   entries.set("/empty", { kind: "directory", path: "/empty" as ByteString });
-  mkdirSync(`${seen}/empty`);
-  const { end, reports, messages: said } = await commit(mounted);
-  expect(end, said.join("\n")).toMatchObject({ kind: "made", status: 0 });
-  await allHave(seen);
+  mkdirSync(`${expectedTree}/empty`);
+  const { end, reports, messages } = await commit(mounted);
+  expect(end, messages.join("\n")).toMatchObject({ kind: "made", status: 0 });
+  await waitForTreeOnAllServers(expectedTree);
   expect(sentBytes(reports)).toBeLessThan(3 * 600_000);
   // Repeat the commit as if its response had been lost. The servers already have these changes.
   expect(await commit(mounted)).toMatchObject({ end: { kind: "made" } });
-  await allHave(seen);
+  await waitForTreeOnAllServers(expectedTree);
 });
 
 test("keeps the changes when another upload came first, and reapplies them with --redo", async () => {
@@ -311,12 +313,12 @@ test("keeps the changes when another upload came first, and reapplies them with 
   const first = await commit(mounted);
   expect(first.end).toEqual({ kind: "failed", status: 75 });
   expect(first.messages.join("\n")).toMatch(/^superseded: .* your changes are kept in "?\.\/dir/m);
-  await allHave(theirs);
+  await waitForTreeOnAllServers(theirs);
   const second = await commit(mounted, 3);
   expect(second.end, second.messages.join("\n")).toMatchObject({ kind: "made", status: 0 });
   writeFileSync(`${mounted.expectedTree}/folder/small`, "small and more");
   writeFileSync(`${mounted.expectedTree}/yours`, "yours");
-  await allHave(mounted.expectedTree);
+  await waitForTreeOnAllServers(mounted.expectedTree);
 });
 
 test("merges concurrent commits from two mounts that changed different files", async () => {
@@ -327,7 +329,7 @@ test("merges concurrent commits from two mounts that changed different files", a
   const both = await Promise.all([one, other].map((each) => commit(each, 5)));
   expect(both, JSON.stringify(both)).toMatchObject([{ end: { kind: "made" } }, { end: { kind: "made" } }]);
   writeFileSync(`${one.expectedTree}/folder/small`, "SMALL");
-  await allHave(one.expectedTree);
+  await waitForTreeOnAllServers(one.expectedTree);
 });
 
 test("reports a conflict and uploads nothing when another upload changed the same file", async () => {
@@ -338,10 +340,10 @@ test("reports a conflict and uploads nothing when another upload changed the sam
   cpSync(current(1), theirs, { recursive: true });
   writeFileSync(`${theirs}/folder/small`, "theirs");
   await replaceWith(theirs);
-  const { end, messages: said } = await commit(mounted, 3);
+  const { end, messages } = await commit(mounted, 3);
   expect(end).toEqual({ kind: "failed", status: 65 });
-  expect(said.at(-1)).toMatch(/^conflict: .*"?\/folder\/small"?; your changes are kept in/);
-  await allHave(theirs);
+  expect(messages.at(-1)).toMatch(/^conflict: .*"?\/folder\/small"?; your changes are kept in/);
+  await waitForTreeOnAllServers(theirs);
 });
 
 test("uploads nothing when a file was rewritten with identical content", async () => {
@@ -360,9 +362,9 @@ test("keeps the changes when the base version of a changed file is no longer on 
   const read = (): never => {
     throw new ErrnoError("ESTALE");
   };
-  const { end, messages: said } = await commit({ ...mounted, version: { ...mounted.version, read } });
+  const { end, messages } = await commit({ ...mounted, version: { ...mounted.version, read } });
   expect(end).toEqual({ kind: "failed", status: 75 });
-  expect(said).toEqual([expect.stringMatching(/^gone: .*your changes are kept in/)]);
+  expect(messages).toEqual([expect.stringMatching(/^gone: .*your changes are kept in/)]);
 });
 
 test("keeps the changes and uploads nothing when the local disk is full", async () => {
@@ -370,13 +372,13 @@ test("keeps the changes and uploads nothing when the local disk is full", async 
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));
   symlinkSync("/dev/full", `${mounted.changes}/completed`);
-  const { messages: said, end } = await commitDraft(mounted, draftOf(mounted), 0, ["data"]);
+  const { messages, end } = await commitDraft(mounted, draftOf(mounted), 0, ["data"]);
   expect(end).toEqual({ kind: "failed", status: 74 });
-  expect(said).toEqual([expect.stringMatching(/^local_disk: .*ENOSPC.*your changes are kept in/)]);
+  expect(messages).toEqual([expect.stringMatching(/^local_disk: .*ENOSPC.*your changes are kept in/)]);
 });
 
 /** Recursively copies the contents of a mounted tree to the directory `to`. */
-async function copyOut(from: FileSystem, ino: number, to: string): Promise<void> {
+async function copyOut(from: MountFileSystem, ino: number, to: string): Promise<void> {
   mkdirSync(to, { recursive: true });
   for (const { name, attributes } of from.list(ino)) {
     const path = `${to}/${name}`;
@@ -391,43 +393,47 @@ async function copyOut(from: FileSystem, ino: number, to: string): Promise<void>
 
 test("`get` returns exactly the mounted tree after its changes are committed", async () => {
   await upload();
-  const open = async (): Promise<Version> => {
+  const open = async (): Promise<VersionReader> => {
     const opened = await openVersion(PATH, firstServer(), NO_TRUST);
     if (!opened.ok) throw new Error(opened.code);
     return opened.value;
   };
   const version = await open();
   const changes = rig.path("tree-changes");
-  const tree = createTree({ ...dated(version), changes });
+  const tree = createOverlayTree({ ...withSignatureTimes(version), changes });
   const edit = tree.changes;
   if (edit === null) throw new Error("the tree is read-only");
-  const named = (text: string): ByteString => text as ByteString;
-  const inRoot = (name: string) => ({ directory: ROOT, name: named(name) });
-  const large = tree.find(ROOT, named("large")).ino;
+  const toByteString = (text: string): ByteString => text as ByteString;
+  const inRoot = (name: string) => ({ directory: ROOT_INO, name: toByteString(name) });
+  const large = tree.find(ROOT_INO, toByteString("large")).ino;
   edit.write(large, LARGE_BYTES, randomBytes(10));
   edit.write(large, 100_000, randomBytes(90_000));
-  const folder = tree.find(ROOT, named("folder")).ino;
-  const inner = tree.find(folder, named("inner")).ino;
-  edit.rename({ directory: inner, name: named("moved") }, inRoot("here"), "replace");
-  edit.write(tree.find(ROOT, named("here")).ino, 50, Buffer.from("renamed, then changed"));
-  edit.setMode(tree.find(ROOT, named("here")).ino, 0o755);
-  edit.removeDirectory(folder, named("inner"));
-  const made = edit.createFile(edit.createDirectory(ROOT, named("made"), 0o755).ino, named("new"), 0o644);
-  edit.write(made.ino, 40_000, randomBytes(1_000));
-  edit.addName(made.ino, ROOT, named("linked"));
-  edit.resize(tree.find(folder, named("small")).ino, 2);
-  const seen = rig.path("tree-seen");
-  await copyOut(tree, ROOT, seen);
-  const { end, messages: said } = await commitDraft({ version, changes }, readDraft(version.index, changes));
-  expect(end, said.join("\n")).toMatchObject({ kind: "made" });
+  const directoryIno = tree.find(ROOT_INO, toByteString("folder")).ino;
+  const inner = tree.find(directoryIno, toByteString("inner")).ino;
+  edit.rename({ directory: inner, name: toByteString("moved") }, inRoot("here"), "replace");
+  edit.write(tree.find(ROOT_INO, toByteString("here")).ino, 50, Buffer.from("renamed, then changed"));
+  edit.setMode(tree.find(ROOT_INO, toByteString("here")).ino, 0o755);
+  edit.removeDirectory(directoryIno, toByteString("inner"));
+  const created = edit.createFile(
+    edit.createDirectory(ROOT_INO, toByteString("made"), 0o755).ino,
+    toByteString("new"),
+    0o644,
+  );
+  edit.write(created.ino, 40_000, randomBytes(1_000));
+  edit.addName(created.ino, ROOT_INO, toByteString("linked"));
+  edit.resize(tree.find(directoryIno, toByteString("small")).ino, 2);
+  const expectedTree = rig.path("tree-seen");
+  await copyOut(tree, ROOT_INO, expectedTree);
+  const { end, messages } = await commitDraft({ version, changes }, readDraft(version.index, changes));
+  expect(end, messages.join("\n")).toMatchObject({ kind: "made" });
   const got = rig.path("tree-got");
   const ended = await rig.client(["get", "-d", PATH, "-o", got, rig.addressOf(3)]);
   expect(ended.status, ended.stderr).toBe(0);
-  expect(readTree(got)).toEqual(readTree(seen));
+  expect(digestTree(got)).toEqual(digestTree(expectedTree));
   const settled = await open();
-  tree.settle(dated(settled), settled.index);
+  tree.settle(withSignatureTimes(settled), settled.index);
   expect(tree.isChanged).toBe(false);
-  await copyOut(tree, ROOT, `${seen}-settled`);
-  expect(readTree(`${seen}-settled`)).toEqual(readTree(seen));
+  await copyOut(tree, ROOT_INO, `${expectedTree}-settled`);
+  expect(digestTree(`${expectedTree}-settled`)).toEqual(digestTree(expectedTree));
   tree.close();
 });

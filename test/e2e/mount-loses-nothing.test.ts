@@ -23,35 +23,35 @@ import { dirname } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { SYSEXIT } from "../../adapters/cli/exit.ts";
 import { build } from "../adapters/built.ts";
-import { endOf, until } from "../rig/process.ts";
-import { Mounts } from "../rig/mounts.ts";
-import { Rig } from "../rig/rig.ts";
+import { collectOutput, until } from "../rig/process.ts";
+import { FuseMounts } from "../rig/mounts.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
 const isRoot = process.geteuid?.() === 0;
 const canMount = existsSync("/dev/fuse") && isRoot;
 
 describe.runIf(canMount)("writable mount", () => {
-  let rig: Rig;
-  let mounts: Mounts;
-  let nth = 0;
+  let rig: ClusterRig;
+  let mounts: FuseMounts;
+  let mountCount = 0;
   /** Name of the mount point, which is different for each test. */
-  let own: string;
-  const at = (path = ""): string => mounts.at(own, path);
+  let mountName: string;
+  const at = (path = ""): string => mounts.at(mountName, path);
   const served = (path: string, server = 1): string => `${rig.rootOf(server)}/current${path}`;
   const textOf = (path: string): string => readFileSync(path, "utf8");
 
   beforeAll(async () => {
     await build();
-    rig = await Rig.create("127.0.194");
+    rig = await ClusterRig.create("127.0.194");
     await rig.startAll(2);
-    mounts = new Mounts(rig, "/site/current", [1, 2]);
+    mounts = new FuseMounts(rig, "/site/current", [1, 2]);
   });
   afterAll(async () => {
     mounts.close();
     await rig.close();
   });
   beforeEach(() => {
-    own = `own${nth++}`;
+    mountName = `own${mountCount++}`;
   });
 
   async function upload(files: Readonly<Record<string, string>>): Promise<void> {
@@ -65,8 +65,8 @@ describe.runIf(canMount)("writable mount", () => {
     expect(sent.status, sent.stderr).toBe(0);
   }
 
-  async function ends(verb: string, ...options: readonly string[]): Promise<string> {
-    const { status, stderr } = await mounts.control(verb, own, ...options);
+  async function runMountCommand(verb: string, ...options: readonly string[]): Promise<string> {
+    const { status, stderr } = await mounts.control(verb, mountName, ...options);
     expect(status, stderr).toBe(0);
     return stderr;
   }
@@ -81,45 +81,45 @@ describe.runIf(canMount)("writable mount", () => {
       (path: string) => readdirSync(path).filter((name) => !name.startsWith(".")),
       "1 hidden",
     ],
-  ])("refuses to commit without --allow-empty after deleting %s", async (_, removed, left) => {
+  ])("refuses to commit without --allow-empty after deleting %s", async (_, removed, expectedNote) => {
     await upload({ a: "1", "b/c": "2", ".htaccess": "3" });
-    await mounts.mount(own, "--write");
+    await mounts.mount(mountName, "--write");
     for (const name of removed(at())) rmSync(at(`/${name}`), { recursive: true });
-    const refused = await mounts.control("commit", own);
+    const refused = await mounts.control("commit", mountName);
     expect(refused.status).toBe(SYSEXIT.data);
     expect(refused.stderr).toContain("--allow-empty");
-    expect(refused.stderr).toContain(left);
+    expect(refused.stderr).toContain(expectedNote);
     execFileSync("umount", [at()]);
     await until("the upload is refused", async () =>
       (await mounts.listed()).some(({ reason }) => reason === "source_empty"),
     );
     expect(textOf(served("/b/c"))).toBe("2");
-    await ends("commit", "--allow-empty");
+    await runMountCommand("commit", "--allow-empty");
     await until("the servers have the change", () => !existsSync(served("/b/c", 2)));
   });
 
   test("commits further changes after a commit that was interrupted but had reached the servers", async () => {
     await upload({ "rates.json": "1\n", other: "1\n" });
-    await mounts.mount(own, "--write");
+    await mounts.mount(mountName, "--write");
     writeFileSync(at("/rates.json"), "2\n");
     process.kill(rig.pidOf(2), "SIGSTOP");
     const command = rig.spawnClient(["mount", "commit", at()]);
-    let said = "";
-    command.stdout?.on("data", (text: Buffer) => (said += text.toString()));
-    const ended = endOf(command);
+    let output = "";
+    command.stdout?.on("data", (text: Buffer) => (output += text.toString()));
+    const ended = collectOutput(command);
     await until("the client reports that it is safe to disconnect", () =>
-      said.includes("safe to disconnect"),
+      output.includes("safe to disconnect"),
     );
     command.kill("SIGINT");
     await ended;
     process.kill(rig.pidOf(2), "SIGCONT");
     await until("the server has the change", () => textOf(served("/rates.json")) === "2\n");
     writeFileSync(at("/rates.json"), "3\n");
-    expect(await ends("status")).toContain("interrupted");
-    await ends("commit");
+    expect(await runMountCommand("status")).toContain("interrupted");
+    await runMountCommand("commit");
     await until("both servers have the change", () => textOf(served("/rates.json", 2)) === "3\n");
-    expect(await ends("status")).toContain("no changes");
-    await ends("end");
+    expect(await runMountCommand("status")).toContain("no changes");
+    await runMountCommand("end");
   });
 
   test("returns ENOSPC to writers when the local disk is full, but can still commit", async () => {
@@ -128,8 +128,8 @@ describe.runIf(canMount)("writable mount", () => {
     mkdirSync(disk);
     execFileSync("mount", ["-t", "tmpfs", "-o", "size=3m", "small", disk]);
     const environment = { XDG_STATE_HOME: disk };
-    const run = async (...words: readonly string[]): Promise<void> => {
-      const { status, stderr } = await rig.client(words, environment);
+    const run = async (...args: readonly string[]): Promise<void> => {
+      const { status, stderr } = await rig.client(args, environment);
       expect(status, stderr).toBe(0);
     };
     try {
@@ -146,31 +146,31 @@ describe.runIf(canMount)("writable mount", () => {
       expect(readdirSync(at())).toEqual(["rates.json"]);
       await run("mount", "end", at());
     } finally {
-      if (mounts.isMounted(own)) execFileSync("umount", ["-l", at()]);
+      if (mounts.isMounted(mountName)) execFileSync("umount", ["-l", at()]);
       execFileSync("umount", ["-l", disk]);
     }
   });
 
   test("after --redo, shows the servers' newer content for a file that was only rewritten unchanged", async () => {
     await upload({ "rates.json": '{"EUR": 1.08}\n', log: "1\n" });
-    await mounts.mount(own, "--write");
+    await mounts.mount(mountName, "--write");
     writeFileSync(at("/rates.json"), textOf(at("/rates.json")));
     expect(textOf(at("/rates.json"))).toContain("1.08");
     writeFileSync(at("/log"), "2\n");
     await upload({ "rates.json": '{"EUR": 1.09}\n', log: "1\n" });
-    await ends("commit", "--redo");
+    await runMountCommand("commit", "--redo");
     expect(textOf(at("/rates.json"))).toBe('{"EUR": 1.09}\n');
     expect(textOf(at("/log"))).toBe("2\n");
-    await ends("end");
+    await runMountCommand("end");
   });
 
   test("returns ESTALE for a write to an open file that another upload has replaced", async () => {
     await upload({ log: "1\n", x: "1\n" });
-    await mounts.mount(own, "--write");
+    await mounts.mount(mountName, "--write");
     const log = openSync(at("/log"), "a");
     await upload({ log: "1 rotated\n", x: "1\n" });
     writeFileSync(at("/x"), "2\n");
-    await ends("commit", "--redo");
+    await runMountCommand("commit", "--redo");
     const stale = expect.objectContaining({ errno: -constants.errno.ESTALE }); // Node has no error code for ESTALE.
     expect(() => {
       writeSync(log, "order 4711 paid\n");
@@ -178,7 +178,7 @@ describe.runIf(canMount)("writable mount", () => {
     }).toThrow(stale);
     closeSync(log);
     expect(textOf(at("/log"))).toBe("1 rotated\n");
-    await ends("end");
+    await runMountCommand("end");
   });
 
   test("shows the servers' modification times, and preserves the times of local changes across mounts", async () => {
@@ -190,96 +190,96 @@ describe.runIf(canMount)("writable mount", () => {
     );
     expect(patched.status, patched.stderr).toBe(0);
     const times = (): readonly number[] => ["/old", "/new"].map((name) => statSync(at(name)).mtimeMs);
-    await mounts.mount(own, "--write");
+    await mounts.mount(mountName, "--write");
     expect(times()).toEqual(["/old", "/new"].map((name) => statSync(served(name)).mtimeMs));
     expect(times()[1]).toBeGreaterThan(times()[0] ?? 0);
     writeFileSync(at("/old"), "built\n");
     writeFileSync(at("/new"), "its source\n");
     const before = times();
-    await ends("end");
-    await mounts.mount(own);
+    await runMountCommand("end");
+    await mounts.mount(mountName);
     expect(times()).toEqual(before);
-    await ends("end");
+    await runMountCommand("end");
   });
 
   test("keeps a file's private mode until the commit, which warns that the file becomes readable", async () => {
     await upload({ a: "1\n" });
-    await mounts.mount(own, "--write", "--allow-other");
+    await mounts.mount(mountName, "--write", "--allow-other");
     writeFileSync(at("/id"), "secret\n", { mode: 0o600 });
     writeFileSync(at("/key"), "secret\n");
     chmodSync(at("/key"), 0o600);
     for (const name of ["/id", "/key"]) expect(statSync(at(name)).mode & 0o777).toBe(0o600);
-    const said = await ends("commit");
-    expect(said).toMatch(/private files will be readable.*"\/id", "\/key"/);
+    const output = await runMountCommand("commit");
+    expect(output).toMatch(/private files will be readable.*"\/id", "\/key"/);
     await expect.poll(() => statSync(at("/id")).mode & 0o777, { timeout: 3_000 }).toBe(0o644);
-    await ends("end");
+    await runMountCommand("end");
   });
 
   test("shares content between hard links until the commit, which stores them as separate files", async () => {
     await upload({ a: "1\n" });
-    await mounts.mount(own, "--write");
+    await mounts.mount(mountName, "--write");
     linkSync(at("/a"), at("/b"));
     writeFileSync(at("/b"), "both\n");
     expect([textOf(at("/a")), statSync(at("/a")).nlink]).toEqual(["both\n", 2]);
-    await ends("commit");
+    await runMountCommand("commit");
     writeFileSync(at("/b"), "one\n");
     expect(textOf(at("/a"))).toBe("both\n");
-    await ends("end");
+    await runMountCommand("end");
     await until("the servers have both", () => existsSync(served("/b")) && textOf(served("/b")) === "one\n");
     expect(textOf(served("/a"))).toBe("both\n");
   });
 
   test("keeps changes local after SIGTERM, during a system shutdown and with --commit-only", async () => {
     await upload({ a: "1\n" });
-    const why = async (): Promise<unknown> =>
+    const unmountReason = async (): Promise<unknown> =>
       (await mounts.listed()).find(({ directory, mounted }) => directory === at() && mounted === false)?.[
         "reason"
       ];
-    await mounts.mount(own, "--write");
+    await mounts.mount(mountName, "--write");
     writeFileSync(at("/a"), "half a text");
-    process.kill(await mounts.pidOf(own), "SIGTERM");
-    await until("the mount has stopped", async () => (await why()) === "stopped");
+    process.kill(await mounts.pidOf(mountName), "SIGTERM");
+    await until("the mount has stopped", async () => (await unmountReason()) === "stopped");
 
-    const programs = rig.path(`programs${own}`);
+    const programs = rig.path(`programs${mountName}`);
     mkdirSync(programs);
     writeFileSync(`${programs}/systemctl`, "#!/bin/sh\necho stopping\nexit 1\n", { mode: 0o755 });
-    const words = rig.signed("mount", "-d", "/site/current", "--write", at(), rig.addressOf(1));
-    const begun = await rig.client(words, { PATH: `${programs}:${process.env["PATH"]}` });
-    expect(begun.status, begun.stderr).toBe(0);
+    const args = rig.signed("mount", "-d", "/site/current", "--write", at(), rig.addressOf(1));
+    const started = await rig.client(args, { PATH: `${programs}:${process.env["PATH"]}` });
+    expect(started.status, started.stderr).toBe(0);
     expect(textOf(at("/a"))).toBe("half a text");
     execFileSync("umount", [at()]);
-    await until("the mount has stopped", async () => (await why()) === "stopped");
+    await until("the mount has stopped", async () => (await unmountReason()) === "stopped");
 
-    await mounts.mount(own, "--write", "--commit-only");
-    await ends("end");
-    expect(await why()).toBe("commit_only");
+    await mounts.mount(mountName, "--write", "--commit-only");
+    await runMountCommand("end");
+    expect(await unmountReason()).toBe("commit_only");
     expect(textOf(served("/a"))).toBe("1\n");
-    await ends("commit");
+    await runMountCommand("commit");
     expect(await isListed()).toBe(false);
     await until("the servers have the change", () => textOf(served("/a")) === "half a text");
   });
 
   test("reopens a mount offline with its uncommitted changes and its previously committed files", async () => {
     await upload({ a: "1\n" });
-    await mounts.mount(own, "--write");
+    await mounts.mount(mountName, "--write");
     const large = Buffer.alloc(1_000_000, "large");
     writeFileSync(at("/large"), large);
-    await ends("commit");
+    await runMountCommand("commit");
     writeFileSync(at("/a"), "draft\n");
-    process.kill(await mounts.pidOf(own), "SIGKILL");
-    await until("the mount has gone", () => !mounts.isMounted(own));
+    process.kill(await mounts.pidOf(mountName), "SIGKILL");
+    await until("the mount has gone", () => !mounts.isMounted(mountName));
     await Promise.all([1, 2].map((server) => rig.stop(server, "SIGKILL")));
-    await mounts.mount(own, "--write");
+    await mounts.mount(mountName, "--write");
     expect(textOf(at("/a"))).toBe("draft\n");
     expect(readFileSync(at("/large")).equals(large)).toBe(true);
     await Promise.all([1, 2].map((server) => rig.start(server)));
-    await ends("end");
+    await runMountCommand("end");
     await until("the servers have the change", () => textOf(served("/a")) === "draft\n");
   });
 
   test("fails over to another server when the entry server dies after a commit", async () => {
     await upload({ a: "1\n", b: "2\n" });
-    const words = rig.signed(
+    const args = rig.signed(
       "mount",
       "-d",
       "/site/current",
@@ -289,35 +289,35 @@ describe.runIf(canMount)("writable mount", () => {
       at(),
       rig.addressOf(1),
     );
-    const begun = await rig.client(words);
-    expect(begun.status, begun.stderr).toBe(0);
+    const started = await rig.client(args);
+    expect(started.status, started.stderr).toBe(0);
     writeFileSync(at("/a"), "mine\n");
-    await ends("commit");
+    await runMountCommand("commit");
     await until("both servers have the change", () => textOf(served("/a", 2)) === "mine\n");
     await rig.stop(1, "SIGKILL");
     expect(textOf(at("/b"))).toBe("2\n");
     writeFileSync(at("/a"), "more\n");
-    await ends("commit");
+    await runMountCommand("commit");
     expect(textOf(served("/a", 2))).toBe("more\n");
     await rig.start(1);
-    await ends("end");
+    await runMountCommand("end");
   });
 
   test("mount end reapplies the changes on top of another upload when the mount was started with --redo", async () => {
     await upload({ a: "1\n", b: "2\n" });
-    await mounts.mount(own, "--write", "--redo");
+    await mounts.mount(mountName, "--write", "--redo");
     writeFileSync(at("/a"), "mine\n");
     await upload({ a: "1\n", b: "theirs\n" });
-    await ends("end");
+    await runMountCommand("end");
     await until("the servers have both", () => textOf(served("/a")) === "mine\n");
     expect(textOf(served("/b"))).toBe("theirs\n");
   });
 
   test("two concurrent mount end commands both wait until the changes are uploaded", async () => {
     await upload({ a: "1\n" });
-    await mounts.mount(own, "--write");
+    await mounts.mount(mountName, "--write");
     writeFileSync(at("/a"), "2\n");
-    const both = await Promise.all([mounts.control("end", own), mounts.control("end", own)]);
+    const both = await Promise.all([mounts.control("end", mountName), mounts.control("end", mountName)]);
     for (const { status, stderr } of both) expect(status, stderr).toBe(0);
     expect(textOf(served("/a"))).toBe("2\n");
   });

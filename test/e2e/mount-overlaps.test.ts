@@ -3,32 +3,33 @@ import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { SYSEXIT } from "../../adapters/cli/exit.ts";
-import { BUSY, talkTo } from "../../adapters/mount/control.ts";
-import { openLock } from "../../adapters/mount/lock.ts";
+import { MOUNT_BUSY_MESSAGE, connectToMount } from "../../adapters/mount/control.ts";
+import { openStateLock } from "../../adapters/mount/lock.ts";
 import { build } from "../adapters/built.ts";
-import { Mounts } from "../rig/mounts.ts";
-import { endOf, until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { FuseMounts } from "../rig/mounts.ts";
+import { collectOutput, until } from "../rig/process.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
 const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
 const SERVERS = [1, 2, 3];
 
 describe.runIf(canMount)("mount with an uncommitted change", () => {
-  let rig: Rig;
-  let mounts: Mounts;
-  let nth = 0;
+  let rig: ClusterRig;
+  let mounts: FuseMounts;
+  let mountCount = 0;
   /** Name of the virtual path and of the mount point, which is different for each test. */
-  let own: string;
-  let folder: string;
-  const at = (path = ""): string => mounts.at(own, path);
-  const textAt = (server: number): string => readFileSync(`${rig.rootOf(server)}/${own}/a`, "utf8");
-  const allHave = (text: string): Promise<void> =>
+  let mountName: string;
+  let stateDirectory: string;
+  const at = (path = ""): string => mounts.at(mountName, path);
+  const textAt = (server: number): string => readFileSync(`${rig.rootOf(server)}/${mountName}/a`, "utf8");
+  const waitForTextOnAllServers = (text: string): Promise<void> =>
     until(`all servers have ${text}`, () => SERVERS.every((each) => textAt(each) === text));
-  const hasBegun = (): Promise<void> => until("the upload has started", () => existsSync(`${folder}/sent`));
+  const waitForUploadStart = (): Promise<void> =>
+    until("the upload has started", () => existsSync(`${stateDirectory}/sent`));
 
   beforeAll(async () => {
     await build();
-    rig = await Rig.create("127.0.234");
+    rig = await ClusterRig.create("127.0.234");
     // A version that contains a file such as `not-server-2` is rejected by that server's check hook.
     const check = rig.script(`! [ -e "not-$(echo "$CIRUELA_DIR" | grep -o 'server-[0-9]')" ]`);
     for (const server of SERVERS) {
@@ -41,19 +42,19 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
   });
   afterAll(() => rig.close());
   beforeEach(async () => {
-    own = `mount-${++nth}`;
+    mountName = `mount-${++mountCount}`;
     const sent = await rig.sync(
       "--confirm",
       "all",
       "--replace",
-      `${rig.path("source")}:/site/${own}`,
+      `${rig.path("source")}:/site/${mountName}`,
       rig.addressOf(1),
     );
     expect(sent.status, sent.stderr).toBe(0);
-    mounts = new Mounts(rig, `/site/${own}`, SERVERS);
-    await mounts.mount(own, "--write");
+    mounts = new FuseMounts(rig, `/site/${mountName}`, SERVERS);
+    await mounts.mount(mountName, "--write");
     writeFileSync(at("/a"), "new");
-    folder = String((await mounts.listed()).find(({ directory }) => directory === at())?.["folder"]);
+    stateDirectory = String((await mounts.listed()).find(({ directory }) => directory === at())?.["folder"]);
     return () => mounts.close();
   });
 
@@ -65,15 +66,15 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
   }
 
   async function uploadOther(files: Record<string, string>): Promise<void> {
-    const source = plant(rig.path(`${own}-other`), { a: "old", ...files });
-    await rig.sync("--replace", `${source}:/site/${own}`, rig.addressOf(2));
+    const source = writeFileTree(rig.path(`${mountName}-other`), { a: "old", ...files });
+    await rig.sync("--replace", `${source}:/site/${mountName}`, rig.addressOf(2));
     await until("two servers have the other upload", () =>
-      [2, 3].every((each) => existsSync(`${rig.rootOf(each)}/${own}/other`)),
+      [2, 3].every((each) => existsSync(`${rig.rootOf(each)}/${mountName}/other`)),
     );
   }
 
-  async function succeeds(verb: string, ...options: readonly string[]): Promise<string> {
-    const { status, stderr } = await mounts.control(verb, own, ...options);
+  async function runMountCommand(verb: string, ...options: readonly string[]): Promise<string> {
+    const { status, stderr } = await mounts.control(verb, mountName, ...options);
     expect(status, stderr).toBe(0);
     return stderr;
   }
@@ -81,54 +82,54 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
   test.each(["commit", "end"])(
     "`mount %s` finishes its upload even if the directory is unmounted meanwhile",
     async (verb) => {
-      let said = Promise.resolve("");
+      let stderrText = Promise.resolve("");
       await whileFrozen(async () => {
-        said = succeeds(verb);
-        await hasBegun();
+        stderrText = runMountCommand(verb);
+        await waitForUploadStart();
         execFileSync("umount", ["-l", at()]);
-        await until("the mount has gone", () => !existsSync(`${folder}/control`));
+        await until("the mount has gone", () => !existsSync(`${stateDirectory}/control`));
       });
-      expect(await said).not.toContain("warning");
-      await until("the state directory is deleted", () => !existsSync(folder));
-      await allHave("new");
+      expect(await stderrText).not.toContain("warning");
+      await until("the state directory is deleted", () => !existsSync(stateDirectory));
+      await waitForTextOnAllServers("new");
     },
   );
 
   test.each(["commit", "end"])(
     "a mount that is killed during `mount %s` can be mounted again once that command finishes",
     async (verb) => {
-      const pid = await mounts.pidOf(own);
-      let said = Promise.resolve("");
+      const pid = await mounts.pidOf(mountName);
+      let stderrText = Promise.resolve("");
       await whileFrozen(async () => {
-        said = succeeds(verb);
-        await hasBegun();
+        stderrText = runMountCommand(verb);
+        await waitForUploadStart();
         process.kill(pid, "SIGKILL");
-        await until("the mount has gone", () => !mounts.isMounted(own));
-        expect(openLock(folder).isLocked()).toBe(true);
+        await until("the mount has gone", () => !mounts.isMounted(mountName));
+        expect(openStateLock(stateDirectory).isLocked()).toBe(true);
       });
-      await Promise.all([said, mounts.mount(own, "--write")]);
+      await Promise.all([stderrText, mounts.mount(mountName, "--write")]);
       expect(readFileSync(at("/a"), "utf8")).toBe("new");
-      expect(await succeeds("status")).toContain("has no changes");
-      await allHave("new");
+      expect(await runMountCommand("status")).toContain("has no changes");
+      await waitForTextOnAllServers("new");
     },
   );
 
   test("Ctrl-C cancels a discard that is waiting for the servers", async () => {
-    const talk = await talkTo(folder);
+    const control = await connectToMount(stateDirectory);
     // Detect whether another command is running by taking the mount's hold and releasing it immediately.
     const isBusy = async (): Promise<boolean> => {
-      const other = await talkTo(folder);
+      const other = await connectToMount(stateDirectory);
       const reply = await other?.request({ ask: "hold" });
       other?.close();
       await other?.closed;
-      return reply?.trouble === BUSY;
+      return reply?.trouble === MOUNT_BUSY_MESSAGE;
     };
     await whileFrozen(async () => {
-      void talk?.request({ ask: "discard" });
+      void control?.request({ ask: "discard" });
       await until("the discard has started", isBusy);
-      expect((await mounts.control("discard", own)).status).toBe(SYSEXIT.again);
-      talk?.close();
-      await talk?.closed;
+      expect((await mounts.control("discard", mountName)).status).toBe(SYSEXIT.again);
+      control?.close();
+      await control?.closed;
     });
     await until("the discard has ended", async () => !(await isBusy()));
     expect(readFileSync(at("/a"), "utf8")).toBe("new");
@@ -137,31 +138,31 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
   test("discard warns that the upload of an interrupted commit may still be activated", async () => {
     await whileFrozen(async () => {
       const command = rig.spawnClient(["mount", "commit", at()]);
-      const ended = endOf(command);
+      const ended = collectOutput(command);
       await until("the pending upload is recorded", async () =>
-        (await succeeds("status")).includes("interrupted"),
+        (await runMountCommand("status")).includes("interrupted"),
       );
       command.kill("SIGINT");
       await ended;
     });
-    expect(await succeeds("discard")).toContain("the servers may still activate it");
+    expect(await runMountCommand("discard")).toContain("the servers may still activate it");
   });
 
   test("--redo reapplies changes that had reached only one server before another upload replaced them", async () => {
     for (const name of ["/not-server-2", "/not-server-3"]) writeFileSync(at(name), "");
-    expect((await mounts.control("commit", own)).status).toBe(SYSEXIT.refused);
+    expect((await mounts.control("commit", mountName)).status).toBe(SYSEXIT.refused);
     await until("one server has the change", () => textAt(1) === "new");
     await uploadOther({ other: "" });
-    await allHave("old");
+    await waitForTextOnAllServers("old");
     for (const name of ["/not-server-2", "/not-server-3"]) rmSync(at(name));
-    await succeeds("commit", "--redo");
-    await allHave("new");
+    await runMountCommand("commit", "--redo");
+    await waitForTextOnAllServers("new");
     expect(existsSync(at("/other"))).toBe(true);
   });
 
   test("does not overwrite a newer version when committing through an outdated server", async () => {
     await uploadOther({ other: "", "not-server-1": "" });
-    const { status, stderr } = await mounts.control("commit", own);
+    const { status, stderr } = await mounts.control("commit", mountName);
     expect(status, stderr).toBe(SYSEXIT.again);
     expect(SERVERS.map(textAt)).toEqual(["old", "old", "old"]);
   });
@@ -169,21 +170,21 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
   test("does not treat changes as uploaded while only one of three servers has them", async () => {
     for (const server of [2, 3]) await rig.stop(server);
     const first = rig.spawnClient(["mount", "commit", at()]);
-    const interrupted = endOf(first);
+    const interrupted = collectOutput(first);
     await until("one server has the change", () => textAt(1) === "new");
     first.kill("SIGINT");
     await interrupted;
     const second = rig.spawnClient(["mount", "commit", at()]);
-    const ended = endOf(second);
-    let said = "";
-    second.stderr?.on("data", (text: Buffer) => (said += text.toString()));
+    const ended = collectOutput(second);
+    let stderrText = "";
+    second.stderr?.on("data", (text: Buffer) => (stderrText += text.toString()));
     await until("the command has queried the servers", () =>
-      /half of the servers|nothing was uploaded/.test(said),
+      /half of the servers|nothing was uploaded/.test(stderrText),
     );
-    expect(said).toContain("fewer than half");
+    expect(stderrText).toContain("fewer than half");
     await Promise.all([rig.start(2), rig.start(3)]);
-    expect((await ended).status, said).toBe(0);
+    expect((await ended).status, stderrText).toBe(0);
     expect(SERVERS.filter((each) => textAt(each) === "new").length).toBeGreaterThan(1);
-    expect(await succeeds("status")).toContain("has no changes");
+    expect(await runMountCommand("status")).toContain("has no changes");
   });
 });

@@ -23,14 +23,14 @@ import {
 } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { readTree } from "../../adapters/demo/tree.ts";
+import { digestTree } from "../../adapters/demo/tree.ts";
 import type { ImageId } from "../../kernel/ids.ts";
 import { SYSEXIT } from "../../adapters/cli/exit.ts";
-import { talkTo } from "../../adapters/mount/control.ts";
+import { connectToMount } from "../../adapters/mount/control.ts";
 import { build } from "../adapters/built.ts";
-import { endOf, pause, until } from "../rig/process.ts";
-import { Mounts } from "../rig/mounts.ts";
-import { Rig } from "../rig/rig.ts";
+import { collectOutput, pause, until } from "../rig/process.ts";
+import { FuseMounts } from "../rig/mounts.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
 const isRoot = process.geteuid?.() === 0;
 /**
@@ -39,17 +39,17 @@ const isRoot = process.geteuid?.() === 0;
 const canMount = existsSync("/dev/fuse") && isRoot;
 
 describe.runIf(canMount)("ciruela mount", () => {
-  let rig: Rig;
+  let rig: ClusterRig;
   const large = randomBytes(700_000);
-  let mounts: Mounts;
+  let mounts: FuseMounts;
   const at = (name: string, path = ""): string => rig.path(`${name}${path}`);
   const served = (server: number, path = ""): string => `${rig.rootOf(server)}/current${path}`;
 
   beforeAll(async () => {
     await build();
-    rig = await Rig.create("127.0.196");
+    rig = await ClusterRig.create("127.0.196");
     await rig.startAll(2);
-    mounts = new Mounts(rig, "/site/current", [1, 2]);
+    mounts = new FuseMounts(rig, "/site/current", [1, 2]);
   });
   afterAll(async () => {
     mounts.close();
@@ -72,7 +72,7 @@ describe.runIf(canMount)("ciruela mount", () => {
   test("a read-only mount shows the uploaded tree and rejects writes", async () => {
     await upload();
     await mounts.mount("read");
-    expect(readTree(at("read"))).toEqual(readTree(at("source")));
+    expect(digestTree(at("read"))).toEqual(digestTree(at("source")));
     expect(readFileSync(at("read", "/link")).equals(large)).toBe(true);
     expect(readlinkSync(at("read", "/link"))).toBe("inner/large");
     expect(execFileSync(at("read", "/run"), { encoding: "utf8" })).toBe("ran\n");
@@ -112,7 +112,7 @@ describe.runIf(canMount)("ciruela mount", () => {
       expect(existsSync(served(server, "/run"))).toBe(false);
       expect(statSync(served(server, "/two")).mode & 0o777).toBe(0o755);
     }
-    expect(readTree(at("b"))).toEqual(readTree(served(1)));
+    expect(digestTree(at("b"))).toEqual(digestTree(served(1)));
 
     writeFileSync(at("b", "/one"), "changed by b\n");
     expect((await mounts.control("commit", "b")).status).toBe(0);
@@ -141,9 +141,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(readdirSync(at("killed"))).toEqual([]);
     expect(await mounts.listed()).toMatchObject([{ mounted: false, changed: true }]);
     const hosts = [rig.addressOf(1)];
-    const plain = await rig.client(["mount", "-d", "/site/current", at("killed"), ...hosts]);
-    expect(plain.status).toBe(SYSEXIT.local);
-    expect(plain.stderr).toContain("ciruela mount commit");
+    const readOnlyMount = await rig.client(["mount", "-d", "/site/current", at("killed"), ...hosts]);
+    expect(readOnlyMount.status).toBe(SYSEXIT.local);
+    expect(readOnlyMount.stderr).toContain("ciruela mount commit");
     await mounts.mount("killed", "--write");
     expect(readFileSync(at("killed", "/one"), "utf8")).toBe("kept\n");
     execFileSync("umount", [at("killed")]); // Unmounting uploads the changes.
@@ -167,13 +167,13 @@ describe.runIf(canMount)("ciruela mount", () => {
     await mounts.mount("held", "--write");
     writeFileSync(at("held", "/one"), "first\n");
     const row = (await mounts.listed()).find(({ directory }) => directory === at("held"));
-    const talk = await talkTo(String(row?.["folder"]));
-    expect(await talk?.request({ ask: "hold" })).toEqual({ trouble: null });
+    const control = await connectToMount(String(row?.["folder"]));
+    expect(await control?.request({ ask: "hold" })).toEqual({ trouble: null });
     expect((await mounts.control("commit", "held")).status).toBe(SYSEXIT.again);
     const writing = writeFile(at("held", "/two"), "second\n");
     expect(readFileSync(at("held", "/one"), "utf8")).toBe("first\n");
     expect(readFileSync(at("held", "/two"), "utf8")).toBe("2\n");
-    talk?.close();
+    control?.close();
     await writing;
     expect((await mounts.control("end", "held")).status).toBe(0);
     await until("the server has both changes", () => readFileSync(served(1, "/two"), "utf8") === "second\n");
@@ -191,8 +191,8 @@ describe.runIf(canMount)("ciruela mount", () => {
       () => readFileSync(at("follow", "/one"), "utf8") === "newer\n",
     );
     // In these rounds the servers drop the old blocks before the mount switches to the new version.
-    for (let time = 1; time <= 4; time++) {
-      writeFileSync(at("source", "/two"), `${time}\n`);
+    for (let round = 1; round <= 4; round++) {
+      writeFileSync(at("source", "/two"), `${round}\n`);
       const again = await rig.sync(
         "--confirm",
         "all",
@@ -202,8 +202,8 @@ describe.runIf(canMount)("ciruela mount", () => {
       );
       expect(again.status, again.stderr).toBe(0);
       // On a busy machine the mount may lag by a few versions, but the read must always succeed.
-      const shown = Number(readFileSync(at("follow", "/two"), "utf8"));
-      expect(shown).toBeLessThanOrEqual(Math.max(2, time));
+      const visible = Number(readFileSync(at("follow", "/two"), "utf8"));
+      expect(visible).toBeLessThanOrEqual(Math.max(2, round));
     }
     await until(
       "the mount shows the last version",
@@ -217,12 +217,12 @@ describe.runIf(canMount)("ciruela mount", () => {
     await mounts.mount("unsettled", "--write");
     writeFileSync(at("unsettled", "/one"), "first\n");
     const row = (await mounts.listed()).find(({ directory }) => directory === at("unsettled"));
-    const talk = await talkTo(String(row?.["folder"]));
-    expect(await talk?.request({ ask: "hold" })).toEqual({ trouble: null });
+    const control = await connectToMount(String(row?.["folder"]));
+    expect(await control?.request({ ask: "hold" })).toEqual({ trouble: null });
     await Promise.all([1, 2].map((server) => rig.stop(server, "SIGKILL")));
     const image = String(row?.["image"]) as ImageId;
-    expect((await talk?.request({ ask: "settle", image }))?.trouble).not.toBeNull();
-    talk?.close();
+    expect((await control?.request({ ask: "settle", image }))?.trouble).not.toBeNull();
+    control?.close();
     await writeFile(at("unsettled", "/two"), "second\n");
     await Promise.all([1, 2].map((server) => rig.start(server)));
     expect((await mounts.control("end", "unsettled")).status).toBe(0);
@@ -282,23 +282,23 @@ describe.runIf(canMount)("ciruela mount", () => {
     for (const verb of ["commit", "end"]) {
       await mounts.mount("late", "--write");
       const pid = await mounts.pidOf("late");
-      const folder = String(
+      const directory = String(
         (await mounts.listed()).find((row) => row["directory"] === at("late"))?.["folder"],
       );
       writeFileSync(at("late", "/one"), `${verb}\n`);
       execFileSync("umount", [at("late")]);
-      await until("the control socket is gone", () => !existsSync(`${folder}/control`));
+      await until("the control socket is gone", () => !existsSync(`${directory}/control`));
       process.kill(pid, "SIGSTOP");
       const command = rig.spawnClient(["mount", verb, at("late")]);
-      const ended = endOf(command);
-      let said = "";
-      command.stderr?.on("data", (text: Buffer) => (said += text.toString()));
+      const ended = collectOutput(command);
+      let output = "";
+      command.stderr?.on("data", (text: Buffer) => (output += text.toString()));
       try {
-        await until("the command is waiting", () => said.includes("waiting for the changes"));
+        await until("the command is waiting", () => output.includes("waiting for the changes"));
       } finally {
         process.kill(pid, "SIGCONT");
       }
-      expect((await ended).status, said).toBe(0);
+      expect((await ended).status, output).toBe(0);
       await until(
         "the server has the changes",
         () => readFileSync(served(1, "/one"), "utf8") === `${verb}\n`,
@@ -309,18 +309,18 @@ describe.runIf(canMount)("ciruela mount", () => {
 
   test("mount commit waits for the upload when it races with an unmount", async () => {
     await upload();
-    for (let time = 0; time < 5; time++) {
+    for (let round = 0; round < 5; round++) {
       await mounts.mount("raced", "--write");
-      writeFileSync(at("raced", "/one"), `${time}\n`);
+      writeFileSync(at("raced", "/one"), `${round}\n`);
       const ended = mounts.control("commit", "raced");
-      await pause(time * 100);
+      await pause(round * 100);
       execFileSync("umount", ["-l", at("raced")]);
       const { status, stderr } = await ended;
       expect([SYSEXIT.ok, SYSEXIT.noInput], stderr).toContain(status); // The upload may already have finished.
       await until("the mount is no longer listed", async () => (await mounts.listed()).length === 0);
       await until(
         "the server has the changes",
-        () => readFileSync(served(1, "/one"), "utf8") === `${time}\n`,
+        () => readFileSync(served(1, "/one"), "utf8") === `${round}\n`,
       );
     }
   });
@@ -330,19 +330,19 @@ describe.runIf(canMount)("ciruela mount", () => {
     for (const name of ["mount.json", "index"]) {
       await mounts.mount("damaged", "--write");
       writeFileSync(at("damaged", "/one"), "kept\n");
-      const folder = String((await mounts.listed())[0]?.["folder"]);
+      const directory = String((await mounts.listed())[0]?.["folder"]);
       process.kill(await mounts.pidOf("damaged"), "SIGKILL");
       await until("the mount has gone", () => !mounts.isMounted("damaged"));
-      truncateSync(`${folder}/${name}`, 0);
+      truncateSync(`${directory}/${name}`, 0);
       expect((await rig.client(["mount", "list"])).status).toBe(0);
-      const words = ["mount", "-d", "/site/current", at("damaged"), rig.addressOf(1)];
-      for (const refused of [await rig.client(words), await mounts.control("commit", "damaged")]) {
+      const args = ["mount", "-d", "/site/current", at("damaged"), rig.addressOf(1)];
+      for (const refused of [await rig.client(args), await mounts.control("commit", "damaged")]) {
         expect(refused.status, refused.stderr).toBe(SYSEXIT.local);
-        expect(refused.stderr).toContain(folder);
+        expect(refused.stderr).toContain(directory);
       }
-      expect(readFileSync(`${folder}/changes/data/1`, "utf8")).toBe("kept\n");
+      expect(readFileSync(`${directory}/changes/data/1`, "utf8")).toBe("kept\n");
       expect((await mounts.control("discard", "damaged")).status).toBe(0);
-      expect(existsSync(folder)).toBe(false);
+      expect(existsSync(directory)).toBe(false);
     }
   });
 
@@ -365,21 +365,21 @@ describe.runIf(canMount)("ciruela mount", () => {
   });
 
   test("requires an absolute path when the working directory has been deleted", async () => {
-    const folder = at("removed");
-    mkdirSync(folder);
+    const directory = at("removed");
+    mkdirSync(directory);
     const line = rig.commandLine(["mount", "end", "site"]);
     const command = spawn("/bin/sh", ["-c", `rmdir "$PWD" && exec ${line}`], {
-      cwd: folder,
+      cwd: directory,
       env: rig.environment(),
     });
-    const { status, stderr } = await endOf(command);
+    const { status, stderr } = await collectOutput(command);
     expect(status, stderr).toBe(SYSEXIT.usage);
     expect(stderr).toContain("absolute path");
   });
 
   test("names XDG_STATE_HOME when the directory for local changes cannot be created", async () => {
-    const words = ["mount", "-d", "/site/current", at("stateless"), rig.addressOf(1)];
-    const refused = await rig.client(words, { XDG_STATE_HOME: rig.keyFile });
+    const args = ["mount", "-d", "/site/current", at("stateless"), rig.addressOf(1)];
+    const refused = await rig.client(args, { XDG_STATE_HOME: rig.keyFile });
     expect(refused.status, refused.stderr).toBe(SYSEXIT.local);
     expect(refused.stderr).toContain("XDG_STATE_HOME");
   });

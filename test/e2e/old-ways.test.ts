@@ -2,13 +2,13 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { Rig, rowsOf } from "../rig/rig.ts";
+import { ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 let source: string;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.32");
+  rig = await ClusterRig.create("127.0.32");
   await rig.startAll(2);
   source = rig.path("source");
   mkdirSync(source);
@@ -16,13 +16,13 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-const upload = (...words: readonly string[]) => rig.client(rig.signed("upload", ...words));
+const upload = (...argv: readonly string[]) => rig.client(rig.signed("upload", ...argv));
 const target = (server: number, path: string) => `${rig.addressOf(server)}:${path}`;
-const dryRun = (...words: readonly string[]) => rig.sync("--dry-run", ...words);
+const dryRun = (...argv: readonly string[]) => rig.sync("--dry-run", ...argv);
 
 test("--dry-run warns about an unusable key but still succeeds", async () => {
-  const words = ["-i", rig.path("no-key"), "--replace", `${rig.configOf(1)}:/site/key`, rig.addressOf(1)];
-  expect(await rig.client(["sync", "--dry-run", ...words])).toMatchObject({
+  const argv = ["-i", rig.path("no-key"), "--replace", `${rig.configOf(1)}:/site/key`, rig.addressOf(1)];
+  expect(await rig.client(["sync", "--dry-run", ...argv])).toMatchObject({
     status: 0,
     stderr: expect.stringMatching(/warning: the upload would fail: .*no-key: no such file/),
   });
@@ -58,7 +58,7 @@ test("--dry-run reports files, bytes, new bytes and hosts without uploading anyt
   expect(await rig.sync("--replace", `${source}:/site/dry`, rig.addressOf(1))).toMatchObject({ status: 0 });
   writeFileSync(`${source}/b`, "b".repeat(10));
   const json = await dryRun("--json", "--replace", `${source}:/site/dry`, rig.addressOf(1));
-  const [row, last] = rowsOf(json);
+  const [row, last] = parseJsonRows(json);
   expect(row).toMatchObject({
     type: "dry_run",
     files: 2,
@@ -103,7 +103,7 @@ test.each([
   [["-d", "SOURCE", "HOST:/site"], 2, /at least two/],
   [["-d", "SOURCE"], 2, /no destination/],
   [["-d", "SOURCE", "--key-from-env", "NO_SUCH_VARIABLE", "HOST:/site/x"], 2, /NO_SUCH_VARIABLE/],
-])("upload %j exits with status %i", async (words, status, says) => {
-  const args = words.map((word) => word.replace("HOST", rig.addressOf(1)).replace("SOURCE", source));
-  expect(await upload(...args)).toMatchObject({ status, stderr: expect.stringMatching(says) });
+])("upload %j exits with status %i", async (argv, status, expectedError) => {
+  const args = argv.map((word) => word.replace("HOST", rig.addressOf(1)).replace("SOURCE", source));
+  expect(await upload(...args)).toMatchObject({ status, stderr: expect.stringMatching(expectedError) });
 });

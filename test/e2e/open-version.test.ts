@@ -8,24 +8,24 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { NO_TRUST } from "../../adapters/cli/steps/trust.ts";
 import { ErrnoError } from "../../adapters/disk/libc.ts";
 import { openVersion } from "../../adapters/mount/open-version.ts";
-import type { Version } from "../../adapters/mount/version.ts";
+import type { VersionReader } from "../../adapters/mount/version.ts";
 import { FEATURES } from "../../kernel/features/feature.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import { findFile, firstBlockOf } from "../../kernel/index/view.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
 const PATH = "/site/current" as VPath;
 const LARGE = randomBytes(3_000_000).toString("latin1");
 const FIRST = { large: LARGE, text: "one", "sub/same": "the same" };
 
-let rig: Rig;
-let version: Version;
+let rig: ClusterRig;
+let version: VersionReader;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.195");
+  rig = await ClusterRig.create("127.0.195");
   await rig.startAll(3);
   await upload(FIRST);
   version = await open();
@@ -36,12 +36,16 @@ afterAll(async () => {
 });
 
 async function upload(files: Record<string, string>): Promise<void> {
-  const source = plant(rig.path(`source-${randomBytes(4).toString("hex")}`), files);
+  const source = writeFileTree(rig.path(`source-${randomBytes(4).toString("hex")}`), files);
   const ended = await rig.sync("--confirm", "all", "--replace", `${source}:${PATH}`, rig.addressOf(1));
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
 }
 
-async function open(deadlineMs = 30_000, cacheBytes = 0, known: Version | null = null): Promise<Version> {
+async function open(
+  deadlineMs = 30_000,
+  cacheBytes = 0,
+  known: VersionReader | null = null,
+): Promise<VersionReader> {
   const from = {
     port: rig.port,
     features: FEATURES,
@@ -56,7 +60,7 @@ async function open(deadlineMs = 30_000, cacheBytes = 0, known: Version | null =
 }
 
 /** Reads a whole file in 128 KiB chunks, as Linux does. */
-async function read(version: Version, name: string): Promise<Buffer> {
+async function read(version: VersionReader, name: string): Promise<Buffer> {
   const { index } = version;
   const entry = findFile(index, `/${name}` as ByteString);
   const end = firstBlockOf(index, entry + 1);

@@ -10,28 +10,28 @@ import { buildSync } from "esbuild";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import type { FaultPlan } from "../os-errors/preload.ts";
-import { Mounts } from "../rig/mounts.ts";
-import { type Ended, endOf, type Environment, until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { FuseMounts } from "../rig/mounts.ts";
+import { type ProcessResult, collectOutput, type Environment, until } from "../rig/process.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
 const { EDQUOT, ESTALE } = constants.errno;
 const EUCLEAN = 117;
 const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
-let rig: Rig;
+let rig: ClusterRig;
 let host: string;
-let faulty: Environment;
+let faultInjectionEnv: Environment;
 
 const inject = (plan: FaultPlan): void => writeFileSync(rig.path("faults"), JSON.stringify(plan));
-const repair = (): void => rmSync(rig.path("faults"), { force: true });
+const clearFaults = (): void => rmSync(rig.path("faults"), { force: true });
 
-function syncWords(name: string, text: string, ...options: readonly string[]): readonly string[] {
-  const source = plant(rig.path("source"), { file: text, "dir/other": `${text}!` });
+function syncArgs(name: string, text: string, ...options: readonly string[]): readonly string[] {
+  const source = writeFileTree(rig.path("source"), { file: text, "dir/other": `${text}!` });
   return rig.signed("sync", ...options, "--replace", `${source}:/site/${name}`, host);
 }
 
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.114");
+  rig = await ClusterRig.create("127.0.114");
   host = rig.addressOf(1);
   const koffi = createRequire(import.meta.url).resolve("koffi");
   buildSync({
@@ -42,16 +42,19 @@ beforeAll(async () => {
     alias: { koffi },
     external: [koffi],
   });
-  faulty = { NODE_OPTIONS: `--require ${rig.path("preload.cjs")}`, TEST_FAULTS: rig.path("faults") };
+  faultInjectionEnv = {
+    NODE_OPTIONS: `--require ${rig.path("preload.cjs")}`,
+    TEST_FAULTS: rig.path("faults"),
+  };
   rig.configure(1, [1]);
-  await rig.run(1, rig.commandOf(1), { env: { ...process.env, ...faulty } });
-  expect((await rig.client(syncWords("base", "base"))).status).toBe(0);
+  await rig.run(1, rig.commandOf(1), { env: { ...process.env, ...faultInjectionEnv } });
+  expect((await rig.client(syncArgs("base", "base"))).status).toBe(0);
 });
-afterEach(repair);
+afterEach(clearFaults);
 afterAll(() => rig.close());
 
 test.each<[string, readonly string[], number, () => readonly string[]]>([
-  ["EUCLEAN", ["read"], EUCLEAN, () => syncWords("unread", "text", "--no-cache")],
+  ["EUCLEAN", ["read"], EUCLEAN, () => syncArgs("unread", "text", "--no-cache")],
   ["EDQUOT", ["write"], EDQUOT, () => ["get", "-d", "/site/base", "-o", rig.path("copy"), host]],
   [
     "ESTALE",
@@ -59,15 +62,15 @@ test.each<[string, readonly string[], number, () => readonly string[]]>([
     ESTALE,
     () => rig.signed("put-file", "-s", rig.keyFile, "-d", "/site/base", "-f", "/new", host),
   ],
-])("the client reports %s by name and not as a bug", async (name, syscalls, errno, words) => {
-  const command = words();
+])("the client reports %s by name and not as a bug", async (name, syscalls, errno, args) => {
+  const command = args();
   inject({
     below: rig.directory,
     syscalls,
     errno,
     ...(name === "EUCLEAN" ? { below: rig.path("source") } : {}),
   });
-  const { status, stderr } = await rig.client(command, faulty);
+  const { status, stderr } = await rig.client(command, faultInjectionEnv);
   expect(stderr).toContain(name);
   expect(stderr).not.toContain("bug");
   expect(status).not.toBe(0);
@@ -75,7 +78,7 @@ test.each<[string, readonly string[], number, () => readonly string[]]>([
 
 test("an upload succeeds even if its temporary files cannot be removed", async () => {
   inject({ below: rig.directory, syscalls: ["rm"], errno: ESTALE });
-  const words = rig.signed(
+  const args = rig.signed(
     "put-file",
     "-s",
     rig.path("source/file"),
@@ -85,15 +88,15 @@ test("an upload succeeds even if its temporary files cannot be removed", async (
     "/added",
     host,
   );
-  expect(await rig.client(words, faulty)).toMatchObject({ status: 0 });
+  expect(await rig.client(args, faultInjectionEnv)).toMatchObject({ status: 0 });
 });
 
 test.runIf(canMount)(
   "a mount returns EDQUOT to the writing process, and can still upload its changes afterwards",
   async () => {
-    const mounts = new Mounts(rig, "/site/base", [1]);
-    const words = rig.signed("mount", "-d", "/site/base", "--write", mounts.at("mnt"), host);
-    expect(await rig.client(words, faulty)).toMatchObject({ status: 0 });
+    const mounts = new FuseMounts(rig, "/site/base", [1]);
+    const args = rig.signed("mount", "-d", "/site/base", "--write", mounts.at("mnt"), host);
+    expect(await rig.client(args, faultInjectionEnv)).toMatchObject({ status: 0 });
     try {
       inject({ below: rig.path("home"), syscalls: ["write", "close"], errno: EDQUOT });
       expect(() => writeFileSync(mounts.at("mnt", "/new"), "text")).toThrow(
@@ -109,9 +112,9 @@ test.runIf(canMount)(
 );
 
 /** Starts an upload, and kills the client once this text appears in the server's log. */
-async function uploadUntil(text: string, words: readonly string[]): Promise<Ended> {
-  const client = rig.spawnClient(words);
-  const ended = endOf(client);
+async function uploadUntil(text: string, args: readonly string[]): Promise<ProcessResult> {
+  const client = rig.spawnClient(args);
+  const ended = collectOutput(client);
   await until(`the server logs ${text}`, () => rig.logOf(1).includes(text));
   client.kill();
   return ended;
@@ -119,10 +122,10 @@ async function uploadUntil(text: string, words: readonly string[]): Promise<Ende
 
 test("a server reports an exceeded quota as no_space, survives other disk errors, and accepts later uploads", async () => {
   inject({ below: rig.rootOf(1), syscalls: ["write"], errno: EDQUOT });
-  await uploadUntil("no_space", syncWords("quota", "first"));
+  await uploadUntil("no_space", syncArgs("quota", "first"));
   inject({ below: rig.dbOf(1), syscalls: ["fsync"], errno: EUCLEAN });
-  await uploadUntil("EUCLEAN", syncWords("damaged", "second"));
-  repair();
-  expect(await rig.client(syncWords("later", "third"))).toMatchObject({ status: 0 });
+  await uploadUntil("EUCLEAN", syncArgs("damaged", "second"));
+  clearFaults();
+  expect(await rig.client(syncArgs("later", "third"))).toMatchObject({ status: 0 });
   rig.assertAlive();
 });

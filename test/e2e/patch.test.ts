@@ -14,16 +14,16 @@ import {
   writeFileSync,
 } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { readTree } from "../../adapters/demo/tree.ts";
+import { digestTree } from "../../adapters/demo/tree.ts";
 import { build } from "../adapters/built.ts";
-import { type Ended, endOf, until } from "../rig/process.ts";
-import { resultOf, Rig, rowsOf } from "../rig/rig.ts";
+import { type ProcessResult, collectOutput, until } from "../rig/process.ts";
+import { parseJsonResult, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3];
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.30");
+  rig = await ClusterRig.create("127.0.30");
   await rig.startAll(3);
   const source = rig.path("source");
   mkdirSync(`${source}/pool/empty`, { recursive: true });
@@ -38,23 +38,23 @@ beforeAll(async () => {
 afterAll(() => rig.close());
 
 function spawnPatch(server: number, args: readonly string[]): ChildProcess {
-  const words = rig.signed("patch", "-d", "/site/current", ...args, rig.addressOf(server));
-  return rig.spawnClient(words, { stdin: "pipe" });
+  const argv = rig.signed("patch", "-d", "/site/current", ...args, rig.addressOf(server));
+  return rig.spawnClient(argv, { stdin: "pipe" });
 }
 
-function patch(server: number, ...args: readonly string[]): Promise<Ended> {
+function patch(server: number, ...args: readonly string[]): Promise<ProcessResult> {
   const child = spawnPatch(server, args);
   child.stdin?.end();
-  return endOf(child);
+  return collectOutput(child);
 }
 
 /**
  * Starts one `patch` client per change list, and writes the lists to their stdin at the same moment so that they race.
  */
-async function atOnce(changes: readonly string[]): Promise<readonly Ended[]> {
+async function patchConcurrently(changes: readonly string[]): Promise<readonly ProcessResult[]> {
   const children = changes.map((_, at) => spawnPatch(at + 1, ["--changes", "-", "--json"]));
-  const ended = children.map(endOf);
-  await new Promise((done) => setTimeout(done, START_MS));
+  const ended = children.map(collectOutput);
+  await new Promise((done) => setTimeout(done, CLIENT_STARTUP_MS));
   for (const [at, child] of children.entries()) child.stdin?.end(changes[at]);
   return Promise.all(ended);
 }
@@ -64,7 +64,7 @@ const file = (name: string, content: string | Buffer): string => {
   writeFileSync(rig.path(name), content);
   return rig.path(name);
 };
-const digests = () => new Set(SERVERS.map((server) => readTree(current(server)).digest));
+const digests = () => new Set(SERVERS.map((server) => digestTree(current(server)).digest));
 
 test("adds, removes, renames, copies and chmods files in one version, and uploads only new content", async () => {
   const large = readFileSync(current(1, "/pool/large"));
@@ -72,11 +72,11 @@ test("adds, removes, renames, copies and chmods files in one version, and upload
   mkdirSync(rig.path("folder/inner"), { recursive: true });
   writeFileSync(rig.path("folder/inner/x"), "x");
   const list = file("changes", `# two more\nremove /pool/old\n\nput ${file("index2", "two\n")}:/index\n`);
-  const words = `--put ${added}:/pool/new --rename /pool/large:/pool/big --copy /pool/big:/copy --clear-exec /run`;
+  const argv = `--put ${added}:/pool/new --rename /pool/large:/pool/big --copy /pool/big:/copy --clear-exec /run`;
   const more = `--set-exec /pool/new --put ${rig.path("folder")}:/folder --changes ${list} --json`;
-  const ended = await patch(2, ...`${words} ${more}`.split(" "));
+  const ended = await patch(2, ...`${argv} ${more}`.split(" "));
   expect(ended.status, ended.stdout).toBe(0);
-  expect(resultOf(ended)["bytes"]).toBeLessThan(3 * 41_000);
+  expect(parseJsonResult(ended)["bytes"]).toBeLessThan(3 * 41_000);
   await until(
     "all servers have the patch",
     () => digests().size === 1 && existsSync(current(3, "/pool/new")),
@@ -126,20 +126,23 @@ describe("an invalid patch leaves the servers unchanged", () => {
     [["--put", "x"], 64, /--put/],
     [["--changes", "/no/such"], 64, /cannot be read/],
     [[], 64, /nothing to change/],
-  ])("rejects the arguments %j", async (args, status, says) => {
+  ])("rejects the arguments %j", async (args, status, expectedError) => {
     const before = digests();
     const ended = await patch(1, ...args);
-    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
+    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
     expect(digests()).toEqual(before);
   });
 
   test.each([
     ["put LOCAL:/app.js  # new release\n", 64, /line 1: .* appears to contain a comment/],
     ["remove /no # old\n", 66, /no_such_entry.*the path in line 1 appears to contain a comment/],
-  ])("rejects the change line %j and points out its apparent comment", async (line, status, says) => {
-    const ended = await patch(1, "--changes", file("noted", line.replace("LOCAL", file("app", "app"))));
-    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
-  });
+  ])(
+    "rejects the change line %j and points out its apparent comment",
+    async (line, status, expectedError) => {
+      const ended = await patch(1, "--changes", file("noted", line.replace("LOCAL", file("app", "app"))));
+      expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
+    },
+  );
 
   test("fails for an unreachable server, a missing directory or an unauthorised key", async () => {
     const run = (key: string, ...more: readonly string[]) =>
@@ -156,7 +159,7 @@ describe("an invalid patch leaves the servers unchanged", () => {
 test("applies a change with --old-image only if that image is still current", async () => {
   const where = ["-d", "/site/current", rig.addressOf(1)];
   const read = await rig.client(["cat", "--json", "-f", "/index", ...where]);
-  const image = String(rowsOf(read).find(({ type }) => type === "image")?.["image"]);
+  const image = String(parseJsonRows(read).find(({ type }) => type === "image")?.["image"]);
   const [first, late] = [file("first", "first"), file("late", "late")];
   expect(await patch(1, "--old-image", image, "--put", `${first}:/list`)).toMatchObject({ status: 0 });
   const stderr = expect.stringContaining(`--old-image expects ${image}`);
@@ -171,7 +174,7 @@ test("applies a change with --old-image only if that image is still current", as
 
 const ROUNDS_MAX = 12;
 /** Time for a client to start and block on stdin. If it takes longer, the two clients do not race in that round. */
-const START_MS = 1_500;
+const CLIENT_STARTUP_MS = 1_500;
 
 test("one of two concurrent patches wins on all servers, and the loser learns the winner and can retry", async () => {
   const content = file("content", randomBytes(40_000));
@@ -179,20 +182,20 @@ test("one of two concurrent patches wins on all servers, and the loser learns th
   for (let round = 0; conflicts < 2; round++) {
     expect(round, "concurrent patches must conflict within the round limit").toBeLessThan(ROUNDS_MAX);
     const names = ["left", "right"].map((each) => `${each}-${round}`);
-    const both = await atOnce(names.map((name) => `put ${content}:/${name}\n`));
-    const results = both.map((each) => resultOf(each));
+    const both = await patchConcurrently(names.map((name) => `put ${content}:/${name}\n`));
+    const results = both.map((each) => parseJsonResult(each));
     expect(digests().size).toBe(1);
-    const said = JSON.stringify(results);
+    const details = JSON.stringify(results);
     for (const [at, { status }] of both.entries())
       for (const server of SERVERS)
-        expect(existsSync(current(server, `/${names[at]}`)), said).toBe(status === 0);
+        expect(existsSync(current(server, `/${names[at]}`)), details).toBe(status === 0);
     const loser = both.findIndex(({ status }) => status !== 0);
     if (loser < 0) continue; // The patches ran in sequence, without a conflict.
     conflicts += 1;
-    expect(results[1 - loser], said).toMatchObject({ status: 0 });
-    expect(results[loser], said).toMatchObject({ status: 75, reason: "superseded" });
-    const told = rowsOf(both[loser] ?? { stdout: "" }).find((row) => "winner" in row);
-    expect(told?.["winner"]).toBe(results[1 - loser]?.["image"]);
+    expect(results[1 - loser], details).toMatchObject({ status: 0 });
+    expect(results[loser], details).toMatchObject({ status: 75, reason: "superseded" });
+    const reported = parseJsonRows(both[loser] ?? { stdout: "" }).find((row) => "winner" in row);
+    expect(reported?.["winner"]).toBe(results[1 - loser]?.["image"]);
     expect((await patch(loser + 1, "--put", `${content}:/${names[loser]}`)).status).toBe(0);
     for (const server of SERVERS)
       for (const name of names) expect(existsSync(current(server, `/${name}`))).toBe(true);
@@ -238,11 +241,14 @@ test("a --changes file can address and distinguish non-UTF-8 file names", async 
 test("reports success in both text and JSON output when one server is down", async () => {
   await rig.stop(3);
   const ended = await patch(1, "--put", `${file("down", "json")}:/down`, "--json");
-  expect(resultOf(ended)).toMatchObject({
+  expect(parseJsonResult(ended)).toMatchObject({
     ok: true,
     status: 0,
     uploads: [{ ok: true, reason: "received" }],
   });
-  const told = await patch(1, "--put", `${file("down", "lines")}:/down`);
-  expect(told).toMatchObject({ status: 0, stderr: expect.stringMatching(/^Upload to .*: fetched from /m) });
+  const reported = await patch(1, "--put", `${file("down", "lines")}:/down`);
+  expect(reported).toMatchObject({
+    status: 0,
+    stderr: expect.stringMatching(/^Upload to .*: fetched from /m),
+  });
 });

@@ -4,20 +4,20 @@
  */
 import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { readTree } from "../../adapters/demo/tree.ts";
+import { digestTree } from "../../adapters/demo/tree.ts";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
-const BLOCK = 32_768;
-let rig: Rig;
+const BLOCK_BYTES = 32_768;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.20");
+  rig = await ClusterRig.create("127.0.20");
 });
 afterAll(() => rig.close());
 
-function plantOddTree(root: string): void {
+function createUnusualTree(root: string): void {
   const names = [
     "plain",
     "two words",
@@ -44,7 +44,15 @@ function plantOddTree(root: string): void {
   }
   // File names are byte strings, and this name is not valid UTF-8.
   writeFileSync(Buffer.from(`${root}/latin-\xe9`, "latin1"), "é");
-  for (const size of [0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 2 * BLOCK, 10 * BLOCK]) {
+  for (const size of [
+    0,
+    1,
+    BLOCK_BYTES - 1,
+    BLOCK_BYTES,
+    BLOCK_BYTES + 1,
+    2 * BLOCK_BYTES,
+    10 * BLOCK_BYTES,
+  ]) {
     writeFileSync(`${root}/new\nline dir/${size} bytes`, Buffer.alloc(size, size % 251));
   }
   writeFileSync(`${root}/run`, "#!/bin/sh\n");
@@ -58,8 +66,8 @@ function plantOddTree(root: string): void {
 
 test("replicates a tree with unusual names to all servers, including one that was down and one that no peer lists", async () => {
   const source = rig.path("source");
-  plantOddTree(source);
-  const wanted = readTree(source).digest;
+  createUnusualTree(source);
+  const wanted = digestTree(source).digest;
   for (const server of [1, 2, 3]) rig.configure(server, [1, 2, 3]);
   await Promise.all([1, 2, 3].map((each) => rig.start(each)));
   // A non-UTF-8 name is accepted only after all listed servers have shown that they support it, so upload one while all
@@ -71,8 +79,8 @@ test("replicates a tree with unusual names to all servers, including one that wa
   expect(known).toMatchObject({ status: 0 });
   await rig.stop(3);
 
-  const two = ["--early-hosts", "2", "--early-fraction", "0.6", "--early-timeout", "1s"];
-  const sent = await rig.sync("--replace", `${source}:/site/current`, ...two, rig.addressOf(1));
+  const quorumOptions = ["--early-hosts", "2", "--early-fraction", "0.6", "--early-timeout", "1s"];
+  const sent = await rig.sync("--replace", `${source}:/site/current`, ...quorumOptions, rig.addressOf(1));
   expect(sent).toMatchObject({ status: 0 });
   expect(sent.stdout).toMatch(/^safe to disconnect: [0-9]+ servers hold all blocks of [0-9a-f]{64}\n$/);
   const has = (server: number) => () => digestAt(`${rig.rootOf(server)}/current`) === wanted;
@@ -95,16 +103,16 @@ test("replicates a tree with unusual names to all servers, including one that wa
 });
 
 test("servers stop within five seconds and keep their images across a restart", async () => {
-  const began = performance.now();
+  const startedAt = performance.now();
   expect(await Promise.all([1, 2, 3, 4].map((each) => rig.stop(each)))).toEqual([0, 0, 0, 0]);
-  expect(performance.now() - began).toBeLessThan(5_000);
+  expect(performance.now() - startedAt).toBeLessThan(5_000);
   await Promise.all([1, 2, 3, 4].map((each) => rig.start(each)));
   expect(await rig.page(2)).toMatchObject({ images: 1, problems: [] });
 });
 
 function digestAt(path: string): string {
   try {
-    return readTree(path).digest;
+    return digestTree(path).digest;
   } catch {
     return "nothing";
   }

@@ -7,14 +7,14 @@ import { createServer } from "node:http";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
 const CANTAL_PORT = 22_682;
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.54");
+  rig = await ClusterRig.create("127.0.54");
 });
 afterAll(() => rig.close());
 
@@ -75,7 +75,7 @@ test("accepts the new machine ID of a reinstalled peer when that peer announces 
   writeFileSync(rig.path("kept/file"), "1");
   expect((await rig.sync("--append", `${rig.path("kept")}:/site/kept`, rig.addressOf(5))).status).toBe(0);
   await rig.stop(6);
-  for (const folder of ["db", "site"]) rmSync(rig.path("server-6", folder), { recursive: true });
+  for (const directory of ["db", "site"]) rmSync(rig.path("server-6", directory), { recursive: true });
   rig.configure(6, [5, 6]);
   await rig.start(6, "--override-machine-id", second);
   await until("the peer is known by its new ID", async () => (await known()).includes(second));

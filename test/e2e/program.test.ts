@@ -17,34 +17,38 @@ import {
 import { join } from "node:path";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { readTree } from "../../adapters/demo/tree.ts";
+import { digestTree } from "../../adapters/demo/tree.ts";
 import { build } from "../adapters/built.ts";
-import { closeServer } from "../rig/closed.ts";
-import { type Ended, endOf, start, until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
-import { SERVER } from "../rig/server.ts";
+import { configureClosedMode } from "../rig/closed.ts";
+import { type ProcessResult, collectOutput, spawnProcess, until } from "../rig/process.ts";
+import { ClusterRig } from "../rig/rig.ts";
+import { SERVER_PROGRAM } from "../rig/server.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.26");
+  rig = await ClusterRig.create("127.0.26");
 });
 afterAll(() => rig.close());
 
 /** Runs a server that is expected to exit by itself. */
-function run(server: number, more: readonly string[] = [], before: readonly string[] = []): Promise<Ended> {
-  return start([...before, ...rig.commandOf(server), ...more]).ended;
+function run(
+  server: number,
+  more: readonly string[] = [],
+  commandPrefix: readonly string[] = [],
+): Promise<ProcessResult> {
+  return spawnProcess([...commandPrefix, ...rig.commandOf(server), ...more]).ended;
 }
 
 /** Returns a command prefix that makes file permissions apply to root too, by dropping its override capabilities. */
-function asOneWhoIsBarred(): readonly string[] {
+function withoutRootPrivileges(): readonly string[] {
   return process.getuid?.() === 0 ? ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] : [];
 }
 
 const dirOf = (server: number) => rig.path(`server-${server}`);
 
 describe("validation at startup", () => {
-  const WRONG: readonly {
+  const INVALID_CONFIGS: readonly {
     readonly name: string;
     readonly file: string;
     readonly text: string;
@@ -63,19 +67,22 @@ describe("validation at startup", () => {
       expectedError: "configs/site.yaml:4:1: ",
     },
   ];
-  test.each(WRONG)("exits with status 78 and the error location for $name", async ({ file, text, expectedError: says }) => {
-    rmSync(dirOf(9), { recursive: true, force: true });
-    rig.configure(9, [9]);
-    writeFileSync(rig.path("server-9/config", file), text);
-    const before = readTree(dirOf(9)).digest;
-    const { status, stdout, stderr } = await run(9);
-    expect(status).toBe(78);
-    expect(stdout).toBe("");
-    expect(stderr).toContain(rig.path("server-9/config", says));
-    // The error format is `FILE:LINE:COL: PROBLEM: REMEDY`.
-    expect(stderr.trim().split("\n").at(-1)).toMatch(/^\/[^:]+:[0-9]+:[0-9]+: [^:]+.*: .+$/);
-    expect(readTree(dirOf(9)).digest).toBe(before);
-  });
+  test.each(INVALID_CONFIGS)(
+    "exits with status 78 and the error location for $name",
+    async ({ file, text, expectedError }) => {
+      rmSync(dirOf(9), { recursive: true, force: true });
+      rig.configure(9, [9]);
+      writeFileSync(rig.path("server-9/config", file), text);
+      const before = digestTree(dirOf(9)).digest;
+      const { status, stdout, stderr } = await run(9);
+      expect(status).toBe(78);
+      expect(stdout).toBe("");
+      expect(stderr).toContain(rig.path("server-9/config", expectedError));
+      // The error format is `FILE:LINE:COL: PROBLEM: REMEDY`.
+      expect(stderr.trim().split("\n").at(-1)).toMatch(/^\/[^:]+:[0-9]+:[0-9]+: [^:]+.*: .+$/);
+      expect(digestTree(dirOf(9)).digest).toBe(before);
+    },
+  );
 
   test("exits with status 64 for an invalid option and 78 for a missing database directory", async () => {
     rig.configure(9, [9]);
@@ -93,19 +100,19 @@ describe("validation at startup", () => {
 
   test.each(["", "signatures", "signatures/site", "lock"])(
     "exits with status 78 when a path in the database (/%s) is not writable",
-    async (place) => {
+    async (relativePath) => {
       rig.configure(9, [9]);
       const db = rig.path("server-9/db");
       mkdirSync(join(db, "signatures/site"), { recursive: true });
       mkdirSync(join(db, "lost+found"), { mode: 0 });
       writeFileSync(join(db, "lock"), "");
-      const barred = join(db, place);
-      chmodSync(barred, 0o555);
-      const ended = await run(9, [], asOneWhoIsBarred());
-      chmodSync(barred, 0o755);
+      const unwritable = join(db, relativePath);
+      chmodSync(unwritable, 0o555);
+      const ended = await run(9, [], withoutRootPrivileges());
+      chmodSync(unwritable, 0o755);
       rmSync(db, { recursive: true });
-      const says = `${barred}:1:1: cannot be written (EACCES): make the server's user the owner of the database`;
-      expect(ended).toMatchObject({ status: 78, stderr: expect.stringContaining(says) });
+      const expectedError = `${unwritable}:1:1: cannot be written (EACCES): make the server's user the owner of the database`;
+      expect(ended).toMatchObject({ status: 78, stderr: expect.stringContaining(expectedError) });
     },
   );
 
@@ -135,7 +142,7 @@ describe("validation at startup", () => {
   test("--check-config validates the configuration when the user cannot access the database", async () => {
     rig.configure(9, [9]);
     chmodSync(rig.dbOf(9), 0);
-    const ended = await run(9, ["--check-config"], asOneWhoIsBarred());
+    const ended = await run(9, ["--check-config"], withoutRootPrivileges());
     chmodSync(rig.dbOf(9), 0o755);
     expect(ended).toMatchObject({ status: 0, stdout: expect.stringContaining("is not writable (EACCES)") });
   });
@@ -143,12 +150,12 @@ describe("validation at startup", () => {
   test("--check-config validates the configuration without modifying any file", async () => {
     rig.configure(9, [9]);
     writeFileSync(rig.path("server-9/config/master.key"), `${rig.publicKey}\n`);
-    const before = readTree(dirOf(9)).digest;
+    const before = digestTree(dirOf(9)).digest;
     expect(await run(9, ["--check-config"])).toMatchObject({
       status: 0,
       stdout: expect.stringMatching(/: sound \(directories: 1, master keys: 1, peers: 1\)\n$/),
     });
-    expect(readTree(dirOf(9)).digest).toBe(before);
+    expect(digestTree(dirOf(9)).digest).toBe(before);
     expect(readdirSync(rig.path("server-9/db"))).toEqual([]);
   });
 
@@ -198,7 +205,7 @@ describe("validation at startup", () => {
   test("--check-config only warns about a missing TLS certificate", async () => {
     rig.configure(9, [9]);
     const config = rig.path("server-9/config");
-    closeServer(config);
+    configureClosedMode(config);
     writeFileSync(join(config, "server.yaml"), "tls-certificate: own.pem\ntls-key: own-key.pem\n");
     const { status, stdout, stderr } = await run(9, ["--check-config"]);
     rmSync(join(config, "cluster.key"));
@@ -214,10 +221,10 @@ describe("validation at startup", () => {
     rig.configure(9, [9]);
     const master = rig.path("server-9/config/master.key");
     writeFileSync(master, "");
-    const says = `/configs/site.yaml:1:1: no key is allowed to deploy here: add a public key to ${master}, or `;
+    const expectedError = `/configs/site.yaml:1:1: no key is allowed to deploy here: add a public key to ${master}, or `;
     expect(await run(9, ["--check-config"])).toMatchObject({
       status: 0,
-      stderr: expect.stringContaining(says),
+      stderr: expect.stringContaining(expectedError),
     });
   });
 
@@ -225,10 +232,10 @@ describe("validation at startup", () => {
     rig.configure(9, [9]);
     const file = rig.path("server-9/config/peers.txt");
     appendFileSync(file, "[::1]:24783\nfd00::2\n");
-    const says = `${file}:1:1: --host ${rig.addressOf(9)} cannot reach "[::1]:24783" (and 1 more): `;
+    const expectedError = `${file}:1:1: --host ${rig.addressOf(9)} cannot reach "[::1]:24783" (and 1 more): `;
     expect(await run(9, ["--check-config"])).toMatchObject({
       status: 0,
-      stderr: expect.stringContaining(`${says}start the server with --host ::`),
+      stderr: expect.stringContaining(`${expectedError}start the server with --host ::`),
     });
     const both = await run(9, ["--check-config", "--host", "::"]);
     expect([both.status, both.stderr]).toEqual([0, expect.not.stringContaining("cannot reach")]);
@@ -264,8 +271,8 @@ describe("validation at startup", () => {
       "f".repeat(32),
       "--check-config",
     ];
-    const { status, stderr } = await endOf(
-      spawn(process.execPath, [SERVER, ...own], { stdio: ["ignore", "pipe", "pipe"] }),
+    const { status, stderr } = await collectOutput(
+      spawn(process.execPath, [SERVER_PROGRAM, ...own], { stdio: ["ignore", "pipe", "pipe"] }),
     );
     expect([status, stderr]).toEqual([78, expect.stringContaining("is inside the database directory")]);
   });
@@ -309,14 +316,14 @@ directories:
       .split("\n")
       .flatMap((line) => line.split(`${file}:`)[1]?.replace(/:\d+:/, ":") ?? []);
     const cannot = "cannot be started: ";
-    const mend = ": install it, or specify another program";
+    const remedy = ": install it, or specify another program";
     expect(found.filter((each) => !each.includes("directories lists"))).toEqual([
-      `1: check "/no/such/program" ${cannot}there is no such file${mend}`,
-      `2: after "${good}/" ${cannot}a component of its path is not a directory${mend}`,
-      `5: check "${rig.keyFile}" ${cannot}this user is not allowed to execute it${mend}`,
-      `5: after "${rig.path("server-9")}" ${cannot}it is a directory${mend}`,
-      `6: check "no-such-program" ${cannot}it was not found in PATH${mend}`,
-      `6: after "${loop}" ${cannot}it is a symbolic link loop${mend}`,
+      `1: check "/no/such/program" ${cannot}there is no such file${remedy}`,
+      `2: after "${good}/" ${cannot}a component of its path is not a directory${remedy}`,
+      `5: check "${rig.keyFile}" ${cannot}this user is not allowed to execute it${remedy}`,
+      `5: after "${rig.path("server-9")}" ${cannot}it is a directory${remedy}`,
+      `6: check "no-such-program" ${cannot}it was not found in PATH${remedy}`,
+      `6: after "${loop}" ${cannot}it is a symbolic link loop${remedy}`,
       `8: hook-directory "${rig.path("server-9/config/no-folder")}": there is no such directory: create it, or specify another directory`,
     ]);
   });
@@ -359,8 +366,8 @@ test("validates upload timestamps against the --override-clock offset, and follo
 
 test("starts with a limit of 48 file descriptors", async () => {
   rig.configure(7, [7]);
-  const instead = 'ulimit -n 48; node=$1; shift 2; exec "$node" "$0" "$@"';
-  await rig.startUnder(["sh", "-c", instead, SERVER], 7);
+  const shellScript = 'ulimit -n 48; node=$1; shift 2; exec "$node" "$0" "$@"';
+  await rig.startUnder(["sh", "-c", shellScript, SERVER_PROGRAM], 7);
   expect(await rig.stop(7)).toBe(0);
 });
 

@@ -4,20 +4,20 @@
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { readThroughSwaps } from "../readers/swaps.ts";
-import { Rig } from "../rig/rig.ts";
+import { replaceUnderLoad } from "../readers/swaps.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.104");
+  rig = await ClusterRig.create("127.0.104");
   await rig.startAll(1);
 });
 afterAll(() => rig.close());
 
 test("readers never see a mixed or missing file across eight replacements, and are notified of each version", async () => {
   const versions = Array.from({ length: 8 }, (_, at) => at + 1);
-  const seen = await readThroughSwaps(rig, versions.length);
+  const seen = await replaceUnderLoad(rig, versions.length);
   for (const each of [seen.node, seen.python]) {
     expect(each).toMatchObject({ mixed: 0, failed: 0, example: null, told: versions });
     expect(each.versions).toBeGreaterThan(1);

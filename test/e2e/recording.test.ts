@@ -19,32 +19,32 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { parseRecording } from "../../sim/cli/recorded.ts";
 import { build } from "../adapters/built.ts";
-import { plantedServer } from "../recording/planted.ts";
-import { type Ended, until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { buildMutantServer } from "../recording/planted.ts";
+import { type ProcessResult, until } from "../rig/process.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
-const BUG = "accepted_before_stored";
+const MUTANT = "accepted_before_stored";
 const CONTENT = "the content of a file, which no recording has";
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.96");
+  rig = await ClusterRig.create("127.0.96");
 });
 afterAll(() => rig.close());
 
 function recordingsOf(server: number): readonly string[] {
-  const folder = rig.path(`server-${server}`, "db/recordings");
-  return readdirSync(folder)
+  const directory = rig.path(`server-${server}`, "db/recordings");
+  return readdirSync(directory)
     .toSorted()
-    .map((name) => join(folder, name));
+    .map((name) => join(directory, name));
 }
 
-function sim(...words: readonly string[]): Promise<Ended> {
+function runSimulator(...args: readonly string[]): Promise<ProcessResult> {
   return new Promise((done) => {
     execFile(
       process.execPath,
-      [join(ROOT, "node_modules/tsx/dist/cli.mjs"), join(ROOT, "sim/start.ts"), ...words],
+      [join(ROOT, "node_modules/tsx/dist/cli.mjs"), join(ROOT, "sim/start.ts"), ...args],
       { cwd: rig.path() },
       (error, stdout, stderr) => done({ status: error === null ? 0 : Number(error.code), stdout, stderr }),
     );
@@ -52,15 +52,15 @@ function sim(...words: readonly string[]): Promise<Ended> {
 }
 
 /** Returns the raw public key, which is the last 32 bytes of the OpenSSH key blob. */
-function publicKeyOf({ publicKey }: Rig): Buffer {
+function publicKeyOf({ publicKey }: ClusterRig): Buffer {
   return Buffer.from(publicKey.split(" ")[1] ?? "", "base64").subarray(-32);
 }
 
-function source(name: string): string {
-  const folder = rig.path(name);
-  mkdirSync(folder);
-  writeFileSync(join(folder, "file"), CONTENT.repeat(2_000));
-  return folder;
+function createSource(name: string): string {
+  const directory = rig.path(name);
+  mkdirSync(directory);
+  writeFileSync(join(directory, "file"), CONTENT.repeat(2_000));
+  return directory;
 }
 
 /**
@@ -74,17 +74,17 @@ function contentOf(file: string): string {
 }
 
 test("a crashed server writes a recording that reproduces the same crash on another machine", async () => {
-  const planted = await plantedServer(rig.path("planted"), BUG);
+  const mutantServer = await buildMutantServer(rig.path("planted"), MUTANT);
   for (const each of [1, 2, 3]) rig.configure(each, [1, 2, 3]);
   await Promise.all([rig.start(1), rig.start(2)]);
-  await rig.startUnder(["sh", "-c", `node=$1; shift 2; exec "$node" ${planted} "$@"`, "sh"], 3);
+  await rig.startUnder(["sh", "-c", `node=$1; shift 2; exec "$node" ${mutantServer} "$@"`, "sh"], 3);
   // Do not wait for these clients: their behaviour after a server crash is not under test here.
   const clients = [1, 3].map((server) =>
     rig.spawnClient(
       rig.signed(
         "sync",
         "--replace",
-        `${source(`from-${server}`)}:/site/to-${server}`,
+        `${createSource(`from-${server}`)}:/site/to-${server}`,
         rig.addressOf(server),
       ),
     ),
@@ -103,17 +103,17 @@ test("a crashed server writes a recording that reproduces the same crash on anot
   const bug = /"error":"(invariant broken: [^"]+)"/.exec(rig.logOf(3))?.[1] ?? "no bug in the log";
   expect(parseRecording(readFileSync(elsewhere)).header["failure"]).toContain(bug);
   const page = rig.path("page.html");
-  const again = await sim("replay", elsewhere, "--mutant", BUG, "--html", page);
-  expect(again).toMatchObject({ status: 1 });
-  expect(again.stdout).toContain(`The server crashed with the same error: ${bug}`);
-  expect(again.stdout).toContain("client 127.0.0.1 sends ReplaceDir to n3");
-  expect(again.stdout).toMatch(/n3 accepts \/site\/to-[13]\n[^]* Invariant violated: machine_failed /);
-  expect(again.stdout).not.toContain("diverges");
+  const withMutant = await runSimulator("replay", elsewhere, "--mutant", MUTANT, "--html", page);
+  expect(withMutant).toMatchObject({ status: 1 });
+  expect(withMutant.stdout).toContain(`The server crashed with the same error: ${bug}`);
+  expect(withMutant.stdout).toContain("client 127.0.0.1 sends ReplaceDir to n3");
+  expect(withMutant.stdout).toMatch(/n3 accepts \/site\/to-[13]\n[^]* Invariant violated: machine_failed /);
+  expect(withMutant.stdout).not.toContain("diverges");
   expect(readFileSync(page, "utf8")).toContain('id="recording"');
 
-  const sound = await sim("replay", elsewhere);
-  expect(sound).toMatchObject({ status: 2 });
-  expect(sound.stdout).toContain(`The server crashed with: ${bug}\nThe current code does not fail.`);
+  const withoutMutant = await runSimulator("replay", elsewhere);
+  expect(withoutMutant).toMatchObject({ status: 2 });
+  expect(withoutMutant.stdout).toContain(`The server crashed with: ${bug}\nThe current code does not fail.`);
 
   const content = contentOf(elsewhere);
   expect(content).toContain("/site/to-");
@@ -134,20 +134,20 @@ test("writes a recording on SIGUSR2 and keeps only the newest three", async () =
     process.kill(rig.pidOf(1), "SIGUSR2");
     await until("the recording is written", () => written() === count);
   }
-  const kept = recordingsOf(1);
-  expect(kept.length).toBe(3);
-  expect(kept.every((file) => rig.logOf(1).includes(file))).toBe(true);
-  expect(kept.map((file) => statSync(file).mode & 0o777)).toEqual([0o600, 0o600, 0o600]);
-  const replayed = await sim("replay", kept[2] ?? "");
+  const recordings = recordingsOf(1);
+  expect(recordings.length).toBe(3);
+  expect(recordings.every((file) => rig.logOf(1).includes(file))).toBe(true);
+  expect(recordings.map((file) => statSync(file).mode & 0o777)).toEqual([0o600, 0o600, 0o600]);
+  const replayed = await runSimulator("replay", recordings[2] ?? "");
   expect(replayed).toMatchObject({ status: 0 });
   expect(replayed.stdout).toContain("The server did not crash.");
 }, 60_000);
 
 test("keeps running when the recordings directory cannot be written", async () => {
-  const folder = rig.path("server-2/db/recordings");
-  writeFileSync(folder, "not a directory");
+  const directory = rig.path("server-2/db/recordings");
+  writeFileSync(directory, "not a directory");
   process.kill(rig.pidOf(2), "SIGUSR2");
-  await until("the error is logged", () => rig.logOf(2).includes(`${folder} cannot be written`));
+  await until("the error is logged", () => rig.logOf(2).includes(`${directory} cannot be written`));
   expect(await rig.page(2)).toMatchObject({ hostname: "n2" });
 }, 60_000);
 
@@ -156,9 +156,9 @@ test("--record captures the whole run, and refuses to overwrite a file that is n
   rig.configure(2, [2]);
   const file = rig.path("run");
   await rig.start(2, "--record", file);
-  await rig.sync("--replace", `${source("three")}:/site/three`, rig.addressOf(2));
+  await rig.sync("--replace", `${createSource("three")}:/site/three`, rig.addressOf(2));
   expect(await rig.stop(2)).toBe(0);
-  const replayed = await sim("replay", file);
+  const replayed = await runSimulator("replay", file);
   expect(replayed).toMatchObject({ status: 0 });
   expect(contentOf(file)).toContain("/site/three");
 

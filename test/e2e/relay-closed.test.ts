@@ -3,13 +3,13 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { printDelegatedRequest, printRelayRequest } from "../../kernel/relay.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { build } from "../adapters/built.ts";
-import { divertDirectConnections, type Proxy, startProxy } from "../rig/bastion.ts";
-import { closeServer, CLUSTER, securePage } from "../rig/closed.ts";
+import { divertDirectConnections, type TcpProxy, startProxy } from "../rig/bastion.ts";
+import { configureClosedMode, TEST_CLUSTER_KEY, fetchSecurePage } from "../rig/closed.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig, rowsOf } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
-let rig: Rig;
-let tunnel: Proxy;
+let rig: ClusterRig;
+let tunnel: TcpProxy;
 let userKey: string;
 
 /**
@@ -18,17 +18,17 @@ let userKey: string;
  */
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.137");
+  rig = await ClusterRig.create("127.0.137");
   const user = rig.newKey("user");
   userKey = user.file;
   const keys = { masterKeys: [rig.publicKey], namedKeys: { team: [user.publicLine] } };
-  const ofTeam = { more: "upload-keys: [team]\n" };
-  rig.writeFiles(1, [1, 2, 3], { site: ofTeam, secret: ofTeam }, keys);
-  rig.writeFiles(2, [1, 2, 3], { site: ofTeam, secret: {} }, keys);
+  const teamConfig = { more: "upload-keys: [team]\n" };
+  rig.writeFiles(1, [1, 2, 3], { site: teamConfig, secret: teamConfig }, keys);
+  rig.writeFiles(2, [1, 2, 3], { site: teamConfig, secret: {} }, keys);
   rig.writeFiles(3, [1, 2, 3], { site: {}, secret: {} }, keys);
   rig.writeFiles(4, [2], { other: {} }, keys);
   for (const each of [1, 2, 3, 4])
-    closeServer(rig.configOf(each), [CLUSTER], each === 4 ? "mixed" : "closed");
+    configureClosedMode(rig.configOf(each), [TEST_CLUSTER_KEY], each === 4 ? "mixed" : "closed");
   await Promise.all([1, 2, 3, 4].map((each) => rig.start(each)));
   await until(
     "server 1 knows the others",
@@ -42,12 +42,12 @@ afterAll(async () => {
 });
 
 function client(key: string, command: string, ...more: readonly string[]) {
-  const words = [command, "-i", key, "--cluster", CLUSTER.id, ...more, tunnel.address];
-  return rig.client(words, divertDirectConnections(rig));
+  const args = [command, "-i", key, "--cluster", TEST_CLUSTER_KEY.id, ...more, tunnel.address];
+  return rig.client(args, divertDirectConnections(rig));
 }
 
 test("--confirm all succeeds through a port forward", async () => {
-  const source = plant(rig.path("source"), { file: "text" });
+  const source = writeFileTree(rig.path("source"), { file: "text" });
   const targets = ["site", "secret"].flatMap((key) => ["--replace", `${source}:/${key}/a`]);
   expect(await client(rig.keyFile, "sync", "--confirm", "all", "-t", "40s", ...targets)).toMatchObject({
     status: 0,
@@ -56,7 +56,7 @@ test("--confirm all succeeds through a port forward", async () => {
 
 test("each server behind a relay applies its own access rules to the user's keys", async () => {
   const view = async (...more: readonly string[]): Promise<readonly string[]> =>
-    rowsOf(await client(userKey, "status", "--json", ...more))
+    parseJsonRows(await client(userKey, "status", "--json", ...more))
       .filter(({ type }) => type === "server")
       .map((row) => [String(row["machine_id"]).at(-1), row["path"] ?? row["reason"]].join(" "))
       .toSorted();
@@ -70,10 +70,10 @@ test("a relay never uses its cluster key on behalf of a requester without a user
   const path = printRelayRequest({ address, machine: null, pages: ["/list-dir/secret"], isRetry: false });
   const plaintext = await rig.fetchPage(4, path);
   expect(JSON.parse(plaintext.body)).toMatchObject({ responses: [{ status: 426, page: null }] });
-  const overTls = await securePage(rig.addressOf(4), rig.port, path);
+  const overTls = await fetchSecurePage(rig.addressOf(4), rig.port, path);
   expect(JSON.parse(overTls.body)).toMatchObject({ responses: [{ status: 401, page: null }] });
-  const withToken = await securePage(rig.addressOf(1), rig.port, path);
+  const withToken = await fetchSecurePage(rig.addressOf(1), rig.port, path);
   expect(withToken.status).toBe(401);
   const delegated = printDelegatedRequest({ keys: [], page: "/list-dir/secret" });
-  expect((await securePage(rig.addressOf(2), rig.port, delegated)).status).toBe(404);
+  expect((await fetchSecurePage(rig.addressOf(2), rig.port, delegated)).status).toBe(404);
 });

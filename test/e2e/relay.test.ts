@@ -6,18 +6,18 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { divertDirectConnections, type Proxy, startProxy } from "../rig/bastion.ts";
+import { divertDirectConnections, type TcpProxy, startProxy } from "../rig/bastion.ts";
 import { type Environment, until } from "../rig/process.ts";
-import { plant, resultOf, Rig, rowsOf } from "../rig/rig.ts";
+import { writeFileTree, parseJsonResult, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
 const PATH = "/site/current";
-let rig: Rig;
-let [tunnel, balancer, blackHole]: Proxy[] = [];
+let rig: ClusterRig;
+let [tunnel, balancer, blackHole]: TcpProxy[] = [];
 let uploads = 0;
 
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.136");
+  rig = await ClusterRig.create("127.0.136");
   for (const each of [1, 2, 3]) {
     rig.configure(each, [1, 2, 3]);
     writeFileSync(join(rig.configOf(each), "server.yaml"), "keep-versions: 2\n");
@@ -39,16 +39,16 @@ afterAll(async () => {
 
 const addressOf = (server: number): string => `${rig.addressOf(server)}:${rig.port}`;
 
-function sync(entry: Proxy | undefined, environment: Environment, ...more: readonly string[]) {
-  const source = plant(rig.path("source"), { file: `version ${++uploads}` });
-  const words = ["--replace", `${source}:${PATH}`, ...more, entry?.address ?? ""];
-  return rig.client(rig.signed("sync", ...words), environment);
+function sync(entry: TcpProxy | undefined, environment: Environment, ...more: readonly string[]) {
+  const source = writeFileTree(rig.path("source"), { file: `version ${++uploads}` });
+  const args = ["--replace", `${source}:${PATH}`, ...more, entry?.address ?? ""];
+  return rig.client(rig.signed("sync", ...args), environment);
 }
 
 /** Runs a command and returns its exit status and one `HOSTNAME STATE RELAY` line per server. */
-async function statesOf(command: string, entry: Proxy | undefined, environment: Environment) {
+async function statesOf(command: string, entry: TcpProxy | undefined, environment: Environment) {
   const ended = await rig.client([command, "-d", PATH, "--json", entry?.address ?? ""], environment);
-  const servers = rowsOf(ended).filter(({ type }) => type === "server");
+  const servers = parseJsonRows(ended).filter(({ type }) => type === "server");
   const states = servers.map((row) =>
     [row["hostname"], row["state"], row["relayed_by"] ?? "direct"].join(" "),
   );
@@ -66,7 +66,7 @@ test("--confirm all succeeds through a port forward when direct connections are 
     "--json",
   );
   expect(ended.status).toBe(0);
-  expect(resultOf(ended)["uploads"]).toMatchObject([
+  expect(parseJsonResult(ended)["uploads"]).toMatchObject([
     { relayed: { [addressOf(2)]: tunnel?.address, [addressOf(3)]: tunnel?.address } },
   ]);
 });
@@ -119,12 +119,12 @@ test("a server that is down stays unconfirmed when its address leads to another 
 
 test("history and rollback name unresponsive servers instead of reporting that no version exists", async () => {
   await rig.stop(2);
-  const words = ["-d", "/site/other", "--json", addressOf(1)];
+  const args = ["-d", "/site/other", "--json", addressOf(1)];
   const [history, rollback] = await Promise.all([
-    rig.client(["history", ...words]),
-    rig.client(rig.signed("rollback", ...words)),
+    rig.client(["history", ...args]),
+    rig.client(rig.signed("rollback", ...args)),
   ]);
   const error = { reason: "servers_silent", message: expect.stringContaining(addressOf(2)) };
-  expect(resultOf(history)).toMatchObject({ status: 75, ...error });
-  expect(resultOf(rollback)).toMatchObject({ status: 3, ...error });
+  expect(parseJsonResult(history)).toMatchObject({ status: 75, ...error });
+  expect(parseJsonResult(rollback)).toMatchObject({ status: 3, ...error });
 });

@@ -3,15 +3,15 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, w
 import { spawn } from "node:child_process";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { endOf, until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
-import { SERVER } from "../rig/server.ts";
+import { collectOutput, until } from "../rig/process.ts";
+import { ClusterRig } from "../rig/rig.ts";
+import { SERVER_PROGRAM } from "../rig/server.ts";
 import { ANY_TIME } from "../rig/since.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.52");
+  rig = await ClusterRig.create("127.0.52");
 });
 afterAll(() => rig.close());
 
@@ -26,13 +26,13 @@ const problemsOf = async (server: number): Promise<readonly Problem[]> =>
   (await page<{ problems: readonly Problem[] }>(server, "/status/")).problems;
 
 /** Adds the base directory `/late` to a server's configuration. */
-function addLate(server: number): void {
+function addLateDirectory(server: number): void {
   mkdirSync(rig.rootOf(server, "late"), { recursive: true });
   const text = readFileSync(yaml(server, "site"), "utf8");
   writeFileSync(yaml(server, "late"), text.replace(rig.rootOf(server), rig.rootOf(server, "late")));
 }
 
-function source(name: string, bytes = 100_000): string {
+function createSource(name: string, bytes = 100_000): string {
   mkdirSync(rig.path(name), { recursive: true });
   writeFileSync(rig.path(name, "file"), Buffer.alloc(bytes, name));
   return rig.path(name);
@@ -41,11 +41,11 @@ function source(name: string, bytes = 100_000): string {
 test("adds, changes and removes base directories without a restart, and restores a re-added one from disk", async () => {
   for (const each of [1, 2]) rig.configure(each, [1, 2]);
   await Promise.all([rig.start(1), rig.start(2)]);
-  const upload = (how: string, name: string, path: string) =>
-    rig.sync(how, `${source(name)}:${path}`, rig.addressOf(1));
+  const upload = (modeFlag: string, name: string, path: string) =>
+    rig.sync(modeFlag, `${createSource(name)}:${path}`, rig.addressOf(1));
   expect((await upload("--replace", "one", "/late/x")).stderr).toContain(NOT_CONFIGURED);
 
-  for (const each of [1, 2]) addLate(each);
+  for (const each of [1, 2]) addLateDirectory(each);
   for (const each of [1, 2]) reload(each);
   for (const each of [1, 2])
     await until("the new base directory is served", async () => (await keysOf(each)).includes("late"));
@@ -84,9 +84,9 @@ test("adds, changes and removes base directories without a restart, and restores
 test("keeps the old configuration when one file is invalid, and reports the error until it is fixed", async () => {
   rig.configure(3, [3]);
   await rig.start(3);
-  addLate(3);
-  const sound = readFileSync(yaml(3, "site"), "utf8");
-  writeFileSync(yaml(3, "site"), sound.replace("num-levels: 1", "num-levels: none"));
+  addLateDirectory(3);
+  const validYaml = readFileSync(yaml(3, "site"), "utf8");
+  writeFileSync(yaml(3, "site"), validYaml.replace("num-levels: 1", "num-levels: none"));
   reload(3);
   await until("the error is logged", () => rig.logOf(3).includes("configuration_kept"));
   const [problem, ...more] = await problemsOf(3);
@@ -97,7 +97,7 @@ test("keeps the old configuration when one file is invalid, and reports the erro
   });
   expect(more).toEqual([]);
   expect(await keysOf(3)).toEqual(["site"]); // The valid `late` file is not applied either.
-  writeFileSync(yaml(3, "site"), sound);
+  writeFileSync(yaml(3, "site"), validYaml);
   reload(3);
   await until("both are served", async () => (await keysOf(3)).length === 2);
   expect(await problemsOf(3)).toEqual([]);
@@ -105,9 +105,9 @@ test("keeps the old configuration when one file is invalid, and reports the erro
 
 test("aborts a download, notifies the client and cleans up when its base directory is removed", async () => {
   rig.configure(4, [4]);
-  addLate(4);
+  addLateDirectory(4);
   await rig.start(4);
-  const from = source("large", 200_000_000);
+  const from = createSource("large", 200_000_000);
   const ended = rig.sync("--append", `${from}:/late/x`, rig.addressOf(4));
   const names = (): readonly string[] => readdirSync(rig.rootOf(4, "late"));
   await until("the stage exists", () => names().some((name) => name.startsWith(".tmp.")));
@@ -129,15 +129,19 @@ test("starts when a configured upload key is missing, and reports a problem unti
   expect(rig.logOf(5)).toContain("missing key file keys/robot.key");
   const own = ["-c", rig.path("server-5/config"), "--override-machine-id", "f".repeat(32)];
   const check = () =>
-    endOf(spawn(process.execPath, [SERVER, ...own, "--check-config"], { stdio: ["ignore", "pipe", "pipe"] }));
+    collectOutput(
+      spawn(process.execPath, [SERVER_PROGRAM, ...own, "--check-config"], {
+        stdio: ["ignore", "pipe", "pipe"],
+      }),
+    );
   expect(await check()).toMatchObject({
     status: 0,
     stdout: expect.stringMatching(/: starts, but: .*site\.yaml:4: key "robot" not found/),
     stderr: expect.stringContaining('site.yaml:4:15: key "robot" not found: '),
   });
-  const folder = rig.path("server-5/config/keys");
-  mkdirSync(folder);
-  writeFileSync(`${folder}/robot.key`, `${rig.publicKey}\n`);
+  const directory = rig.path("server-5/config/keys");
+  mkdirSync(directory);
+  writeFileSync(`${directory}/robot.key`, `${rig.publicKey}\n`);
   await until("the key is loaded", async () => (await problemsOf(5)).length === 0);
   expect((await check()).status).toBe(0);
 }, 60_000);
@@ -145,30 +149,30 @@ test("starts when a configured upload key is missing, and reports a problem unti
 test("keeps its images, peers and keys when the configuration directory disappears", async () => {
   rig.configure(6, [6]);
   await rig.start(6);
-  const upload = (name: string) => rig.sync("--replace", `${source(name)}:/site/x`, rig.addressOf(6));
+  const upload = (name: string) => rig.sync("--replace", `${createSource(name)}:/site/x`, rig.addressOf(6));
   expect((await upload("before")).status).toBe(0);
-  const folder = rig.path("server-6/config");
-  renameSync(folder, `${folder}.away`);
+  const directory = rig.path("server-6/config");
+  renameSync(directory, `${directory}.away`);
   await until("the missing directory is reported", async () => (await problemsOf(6)).length === 2);
   reload(6);
   await until("the reload is refused", () => rig.logOf(6).includes("configuration_kept"));
   expect((await problemsOf(6)).map(({ about }) => about)).toContain("configuration");
   expect(await rig.page(6)).toMatchObject({ images: 1, peers: { listed: 1 } });
   expect((await upload("meanwhile")).status).toBe(0);
-  renameSync(`${folder}.away`, folder);
+  renameSync(`${directory}.away`, directory);
   reload(6);
   await until("the problems are resolved", async () => (await problemsOf(6)).length === 0);
 }, 60_000);
 
 test("applies a reload requested during startup, and does not open the Node debugger on SIGUSR1", async () => {
   rig.configure(8, [8]);
-  const begun = rig.start(8);
-  const caught = () =>
+  const starting = rig.start(8);
+  const catchesSighup = () =>
     /^SigCgt:\s*\w*[13579bdf]$/m.test(readFileSync(`/proc/${rig.pidOf(8)}/status`, "utf8"));
-  await until("the server has a SIGHUP handler", caught);
-  addLate(8);
+  await until("the server has a SIGHUP handler", catchesSighup);
+  addLateDirectory(8);
   reload(8);
-  await begun;
+  await starting;
   await until("the new directory is served", async () => (await keysOf(8)).includes("late"));
   for (const signal of ["SIGUSR1", "SIGUSR2"] as const) process.kill(rig.pidOf(8), signal);
   expect(await keysOf(8)).toContain("late");

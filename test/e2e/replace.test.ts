@@ -15,21 +15,21 @@ import {
 import { randomBytes } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { upload } from "../../adapters/cli/steps/upload.ts";
+import { runUpload } from "../../adapters/cli/steps/upload.ts";
 import { findPrivateKeys } from "../../adapters/keys/private.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { UploadJob } from "../../kernel/client/uploader.ts";
-import { readTree } from "../../adapters/demo/tree.ts";
+import { digestTree } from "../../adapters/demo/tree.ts";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3];
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.22");
+  rig = await ClusterRig.create("127.0.22");
   await rig.startAll(3);
 });
 afterAll(() => rig.close());
@@ -37,11 +37,11 @@ afterAll(() => rig.close());
 async function replace(source: string, name: string): Promise<void> {
   const ended = await rig.sync("--replace", `${source}:/site/${name}`, rig.addressOf(1));
   if (ended.status !== 0) throw new Error(ended.stderr);
-  const { digest } = readTree(source);
+  const { digest } = digestTree(source);
   await until(`all servers have ${name}`, () =>
     SERVERS.every((each) => {
       const path = `${rig.rootOf(each)}/${name}`;
-      return existsSync(path) && readTree(path).digest === digest;
+      return existsSync(path) && digestTree(path).digest === digest;
     }),
   );
 }
@@ -88,9 +88,9 @@ test("re-uploading restores a tree that was manually deleted on all servers", as
 });
 
 /** Pause between reads, because a busy-looping reader would starve the servers of CPU. */
-const REST_MS = 2;
+const READ_PAUSE_MS = 2;
 
-const READER = `
+const READER_SCRIPT = `
 const { parentPort, workerData } = require("node:worker_threads");
 const fs = require("node:fs");
 const { dirs, files, stop } = workerData;
@@ -107,12 +107,12 @@ for (let turn = 0; Atomics.load(flag, 0) === 0; turn++) {
   fs.closeSync(fd);
   if (seen.size === 1) whole++; else mixed++;
   for (const each of dirs) try { fs.readFileSync(each + "/f0"); } catch { missing++; }
-  Atomics.wait(flag, 0, 0, ${REST_MS});
+  Atomics.wait(flag, 0, 0, ${READ_PAUSE_MS});
 }
 parentPort.postMessage({ whole, mixed, missing });
 `;
 
-const OPTIONS = {
+const UPLOAD_OPTIONS = {
   port: 1,
   diskThreads: 1,
   cache: false,
@@ -140,7 +140,7 @@ test("readers never see a mixed version by descriptor, or a missing file by path
   await replace(source, "versions");
   const stop = new SharedArrayBuffer(4);
   const dirs = SERVERS.map((server) => `${rig.rootOf(server)}/versions`);
-  const worker = new Worker(READER, { eval: true, workerData: { dirs, files: 50, stop } });
+  const worker = new Worker(READER_SCRIPT, { eval: true, workerData: { dirs, files: 50, stop } });
   const read = new Promise<{ whole: number; mixed: number; missing: number }>((done, fail) => {
     worker.once("message", done);
     worker.once("error", fail);
@@ -157,7 +157,7 @@ test("readers never see a mixed version by descriptor, or a missing file by path
       oldImage: null,
     };
     const clusters = [{ name: entry, entryPoints: [entry] }];
-    const ended = await upload([job as UploadJob], { ...OPTIONS, clusters }, 1_000, keys, () => {});
+    const ended = await runUpload([job as UploadJob], { ...UPLOAD_OPTIONS, clusters }, 1_000, keys, () => {});
     expect(ended, `version ${version}`).toMatchObject({ succeeded: true });
   }
   Atomics.store(new Int32Array(stop), 0, 1);

@@ -3,12 +3,12 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.53");
+  rig = await ClusterRig.create("127.0.53");
 });
 afterAll(() => rig.close());
 
@@ -16,12 +16,12 @@ const DAY_MS = 86_400_000;
 const dayOf = (ms: number): string => new Date(ms).toISOString().slice(0, 10).replaceAll("-", "");
 
 /** Removes a server's master key. If a date is given, lists the key as retired from that date. */
-function retire(server: number, until: string | null): void {
+function retire(server: number, expiryDate: string | null): void {
   writeFileSync(rig.path(`server-${server}/config/master.key`), "");
-  if (until === null) return;
-  const folder = rig.path(`server-${server}/config/retired-keys`);
-  mkdirSync(folder, { recursive: true });
-  writeFileSync(`${folder}/master.key`, `expiry-time="${until}Z" ${rig.publicKey}\n`);
+  if (expiryDate === null) return;
+  const directory = rig.path(`server-${server}/config/retired-keys`);
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(`${directory}/master.key`, `expiry-time="${expiryDate}Z" ${rig.publicKey}\n`);
 }
 
 test("a new server accepts an image from a retired key only if the key is still listed and signed it before retiring", async () => {

@@ -3,44 +3,44 @@
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { closeServer, securePage } from "../rig/closed.ts";
-import { endOf, until } from "../rig/process.ts";
-import { plant, Rig, rowsOf } from "../rig/rig.ts";
+import { configureClosedMode, fetchSecurePage } from "../rig/closed.ts";
+import { collectOutput, until } from "../rig/process.ts";
+import { writeFileTree, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.130");
+  rig = await ClusterRig.create("127.0.130");
   for (const server of [1, 2, 3]) {
     rig.configure(server, [1, 2, 3]);
-    closeServer(rig.configOf(server));
+    configureClosedMode(rig.configOf(server));
   }
   await rig.startAll(3);
   // A sync without `--confirm` waits only for peers that a server has seen.
   for (const server of [1, 2])
     await until(`server ${server} knows the configuration of both peers`, async () => {
-      const { body } = await securePage(rig.addressOf(server), rig.port, "/cluster/configs/");
+      const { body } = await fetchSecurePage(rig.addressOf(server), rig.port, "/cluster/configs/");
       return body.split('"/site"').length === 3;
     });
 });
 afterAll(() => rig.close());
 
 test("a waiting client names the stopped server, and succeeds once that server is removed from the peer list", async () => {
-  const words = (name: string, ...more: readonly string[]): readonly string[] => {
-    const source = plant(rig.path(name), { "index.html": name });
+  const syncArgs = (name: string, ...more: readonly string[]): readonly string[] => {
+    const source = writeFileTree(rig.path(name), { "index.html": name });
     return [
       ...rig.signed("sync", "-t", "90s", ...more, "--replace", `${source}:/site/${name}`),
       rig.addressOf(1),
     ];
   };
-  const first = await rig.client(words("first", "--confirm", "3"));
+  const first = await rig.client(syncArgs("first", "--confirm", "3"));
   expect(first.status, first.stderr).toBe(0);
   await rig.stop(3);
   const stopped = `${rig.addressOf(3)}:${rig.port}`;
 
-  const clients = [words("lines"), words("json", "--json", "--confirm", "all")].map((each) => {
+  const clients = [syncArgs("lines"), syncArgs("json", "--json", "--confirm", "all")].map((each) => {
     const child = rig.spawnClient(each);
-    const client = { output: "", ended: endOf(child) };
+    const client = { output: "", ended: collectOutput(child) };
     for (const stream of [child.stdout, child.stderr])
       stream?.on("data", (text) => (client.output += String(text)));
     return client;
@@ -56,7 +56,7 @@ test("a waiting client names the stopped server, and succeeds once that server i
   expect([lines?.status, json?.status], lines?.stderr).toEqual([0, 0]);
   expect(lines?.stderr.split(`waiting for ${stopped}: is not responding`)).toHaveLength(2);
   expect(lines?.stderr).toContain(`${stopped} is no longer in the peer list`);
-  const rows = rowsOf({ stdout: json?.stdout ?? "" });
+  const rows = parseJsonRows({ stdout: json?.stdout ?? "" });
   // On a loaded machine, a running server may still be downloading when the report is printed.
   const awaited = rows
     .filter(({ type }) => type === "waiting")

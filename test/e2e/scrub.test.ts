@@ -6,24 +6,24 @@ import { closeSync, openSync, readdirSync, readFileSync, readSync, statSync, wri
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 import { ANY_TIME } from "../rig/since.ts";
 
 type Problem = { readonly about: string; readonly what: string };
 
-const OFTEN = ["--scrub-every", "1s"];
-const BIG = Array.from({ length: 30_000 }, (_, at) => String(at)).join(" "); // Several blocks, all different.
-const MENDED_MS = 60_000; // Reconnecting to a restarted peer can take up to 30 s.
-let rig: Rig;
+const SCRUB_EVERY_SECOND = ["--scrub-every", "1s"];
+const LARGE_CONTENT = Array.from({ length: 30_000 }, (_, at) => String(at)).join(" "); // Several blocks, all different.
+const REPAIR_TIMEOUT_MS = 60_000; // Reconnecting to a restarted peer can take up to 30 s.
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.71");
+  rig = await ClusterRig.create("127.0.71");
   for (const each of [1, 2]) rig.configure(each, [1, 2]);
-  await Promise.all([rig.start(1, ...OFTEN), rig.start(2, ...OFTEN)]);
+  await Promise.all([rig.start(1, ...SCRUB_EVERY_SECOND), rig.start(2, ...SCRUB_EVERY_SECOND)]);
   // The image v2 has one extra file, and shares the others with v1 through hard links.
   for (const [name, more] of [["v1"], ["v2", "more"]] as const) {
-    const source = plant(rig.path(name), {
-      big: BIG,
+    const source = writeFileTree(rig.path(name), {
+      big: LARGE_CONTENT,
       "sub/small": "small",
       ...(more === undefined ? {} : { more }),
     });
@@ -39,7 +39,7 @@ const fileOf = (server: number, path: string): string => `${rig.rootOf(server)}/
 const inodeOf = (server: number, path: string): number => statSync(fileOf(server, path)).ino;
 
 /** Silently flips one bit of a file. */
-function flip(path: string, offset: number): void {
+function flipBit(path: string, offset: number): void {
   const file = openSync(path, "r+");
   const byte = new Uint8Array(1);
   readSync(file, byte, 0, 1, offset);
@@ -48,59 +48,61 @@ function flip(path: string, offset: number): void {
 }
 
 /** Returns the path of the server's index file that contains `word`. */
-function indexOf(server: number, word: string): string {
-  const folder = rig.path(`server-${server}`, "db/indexes");
-  const names = readdirSync(folder, { recursive: true, encoding: "utf8" }).map((name) => `${folder}/${name}`);
+function findIndexFile(server: number, word: string): string {
+  const directory = rig.path(`server-${server}`, "db/indexes");
+  const names = readdirSync(directory, { recursive: true, encoding: "utf8" }).map(
+    (name) => `${directory}/${name}`,
+  );
   const found = names.find((name) => name.endsWith(".ds1") && readFileSync(name, "latin1").includes(word));
   if (found === undefined) throw new Error(`no index with ${word} among ${names.join(" ")}`);
   return found;
 }
 
-const lines = (server: number, words: string): number =>
+const countLogLines = (server: number, text: string): number =>
   rig
     .logOf(server)
     .split("\n")
-    .filter((line) => line.includes(words)).length;
+    .filter((line) => line.includes(text)).length;
 
 test("reports and repairs both images when a bit flips in a file that they share", {
   timeout: 120_000,
 }, async () => {
   expect(inodeOf(2, "v1/big")).toBe(inodeOf(2, "v2/big"));
   await rig.stop(1);
-  flip(fileOf(2, "v1/big"), 70_000);
-  expect(readFileSync(fileOf(2, "v2/big"), "latin1")).not.toBe(BIG);
+  flipBit(fileOf(2, "v1/big"), 70_000);
+  expect(readFileSync(fileOf(2, "v2/big"), "latin1")).not.toBe(LARGE_CONTENT);
   await until("both images are reported as damaged", async () => (await problemsOf(2)).length === 2);
-  const told = await problemsOf(2);
-  expect(told.map(({ about }) => about).toSorted()).toEqual(["damage of /site/v1", "damage of /site/v2"]);
-  for (const { what } of told)
+  const reported = await problemsOf(2);
+  expect(reported.map(({ about }) => about).toSorted()).toEqual(["damage of /site/v1", "damage of /site/v2"]);
+  for (const { what } of reported)
     expect(what).toContain("/big has different content: the server downloads it again");
-  await rig.start(1, ...OFTEN);
-  await until("the damage is repaired", async () => (await problemsOf(2)).length === 0, MENDED_MS);
+  await rig.start(1, ...SCRUB_EVERY_SECOND);
+  await until("the damage is repaired", async () => (await problemsOf(2)).length === 0, REPAIR_TIMEOUT_MS);
   for (const name of ["v1", "v2"]) {
-    expect(readFileSync(fileOf(2, `${name}/big`), "latin1")).toBe(BIG);
+    expect(readFileSync(fileOf(2, `${name}/big`), "latin1")).toBe(LARGE_CONTENT);
     expect(readFileSync(fileOf(2, `${name}/sub/small`), "latin1")).toBe("small");
   }
   expect(await problemsOf(1)).toEqual([]);
-  expect(lines(2, "image_damaged")).toBe(2);
+  expect(countLogLines(2, "image_damaged")).toBe(2);
 });
 
 test("reports a corrupted index, repairs it from a peer, and serves the image again", {
   timeout: 120_000,
 }, async () => {
   await rig.stop(1);
-  const [rotten, sound] = [indexOf(2, "more"), readFileSync(indexOf(1, "more"))];
-  flip(rotten, 100);
+  const [corruptedIndex, validIndex] = [findIndexFile(2, "more"), readFileSync(findIndexFile(1, "more"))];
+  flipBit(corruptedIndex, 100);
   await until("the damage is reported", async () => (await problemsOf(2)).length === 1);
-  const [told] = await problemsOf(2);
-  expect(told).toMatchObject({
+  const [reported] = await problemsOf(2);
+  expect(reported).toMatchObject({
     about: "damage of /site/v2",
     since: ANY_TIME,
     what: expect.stringContaining("its index is missing"),
   });
-  await rig.start(1, ...OFTEN);
-  await until("the damage is repaired", async () => (await problemsOf(2)).length === 0, MENDED_MS);
-  expect(readFileSync(rotten)).toEqual(sound);
-  expect(lines(2, "its index is missing")).toBe(2); // Logged as a trace event and as a problem.
+  await rig.start(1, ...SCRUB_EVERY_SECOND);
+  await until("the damage is repaired", async () => (await problemsOf(2)).length === 0, REPAIR_TIMEOUT_MS);
+  expect(readFileSync(corruptedIndex)).toEqual(validIndex);
+  expect(countLogLines(2, "its index is missing")).toBe(2); // Logged as a trace event and as a problem.
   // A new server whose only peer is the repaired server must get both images from it.
   await rig.stop(1);
   rig.configure(3, [2]);
@@ -108,14 +110,14 @@ test("reports a corrupted index, repairs it from a peer, and serves the image ag
   await until(
     "the new server has both images",
     () => readdirSync(rig.rootOf(3)).filter((name) => !name.startsWith(".")).length === 2,
-    MENDED_MS,
+    REPAIR_TIMEOUT_MS,
   );
   expect(readFileSync(fileOf(3, "v2/more"), "latin1")).toBe("more");
   await rig.stop(3);
 });
 
 test("re-uploading a damaged image repairs it before the client exits", { timeout: 120_000 }, async () => {
-  flip(fileOf(2, "v1/sub/small"), 0);
+  flipBit(fileOf(2, "v1/sub/small"), 0);
   await until("the damage is reported", async () =>
     (await problemsOf(2)).some(({ about }) => about === "damage of /site/v1"),
   );
@@ -134,7 +136,7 @@ test("re-uploading an image detects and repairs damage that no scrub has found y
     expect(`${sent.stderr}${sent.status}`).toMatch(/0$/);
   };
   await upload();
-  flip(fileOf(4, "v1/sub/small"), 0);
+  flipBit(fileOf(4, "v1/sub/small"), 0);
   await upload();
   expect(readFileSync(fileOf(4, "v1/sub/small"), "latin1")).toBe("small");
 });

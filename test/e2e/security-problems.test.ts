@@ -8,35 +8,35 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { clusterKeyOf } from "../../adapters/trust/cluster-key.ts";
 import { makeCertificate } from "../adapters/trust/pem.ts";
 import { build } from "../adapters/built.ts";
-import { closeServer, securePage } from "../rig/closed.ts";
+import { configureClosedMode, fetchSecurePage } from "../rig/closed.ts";
 import { until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
-const [SOUND, ALSO_SOUND, WITHOUT_KEY, WRONG_KEY, CARELESS] = [1, 2, 3, 4, 5] as const;
-const SERVERS = [SOUND, ALSO_SOUND, WITHOUT_KEY, WRONG_KEY, CARELESS];
-const OTHER = clusterKeyOf(Buffer.alloc(32, 7));
+const [HEALTHY, ALSO_HEALTHY, WITHOUT_KEY, WRONG_KEY, MISCONFIGURED] = [1, 2, 3, 4, 5] as const;
+const SERVERS = [HEALTHY, ALSO_HEALTHY, WITHOUT_KEY, WRONG_KEY, MISCONFIGURED];
+const OTHER_CLUSTER_KEY = clusterKeyOf(Buffer.alloc(32, 7));
 const DAY_MS = 86_400_000;
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.184");
+  rig = await ClusterRig.create("127.0.184");
   for (const each of SERVERS) rig.configure(each, SERVERS);
-  for (const each of [SOUND, ALSO_SOUND, CARELESS]) closeServer(rig.configOf(each));
-  closeServer(rig.configOf(WRONG_KEY), [OTHER]);
-  const careless = rig.configOf(CARELESS);
+  for (const each of [HEALTHY, ALSO_HEALTHY, MISCONFIGURED]) configureClosedMode(rig.configOf(each));
+  configureClosedMode(rig.configOf(WRONG_KEY), [OTHER_CLUSTER_KEY]);
+  const misconfiguredDir = rig.configOf(MISCONFIGURED);
   const { certificate, key } = await makeCertificate("n5.example.org", { days: -3 });
-  writeFileSync(join(careless, "own.pem"), certificate);
-  writeFileSync(join(careless, "own-key.pem"), key, { mode: 0o600 });
+  writeFileSync(join(misconfiguredDir, "own.pem"), certificate);
+  writeFileSync(join(misconfiguredDir, "own-key.pem"), key, { mode: 0o600 });
   writeFileSync(
-    join(careless, "server.yaml"),
+    join(misconfiguredDir, "server.yaml"),
     "mode: closed\ntls-certificate: own.pem\ntls-key: own-key.pem\n",
   );
-  chmodSync(join(careless, "cluster.key"), 0o644);
+  chmodSync(join(misconfiguredDir, "cluster.key"), 0o644);
   writeFileSync(rig.path("clock"), String(DAY_MS));
   await Promise.all(
     SERVERS.map((each) =>
-      rig.start(each, ...(each === CARELESS ? ["--override-clock", rig.path("clock")] : [])),
+      rig.start(each, ...(each === MISCONFIGURED ? ["--override-clock", rig.path("clock")] : [])),
     ),
   );
 }, 120_000);
@@ -47,58 +47,66 @@ type Problem = { readonly about: string; readonly what: string };
 async function problemsOf(server: number): Promise<readonly Problem[]> {
   const page =
     server === WRONG_KEY
-      ? JSON.parse((await securePage(rig.addressOf(server), rig.port, "/status/", OTHER)).body)
+      ? JSON.parse(
+          (await fetchSecurePage(rig.addressOf(server), rig.port, "/status/", OTHER_CLUSTER_KEY)).body,
+        )
       : await rig.page(server);
   return (page as { readonly problems: readonly Problem[] }).problems;
 }
 
-const keyOf = (server: number): string => `key of ${rig.addressOf(server)}:${rig.port}`;
+const keyProblemOf = (server: number): string => `key of ${rig.addressOf(server)}:${rig.port}`;
 
 test.each([
   [
     "a peer without a key",
-    SOUND,
-    keyOf,
+    HEALTHY,
+    keyProblemOf,
     WITHOUT_KEY,
     /without a cluster key.*copy cluster\.key from this server/,
   ],
   [
     "a peer with another key",
-    SOUND,
-    keyOf,
+    HEALTHY,
+    keyProblemOf,
     WRONG_KEY,
     /cluster key that this server does not have: give both/,
   ],
   [
     "its own missing key",
     WITHOUT_KEY,
-    keyOf,
-    SOUND,
+    keyProblemOf,
+    HEALTHY,
     /this server has none: copy cluster\.key from that server/,
   ],
-  ["its own wrong key", WRONG_KEY, keyOf, SOUND, /cluster key that this server does not have: give both/],
+  [
+    "its own wrong key",
+    WRONG_KEY,
+    keyProblemOf,
+    HEALTHY,
+    /cluster key that this server does not have: give both/,
+  ],
   [
     "a key file that other users can read",
-    CARELESS,
+    MISCONFIGURED,
     () => "cluster key",
-    CARELESS,
+    MISCONFIGURED,
     /cluster\.key:1:1: other users .*: run chmod o= /,
   ],
   [
     "an expired certificate",
-    CARELESS,
+    MISCONFIGURED,
     () => "certificate",
-    CARELESS,
+    MISCONFIGURED,
     /own\.pem:1:1: expired on .*: replace the certificate and its key/,
   ],
-  ["a clock that is a day off", CARELESS, () => "clocks of peers", CARELESS, /clock/],
+  ["a clock that is a day off", MISCONFIGURED, () => "clocks of peers", MISCONFIGURED, /clock/],
 ])(
   "a server reports %s on its status page and in its log",
-  async (_, server, aboutOf, other, says) => {
+  async (_, server, aboutOf, other, expectedText) => {
     const about = aboutOf(other);
-    const isNamed = async (): Promise<boolean> =>
-      (await problemsOf(server)).some((each) => each.about === about && says.test(each.what));
-    await until(`server ${server} has the problem "${about}": ${String(says)}`, isNamed).catch(
+    const isReported = async (): Promise<boolean> =>
+      (await problemsOf(server)).some((each) => each.about === about && expectedText.test(each.what));
+    await until(`server ${server} has the problem "${about}": ${String(expectedText)}`, isReported).catch(
       async (error: unknown) => {
         throw new Error(JSON.stringify(await problemsOf(server), null, 1), { cause: error });
       },

@@ -2,10 +2,10 @@
 import { closeSync } from "node:fs";
 import koffi from "koffi";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { addressOf, sendToPath } from "../../adapters/net/unix-datagram.ts";
+import { unixSocketAddress, sendUnixDatagram } from "../../adapters/net/unix-datagram.ts";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
 const AF_UNIX = 1;
 const SOCK_DGRAM = 2;
@@ -15,17 +15,17 @@ const socketC = libc.func("int socket(int domain, int type, int protocol)");
 const bindC = libc.func("int bind(int fd, uint8_t *address, uint32_t length)");
 const recvC = libc.func("long recv(int fd, _Out_ uint8_t *into, size_t length, int flags)");
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.103");
+  rig = await ClusterRig.create("127.0.103");
 });
 afterAll(() => rig.close());
 
 /** Binds a Unix datagram socket. `lines` returns the lines received since its previous call. */
 function listen(path: string): { lines(): readonly string[]; close(): void } {
   const fd = Number(socketC(AF_UNIX, SOCK_DGRAM, 0));
-  const address = addressOf(path) ?? new Uint8Array();
+  const address = unixSocketAddress(path) ?? new Uint8Array();
   if (bindC(fd, address, address.length) !== 0) throw new Error(`cannot listen at ${path}`);
   return {
     lines() {
@@ -46,41 +46,41 @@ test("notifies systemd of startup, status, reload and shutdown, and pings the wa
   // messages.
   const path = rig.path("notify");
   const manager = listen(path);
-  const heard: string[] = [];
-  const hear = (line: string) => () => {
-    heard.push(...manager.lines());
-    return heard.includes(line);
+  const received: string[] = [];
+  const hasReceived = (line: string) => () => {
+    received.push(...manager.lines());
+    return received.includes(line);
   };
   rig.configure(1, [1]);
   await rig.startUnder(["env", `NOTIFY_SOCKET=${path}`, "WATCHDOG_USEC=30000"], 1);
-  await until("the server is ready", hear("READY=1"));
-  expect(heard.filter((line) => /^(READY|STATUS)=/.test(line))).toEqual([
+  await until("the server is ready", hasReceived("READY=1"));
+  expect(received.filter((line) => /^(READY|STATUS)=/.test(line))).toEqual([
     "STATUS=starting: scanning its disks",
     "READY=1",
     "STATUS=0 paths",
   ]);
-  expect(heard.some((line) => line.startsWith("EXTEND_TIMEOUT_USEC="))).toBe(true);
+  expect(received.some((line) => line.startsWith("EXTEND_TIMEOUT_USEC="))).toBe(true);
 
-  const source = plant(rig.path("source"), { file: "content" });
+  const source = writeFileTree(rig.path("source"), { file: "content" });
   expect((await rig.sync("--append", `${source}:/site/v1`, rig.addressOf(1))).status).toBe(0);
-  await until("the status is updated", hear("STATUS=1 path"));
+  await until("the status is updated", hasReceived("STATUS=1 path"));
 
-  heard.length = 0;
+  received.length = 0;
   process.kill(rig.pidOf(1), "SIGSTOP");
   manager.lines();
   await new Promise((done) => setTimeout(done, 500)); // Longer than the watchdog timeout.
   expect(manager.lines()).toEqual([]);
   process.kill(rig.pidOf(1), "SIGCONT");
-  await until("the watchdog pings resume", hear("WATCHDOG=1"));
+  await until("the watchdog pings resume", hasReceived("WATCHDOG=1"));
 
   process.kill(rig.pidOf(1), "SIGHUP");
-  await until("the server has reloaded its configuration", hear("READY=1"));
-  expect(heard.indexOf("RELOADING=1")).toBeGreaterThanOrEqual(0);
-  expect(heard.indexOf("RELOADING=1")).toBeLessThan(heard.indexOf("READY=1"));
+  await until("the server has reloaded its configuration", hasReceived("READY=1"));
+  expect(received.indexOf("RELOADING=1")).toBeGreaterThanOrEqual(0);
+  expect(received.indexOf("RELOADING=1")).toBeLessThan(received.indexOf("READY=1"));
 
   expect(await rig.stop(1)).toBe(0);
-  expect(hear("STOPPING=1")()).toBe(true);
-  expect(heard.slice(heard.indexOf("STOPPING=1"))).toContain("STATUS=stopping");
+  expect(hasReceived("STOPPING=1")()).toBe(true);
+  expect(received.slice(received.indexOf("STOPPING=1"))).toContain("STATUS=stopping");
   manager.close();
 });
 
@@ -93,10 +93,10 @@ test("starts even when the notification socket does not exist", async () => {
 test("sends to an abstract socket, and sends nothing to an invalid socket path", () => {
   const name = `@ciruela-test-${process.pid}`;
   const manager = listen(name);
-  expect(sendToPath(name, "READY=1")).toBe(true);
+  expect(sendUnixDatagram(name, "READY=1")).toBe(true);
   expect(manager.lines()).toEqual(["READY=1"]);
   manager.close();
-  expect(sendToPath(name, "READY=1")).toBe(false);
+  expect(sendUnixDatagram(name, "READY=1")).toBe(false);
   for (const path of ["", "@", "vsock:2:1234", "relative", `/${"a".repeat(200)}`])
-    expect(sendToPath(path, "READY=1"), path).toBe(false);
+    expect(sendUnixDatagram(path, "READY=1"), path).toBe(false);
 });

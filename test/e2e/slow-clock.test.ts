@@ -5,30 +5,36 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { plantImage, readState, stateFile } from "../programs/interop/disk.ts";
+import { writeStoredImage, readState, stateFile } from "../programs/interop/disk.ts";
 import { tree } from "../programs/interop/tree.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
 const PATH = "/site/current";
-const FAR = "/site/far";
-let rig: Rig;
+const FAR_FUTURE_PATH = "/site/far";
+let rig: ClusterRig;
 let signedAt: number;
 let editor: string;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.64");
+  rig = await ClusterRig.create("127.0.64");
   rig.writeFiles(1, [1], { site: {} }, { masterKeys: [rig.publicKey, rig.newKey("colleague").publicLine] });
   signedAt = 2 * Math.floor(Date.now() / 2) + 200_000; // Servers accept timestamps up to five minutes in the future.
   const privateText = readFileSync(rig.keyFile, "utf8");
   const key = { file: rig.keyFile, privateText, publicLine: rig.publicKey };
   const db = rig.path("server-1/db");
-  const folder = `${rig.rootOf(1)}/current`;
-  plantImage({ db, directory: folder, path: PATH, content: tree({ "/file": "one" }), signedAt, key });
-  const far = { db, directory: `${rig.rootOf(1)}/far`, path: FAR, content: tree({ "/file": "far" }), key };
-  plantImage({ ...far, signedAt: Date.now() + 3_600_000 });
+  const directory = `${rig.rootOf(1)}/current`;
+  writeStoredImage({ db, directory, path: PATH, content: tree({ "/file": "one" }), signedAt, key });
+  const far = {
+    db,
+    directory: `${rig.rootOf(1)}/far`,
+    path: FAR_FUTURE_PATH,
+    content: tree({ "/file": "far" }),
+    key,
+  };
+  writeStoredImage({ ...far, signedAt: Date.now() + 3_600_000 });
   await rig.start(1);
   writeFileSync(rig.path("local"), "two");
-  plant(rig.path("source"), { file: "four" });
+  writeFileTree(rig.path("source"), { file: "four" });
   editor = rig.script('echo three > "$1"');
 });
 afterAll(() => rig.close());
@@ -41,12 +47,12 @@ test.each([
   ["upload", "--replace", "-d", "SOURCE"],
 ])(
   "%s signs with a timestamp later than the current version's, and warns about the clock",
-  async (command, ...words) => {
-    const own = words.map((word) =>
+  async (command, ...args) => {
+    const expandedArgs = args.map((word) =>
       word.replace("LOCAL", rig.path("local")).replace("SOURCE", rig.path("source")),
     );
     const host = command === "upload" ? `${rig.addressOf(1)}:${PATH}` : rig.addressOf(1);
-    const ended = await rig.client(rig.signed(command, ...own, host), {
+    const ended = await rig.client(rig.signed(command, ...expandedArgs, host), {
       CIRUELA_EDITOR: editor,
     });
     expect(ended).toMatchObject({
@@ -66,10 +72,10 @@ test.each([
   ["patch", "--put", "LOCAL:/more"],
 ])(
   "%s does not advance its timestamp past a far-future signature of an untrusted key, and is rejected",
-  async (command, ...words) => {
-    const own = words.map((word) => word.replace("LOCAL", rig.path("local")));
-    const key = ["-i", rig.path("colleague"), "-d", FAR];
-    const ended = await rig.client([command, ...key, ...own, rig.addressOf(1)]);
+  async (command, ...args) => {
+    const expandedArgs = args.map((word) => word.replace("LOCAL", rig.path("local")));
+    const key = ["-i", rig.path("colleague"), "-d", FAR_FUTURE_PATH];
+    const ended = await rig.client([command, ...key, ...expandedArgs, rig.addressOf(1)]);
     expect(ended.status).not.toBe(0);
     expect(ended.stderr).toMatch(/not made by a key that you trust[^]*older_than_present/);
   },

@@ -6,12 +6,12 @@ import { existsSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.217");
+  rig = await ClusterRig.create("127.0.217");
   rig.configure(1, [1]);
   await rig.start(1, "--keep-replaced", "2s");
 });
@@ -19,7 +19,7 @@ afterAll(() => rig.close());
 
 test("trims a replaced tree to a spare, moves its unchanged directory into the next version, and deletes the spare on restart", async () => {
   const files = Array.from({ length: 1_000 }, (_, at) => [`still/${at}`, ""]);
-  const source = plant(rig.path("source"), { ...Object.fromEntries(files), "flags/flag": "first" });
+  const source = writeFileTree(rig.path("source"), { ...Object.fromEntries(files), "flags/flag": "first" });
   const image = `${rig.rootOf(1)}/big`;
   const hidden = (): readonly string[] => readdirSync(rig.rootOf(1)).filter((name) => name !== "big");
   async function put(text: string): Promise<void> {

@@ -12,8 +12,8 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { lookUpHostnames } from "../../adapters/cli/steps/summary-queries.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { build } from "../adapters/built.ts";
-import { endOf, type Environment, until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { collectOutput, type Environment, until } from "../rig/process.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 import { finalScreen } from "../rig/screen.ts";
 import { machineOf } from "../rig/server.ts";
 
@@ -22,13 +22,13 @@ const PATH = "/site/current";
 const TIMEOUT_MS = 120_000;
 const SCRIPT_MODES = ["pipe", "--plain"] as const;
 
-type Mode = "terminal" | (typeof SCRIPT_MODES)[number];
-type Shown = { readonly status: number | null; readonly text: string; readonly raw: string };
+type OutputMode = "terminal" | (typeof SCRIPT_MODES)[number];
+type CommandOutput = { readonly status: number | null; readonly text: string; readonly raw: string };
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.235");
+  rig = await ClusterRig.create("127.0.235");
   // The check hook rejects a version only after it has started on all three servers, so that each server reports its
   // own failure.
   const check = rig.script(`
@@ -73,39 +73,43 @@ function normalise(text: string): string {
     .replace(/\(\d+ B uploaded\)/, "(SIZE uploaded)");
 }
 
-function start(mode: Mode, words: readonly string[], environment: Environment = {}): ChildProcess {
-  if (mode === "pipe") return rig.spawnClient(words);
-  return rig.spawnAtTerminal([...words, ...(mode === "terminal" ? [] : [mode])], {
+function start(mode: OutputMode, args: readonly string[], environment: Environment = {}): ChildProcess {
+  if (mode === "pipe") return rig.spawnClient(args);
+  return rig.spawnAtTerminal([...args, ...(mode === "terminal" ? [] : [mode])], {
     TERM: "xterm",
     ...environment,
   });
 }
 
-async function finish(client: ChildProcess): Promise<Shown> {
-  const { status, stdout, stderr } = await endOf(client);
+async function finish(client: ChildProcess): Promise<CommandOutput> {
+  const { status, stdout, stderr } = await collectOutput(client);
   return { status, text: normalise(finalScreen(stdout + stderr)), raw: stdout };
 }
 
-function run(mode: Mode, words: readonly string[], environment?: Environment): Promise<Shown> {
-  return finish(start(mode, words, environment));
+function run(mode: OutputMode, args: readonly string[], environment?: Environment): Promise<CommandOutput> {
+  return finish(start(mode, args, environment));
 }
 
-function sync(files: Readonly<Record<string, string>>, ...more: readonly string[]): readonly string[] {
+function syncArgs(files: Readonly<Record<string, string>>, ...more: readonly string[]): readonly string[] {
   for (const directory of ["build", "checks"]) rmSync(rig.path(directory), { recursive: true, force: true });
   mkdirSync(rig.path("checks"));
   return rig.signed(
     "sync",
     "--replace",
-    `${plant(rig.path("build"), files)}:${PATH}`,
+    `${writeFileTree(rig.path("build"), files)}:${PATH}`,
     ...more,
     rig.addressOf(1),
   );
 }
 
 /** Runs a command, and blocks the servers' check hooks until its output matches `awaited`. */
-async function runHeld(mode: Mode, words: readonly string[], awaited: RegExp): Promise<Shown> {
+async function runWithBlockedHooks(
+  mode: OutputMode,
+  args: readonly string[],
+  awaited: RegExp,
+): Promise<CommandOutput> {
   writeFileSync(rig.path("hold"), "");
-  const client = start(mode, words);
+  const client = start(mode, args);
   const finished = finish(client);
   let output = "";
   for (const stream of [client.stdout, client.stderr])
@@ -132,14 +136,14 @@ test(
   "prints a summary with each server's state after a successful deployment",
   async () => {
     for (const mode of SCRIPT_MODES) {
-      const { status, text } = await run(mode, sync({ page: mode }));
+      const { status, text } = await run(mode, syncArgs({ page: mode }));
       expect(status, text).toBe(0);
       expect(text).toMatch(/^Ciruela \S+: read 1 private key, listing public:$/m);
       expect(text).toMatch(/^Done [0-9a-f]{8}\. Indexed 1 dirs, 1 files, 0 symlinks /m);
       expect(text).toMatch(/^safe to disconnect: \d servers hold all blocks of [0-9a-f]{64}$/m);
       expect(text).toMatch(/^Upload to \S+:\/site\/current: fetched from .+, .+, .+ in [\d.]+s$/m);
     }
-    const { status, text, raw } = await run("terminal", sync({ page: "first" }));
+    const { status, text, raw } = await run("terminal", syncArgs({ page: "first" }));
     expect(text).toMatchInlineSnapshot(`
     "Scanned ./build: 1 file, 5 B. Signed by key.
       n1  live
@@ -177,7 +181,7 @@ test(
   "prints the hook's output and the live version when the check hook rejects a deployment",
   async () => {
     const everyServer = ["-m", rig.addressOf(2), rig.addressOf(3)];
-    const { status, text, raw } = await run("terminal", sync({ broken: "" }, ...everyServer), {
+    const { status, text, raw } = await run("terminal", syncArgs({ broken: "" }, ...everyServer), {
       TERM: "dumb",
     });
     // A dumb terminal cannot erase the progress lines that a slow run prints.
@@ -191,7 +195,7 @@ test(
     expect(status).toBe(3);
     expect(raw).not.toContain("\u001b");
     for (const mode of SCRIPT_MODES) {
-      const plain = await run(mode, sync({ broken: mode }, ...everyServer));
+      const plain = await run(mode, syncArgs({ broken: mode }, ...everyServer));
       expect(plain.status, plain.text).toBe(3);
       expect(plain.text).toMatch(
         /^Upload error: network error: some hosts rejected the download\. .*, aborted by \S+: check_refused/m,
@@ -204,7 +208,7 @@ test(
 test(
   "prints the hook's output and the live version when a canary rollout fails",
   async () => {
-    const { status, text, raw } = await run("terminal", sync({ unhealthy: "" }, "--canary", "1,all"), {
+    const { status, text, raw } = await run("terminal", syncArgs({ unhealthy: "" }, "--canary", "1,all"), {
       NO_COLOR: "1",
     });
     expect(text).toMatchInlineSnapshot(`
@@ -218,7 +222,7 @@ test(
     expect(status).toBe(3);
     expect(raw).not.toContain("\u001b[31m");
     for (const mode of SCRIPT_MODES) {
-      const plain = await run(mode, sync({ unhealthy: mode }, "--canary", "1,all"));
+      const plain = await run(mode, syncArgs({ unhealthy: mode }, "--canary", "1,all"));
       expect(plain.status, plain.text).toBe(3);
       expect(plain.text).toMatch(
         /^Upload error: .*Overall progress: \S+:\/site\/current: fetched from .*canary_failed/m,
@@ -231,7 +235,7 @@ test(
 test(
   "rollback accepts the short ID that sync printed, and warns before it undoes a rollback",
   async () => {
-    const deploy = async (page: string): Promise<Shown> => run("terminal", sync({ page }));
+    const deploy = async (page: string): Promise<CommandOutput> => run("terminal", syncArgs({ page }));
     const older = /^Deployed (\w+)/m.exec((await deploy("older")).text)?.[1] ?? "";
     await deploy("newer");
     const rollback = async (...more: readonly string[]): Promise<string> =>
@@ -263,16 +267,16 @@ test(
   async () => {
     await rig.stop(3);
     for (const mode of SCRIPT_MODES) {
-      const words = sync({ page: `down ${mode}` }, "--confirm", "2", "--print-progress", "100ms");
-      const plain = await runHeld(mode, words, /Progress of .*, 3 servers left: /);
+      const args = syncArgs({ page: `down ${mode}` }, "--confirm", "2", "--print-progress", "100ms");
+      const plain = await runWithBlockedHooks(mode, args, /Progress of .*, 3 servers left: /);
       expect(plain.status, plain.text).toBe(0);
       expect(plain.text).toMatch(
         /^Upload to \S+:\/site\/current: fetched from .+, .+ \(out of 3 hosts\), confirmed by 2 hosts/m,
       );
     }
-    const { status, text } = await runHeld(
+    const { status, text } = await runWithBlockedHooks(
       "terminal",
-      sync({ page: "down" }, "--confirm", "2"),
+      syncArgs({ page: "down" }, "--confirm", "2"),
       /Waiting for \S+: unreachable/,
     );
     expect(text).toMatchInlineSnapshot(`

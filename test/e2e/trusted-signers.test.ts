@@ -8,36 +8,36 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest"
 import { parsePublicKeys, printFingerprint } from "../../adapters/keys/public.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { build } from "../adapters/built.ts";
-import { Mounts } from "../rig/mounts.ts";
-import { type Ended, until } from "../rig/process.ts";
-import { plant, Rig, rowsOf } from "../rig/rig.ts";
-import type { Key } from "../rig/servers.ts";
+import { FuseMounts } from "../rig/mounts.ts";
+import { type ProcessResult, until } from "../rig/process.ts";
+import { writeFileTree, ClusterRig, parseJsonRows } from "../rig/rig.ts";
+import type { UploadKeyPair } from "../rig/servers.ts";
 
 const PATH = "/site/current";
 const canMount = existsSync("/dev/fuse") && process.getuid?.() === 0;
 
-let rig: Rig;
-let other: Key;
-let [file, mine, fingerprint, line] = ["", "", "", ""];
+let rig: ClusterRig;
+let other: UploadKeyPair;
+let [file, ownKeyFile, fingerprint, line] = ["", "", "", ""];
 let uploads = 0;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.230");
+  rig = await ClusterRig.create("127.0.230");
   other = rig.newKey("mallory");
   rig.writeFiles(1, [1], { site: {} }, { masterKeys: [rig.publicKey, other.publicLine] });
   writeFileSync(join(rig.configOf(1), "server.yaml"), "keep-versions: 3\n");
   await rig.start(1);
   file = rig.path("home/.config/ciruela/trusted_keys");
   mkdirSync(dirname(file), { recursive: true });
-  mine = `${plant(rig.path("keys"), { "mine.pub": rig.publicKey })}/mine.pub`;
+  ownKeyFile = `${writeFileTree(rig.path("keys"), { "mine.pub": rig.publicKey })}/mine.pub`;
   fingerprint = printFingerprint(parsePublicKeys("", Buffer.from(other.publicLine)).keys[0] as PublicKey);
   line = `${rig.addressOf(1)}:${rig.port} /site ${other.publicLine.split(" ").slice(0, 2).join(" ")}`;
   writeFileSync(rig.path("local"), "changed");
 });
 afterAll(() => rig.close());
 
-async function uploadBy({ file: key }: Pick<Key, "file">): Promise<void> {
-  const source = plant(rig.path("source"), { price: `${++uploads}`, readme: "first" });
+async function uploadBy({ file: key }: Pick<UploadKeyPair, "file">): Promise<void> {
+  const source = writeFileTree(rig.path("source"), { price: `${++uploads}`, readme: "first" });
   const ended = await rig.client(["sync", "-i", key, "--replace", `${source}:${PATH}`, rig.addressOf(1)]);
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
 }
@@ -46,15 +46,15 @@ beforeEach(async () => {
   await uploadBy(other);
 });
 
-const there = (name: string): string => readFileSync(join(rig.rootOf(1), "current", name), "utf8");
+const servedFile = (name: string): string => readFileSync(join(rig.rootOf(1), "current", name), "utf8");
 const editor = () => ({ CIRUELA_EDITOR: rig.script('printf changed > "$1"') });
-const run = (command: string, ...more: readonly string[]): Promise<Ended> => {
-  const words = command.split(" ").map((word) => word.replace("LOCAL", rig.path("local")));
-  const [name = "", ...rest] = words;
+const run = (command: string, ...more: readonly string[]): Promise<ProcessResult> => {
+  const args = command.split(" ").map((word) => word.replace("LOCAL", rig.path("local")));
+  const [name = "", ...rest] = args;
   return rig.client(rig.signed(name, ...rest, "-d", PATH, ...more, rig.addressOf(1)), editor());
 };
 const PUT = "put-file -s LOCAL -f /readme";
-const named = (): string =>
+const untrustedKeyMessage = (): string =>
   `was signed by a key that you do not trust yet: ${fingerprint}, which the server calls "mallory"`;
 
 test.each([
@@ -64,34 +64,34 @@ test.each([
 ])(
   "%s refuses an untrusted signer with --trusted-keys, and otherwise warns without adding the key",
   async (command, status) => {
-    const refused = await run(command, "--trusted-keys", mine, "--json");
-    expect([refused.status, rowsOf(refused).at(-1)?.["reason"], there("readme")]).toEqual([
+    const refused = await run(command, "--trusted-keys", ownKeyFile, "--json");
+    expect([refused.status, parseJsonRows(refused).at(-1)?.["reason"], servedFile("readme")]).toEqual([
       status,
       "not_signed",
       "first",
     ]);
-    expect(rowsOf(refused).at(-1)?.["message"]).toContain(named());
+    expect(parseJsonRows(refused).at(-1)?.["message"]).toContain(untrustedKeyMessage());
     const warned = await run(command);
-    expect(warned).toMatchObject({ status: 0, stderr: expect.stringContaining(named()) });
+    expect(warned).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyMessage()) });
     expect(warned.stderr).toContain(`"${file}": ${line}\n`);
-    expect([there("readme"), existsSync(file)]).toEqual(["changed", false]);
+    expect([servedFile("readme"), existsSync(file)]).toEqual(["changed", false]);
   },
 );
 
 test.each(["rollback", "release retry --to IMAGE"])(
   "%s refuses or warns when the version that it re-signs has an untrusted signer",
-  async (words) => {
-    const image = rowsOf(await run("ls", "--json"))[0]?.["image"];
-    const command = words.replace("IMAGE", String(image));
-    const price = there("price");
+  async (args) => {
+    const image = parseJsonRows(await run("ls", "--json"))[0]?.["image"];
+    const command = args.replace("IMAGE", String(image));
+    const price = servedFile("price");
     await uploadBy(rig.key);
     const refused = await run(
       command,
       "--trusted-keys",
-      mine,
+      ownKeyFile,
       ...(command === "rollback" ? ["--to", String(image)] : []),
     );
-    expect([refused.status, there("price")]).toEqual([3, `${uploads}`]);
+    expect([refused.status, servedFile("price")]).toEqual([3, `${uploads}`]);
     expect(refused.stderr).toMatch(/not_signed/);
     const warned = await run(command, "--json");
     const warning = {
@@ -101,33 +101,39 @@ test.each(["rollback", "release retry --to IMAGE"])(
       image,
       key_comment: "mallory",
     };
-    expect(rowsOf(warned)).toContainEqual(expect.objectContaining(warning));
-    expect([warned.status, there("price")]).toEqual([0, price]);
+    expect(parseJsonRows(warned)).toContainEqual(expect.objectContaining(warning));
+    expect([warned.status, servedFile("price")]).toEqual([0, price]);
   },
 );
 
 test("history and diff report an untrusted current version under --trusted-keys, and rollback replaces it", async () => {
   await uploadBy(rig.key);
-  const [image, price] = [String(rowsOf(await run("ls", "--json"))[0]?.["image"]), there("price")];
+  const [image, price] = [
+    String(parseJsonRows(await run("ls", "--json"))[0]?.["image"]),
+    servedFile("price"),
+  ];
   await uploadBy(other);
-  const listed = await run("history", "--trusted-keys", mine);
+  const listed = await run("history", "--trusted-keys", ownKeyFile);
   expect(listed).toMatchObject({ status: 0, stdout: expect.not.stringContaining("present") });
   expect(listed.stderr).toMatch(/excludes the current version: .*mallory/);
-  expect(await run("diff", "--trusted-keys", mine)).toMatchObject({
+  expect(await run("diff", "--trusted-keys", ownKeyFile)).toMatchObject({
     status: 65,
-    stderr: expect.stringContaining(named()),
+    stderr: expect.stringContaining(untrustedKeyMessage()),
   });
-  expect(await run("rollback", "--to", image, "--trusted-keys", mine)).toMatchObject({ status: 0 });
-  expect(there("price")).toBe(price);
+  expect(await run("rollback", "--to", image, "--trusted-keys", ownKeyFile)).toMatchObject({ status: 0 });
+  expect(servedFile("price")).toBe(price);
 });
 
 test("a canary rollout refuses or warns when its rollback target has an untrusted signer", async () => {
-  const source = plant(rig.path("next"), { price: "next" });
-  const words = ["--canary", "1,all", "--replace", `${source}:${PATH}`, rig.addressOf(1)];
-  const refused = await rig.sync("--trusted-keys", mine, ...words);
+  const source = writeFileTree(rig.path("next"), { price: "next" });
+  const args = ["--canary", "1,all", "--replace", `${source}:${PATH}`, rig.addressOf(1)];
+  const refused = await rig.sync("--trusted-keys", ownKeyFile, ...args);
   expect(refused).toMatchObject({ status: 3, stderr: expect.stringContaining("not_signed") });
-  expect(there("price")).toBe(`${uploads}`);
-  expect(await rig.sync(...words)).toMatchObject({ status: 0, stderr: expect.stringContaining(named()) });
+  expect(servedFile("price")).toBe(`${uploads}`);
+  expect(await rig.sync(...args)).toMatchObject({
+    status: 0,
+    stderr: expect.stringContaining(untrustedKeyMessage()),
+  });
 });
 
 test("adding the suggested line to trusted_keys silences the warning, and a malformed line is reported", async () => {
@@ -144,7 +150,7 @@ test("adding the suggested line to trusted_keys silences the warning, and a malf
 
 test("does not trust a signature made after the key's expiry-time", async () => {
   const dated = (date: string): string => `expiry-time="${date}Z" ${other.publicLine}`;
-  const keys = plant(rig.path("keys"), { past: dated("20200101"), future: dated("29990101") });
+  const keys = writeFileTree(rig.path("keys"), { past: dated("20200101"), future: dated("29990101") });
   const late = await run("cat -f /price", "--trusted-keys", `${keys}/past`);
   expect(late).toMatchObject({ status: 65, stdout: "", stderr: expect.stringContaining("expiry-time") });
   expect(await run("history", "--trusted-keys", `${keys}/past`)).toMatchObject({ status: 65 });
@@ -172,14 +178,14 @@ async function editAtTerminal(
 
 test("edit prompts about a new signer before opening the editor, and remembers the answer", async () => {
   const declined = await editAtTerminal("n");
-  expect(declined).toMatchObject({ status: 1, output: expect.stringContaining(named()) });
-  expect([declined.output.includes("Upload it"), existsSync(file), there("readme")]).toEqual([
+  expect(declined).toMatchObject({ status: 1, output: expect.stringContaining(untrustedKeyMessage()) });
+  expect([declined.output.includes("Upload it"), existsSync(file), servedFile("readme")]).toEqual([
     false,
     false,
     "first",
   ]);
   expect(await editAtTerminal("y", "y")).toMatchObject({ status: 0 });
-  expect([readFileSync(file, "utf8"), there("readme")]).toEqual([`${line} mallory\n`, "changed"]);
+  expect([readFileSync(file, "utf8"), servedFile("readme")]).toEqual([`${line} mallory\n`, "changed"]);
   await uploadBy(other);
   expect(await editAtTerminal("y")).toMatchObject({
     status: 0,
@@ -188,8 +194,8 @@ test("edit prompts about a new signer before opening the editor, and remembers t
 }, 60_000);
 
 describe.runIf(canMount)("mount commit", () => {
-  let mounts: Mounts;
-  beforeAll(() => void (mounts = new Mounts(rig, PATH, [1])));
+  let mounts: FuseMounts;
+  beforeAll(() => void (mounts = new FuseMounts(rig, PATH, [1])));
   afterAll(() => mounts.close());
 
   test("reports an untrusted signer for saved changes and after --redo, but not for the user's own version", async () => {
@@ -198,30 +204,30 @@ describe.runIf(canMount)("mount commit", () => {
     change("one");
     expect(await mounts.control("end", "m")).toMatchObject({ status: 0 });
     await mounts.mount("m", "--write", "--commit-only");
-    const refused = await mounts.control("commit", "m", "--trusted-keys", mine);
+    const refused = await mounts.control("commit", "m", "--trusted-keys", ownKeyFile);
     expect(refused).toMatchObject({
       status: 65,
       stderr: expect.stringMatching(/not_signed.*changes are kept/),
     });
     expect(await mounts.control("commit", "m")).toMatchObject({
       status: 0,
-      stderr: expect.stringContaining(named()),
+      stderr: expect.stringContaining(untrustedKeyMessage()),
     });
     change("two");
-    const own = await mounts.control("commit", "m", "--trusted-keys", mine);
+    const own = await mounts.control("commit", "m", "--trusted-keys", ownKeyFile);
     expect(own).toMatchObject({ status: 0, stderr: expect.not.stringContaining("warning") });
     await uploadBy(other);
     change("three");
     const redone = await mounts.control("commit", "m", "--redo");
-    expect(redone).toMatchObject({ status: 0, stderr: expect.stringContaining(named()) });
-    expect([there("three"), await mounts.control("end", "m")]).toMatchObject(["three", { status: 0 }]);
+    expect(redone).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyMessage()) });
+    expect([servedFile("three"), await mounts.control("end", "m")]).toMatchObject(["three", { status: 0 }]);
   }, 60_000);
 });
 
 test.each(["ls", "history", PUT])(
   "%s explains that a key in --trusted-keys is ignored because a newline is missing before it",
   async (command) => {
-    const keys = plant(rig.path("joined"), { keys: rig.publicKey.trim() + other.publicLine });
+    const keys = writeFileTree(rig.path("joined"), { keys: rig.publicKey.trim() + other.publicLine });
     const ended = await run(command, "--trusted-keys", `${keys}/keys`);
     expect(ended.stderr).toMatch(
       /do not trust yet.*keys:1:\d+: this key is ignored because there is no newline/,

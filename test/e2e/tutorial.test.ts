@@ -6,11 +6,11 @@ import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { pageOf } from "../docs/markdown.ts";
-import { type Running, start, until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { parseMarkdown } from "../docs/markdown.ts";
+import { type RunningProcess, spawnProcess, until } from "../rig/process.ts";
+import { ClusterRig } from "../rig/rig.ts";
 import { finalScreen } from "../rig/screen.ts";
-import { CLIENT, SERVER } from "../rig/server.ts";
+import { CLIENT_PROGRAM, SERVER_PROGRAM } from "../rig/server.ts";
 
 const SUBNET = "127.0.239";
 /** The tutorial tells the reader to wait a few seconds before some of these commands. The test retries them instead. */
@@ -20,17 +20,17 @@ const WAIT_MS = 90_000;
 type Step = { readonly command: string; readonly output: readonly string[] };
 type Result = { readonly status: number | null; readonly output: readonly string[] };
 
-let rig: Rig;
-const shells: Running[] = [];
+let rig: ClusterRig;
+const shells: RunningProcess[] = [];
 
 beforeAll(async () => {
   await build();
-  rig = await Rig.create(SUBNET);
+  rig = await ClusterRig.create(SUBNET);
   for (const directory of ["bin", "home"]) mkdirSync(rig.path(directory), { recursive: true });
   const programs = {
     npm: "",
-    ciruela: `exec script -qec "stty cols 120 rows 50; ${process.execPath} ${CLIENT} --port ${rig.port} $*" /dev/null`,
-    "ciruela-server": `exec ${process.execPath} ${SERVER} --port ${rig.port} "$@"`,
+    ciruela: `exec script -qec "stty cols 120 rows 50; ${process.execPath} ${CLIENT_PROGRAM} --port ${rig.port} $*" /dev/null`,
+    "ciruela-server": `exec ${process.execPath} ${SERVER_PROGRAM} --port ${rig.port} "$@"`,
   };
   for (const [name, text] of Object.entries(programs)) symlinkSync(rig.script(text), rig.path(`bin/${name}`));
 });
@@ -46,17 +46,19 @@ afterAll(() => {
  * step.
  */
 function parseSteps(path: string): readonly Step[] {
-  return pageOf(path, readFileSync(path, "utf8")).code.flatMap(({ language, text }): readonly Step[] => {
-    if (language === null) return [];
-    if (language !== "console") return [{ command: text, output: [] }];
-    return text
-      .split(/^\$ /m)
-      .slice(1)
-      .map((part) => {
-        const [command = "", ...output] = part.split("\n");
-        return { command, output: normalise(output.join("\n")) };
-      });
-  });
+  return parseMarkdown(path, readFileSync(path, "utf8")).code.flatMap(
+    ({ language, text }): readonly Step[] => {
+      if (language === null) return [];
+      if (language !== "console") return [{ command: text, output: [] }];
+      return text
+        .split(/^\$ /m)
+        .slice(1)
+        .map((part) => {
+          const [command = "", ...output] = part.split("\n");
+          return { command, output: normalise(output.join("\n")) };
+        });
+    },
+  );
 }
 
 /** Masks the details that depend on timing. Image IDs depend only on content, so they must match. */
@@ -78,7 +80,7 @@ function normalise(text: string): readonly string[] {
 
 async function run(command: string): Promise<Result> {
   const directory = rig.path("home/ciruela-tutorial");
-  const shell = start(["bash", "-ec", command.replaceAll("127.0.0.", `${SUBNET}.`)], {
+  const shell = spawnProcess(["bash", "-ec", command.replaceAll("127.0.0.", `${SUBNET}.`)], {
     cwd: existsSync(directory) ? directory : rig.path("home"),
     env: rig.environment({ PATH: `${rig.path("bin")}:${process.env["PATH"]}`, NO_COLOR: "1" }),
     group: true,

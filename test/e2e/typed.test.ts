@@ -7,11 +7,11 @@ import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { commandsOf } from "../docs/commands.ts";
-import { type Code, pageOf } from "../docs/markdown.ts";
-import { type Running, start, until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
-import { CLIENT, machineOf, SERVER } from "../rig/server.ts";
+import { parseShellCommands } from "../docs/commands.ts";
+import { type MarkdownCode, parseMarkdown } from "../docs/markdown.ts";
+import { type RunningProcess, spawnProcess, until } from "../rig/process.ts";
+import { ClusterRig } from "../rig/rig.ts";
+import { CLIENT_PROGRAM, machineOf, SERVER_PROGRAM } from "../rig/server.ts";
 
 /** The only system programs on the test shell's PATH. */
 const TOOLS = ["bash", "cat", "cp", "mkdir", "sh", "sleep", "ssh-keygen"];
@@ -19,7 +19,7 @@ const TOOLS = ["bash", "cat", "cp", "mkdir", "sh", "sleep", "ssh-keygen"];
  * Shell functions that replace system commands. `sleep` waits until the server is listening, however busy this machine
  * is.
  */
-const STAND_INS = `
+const SHELL_STUBS = `
 npm() { if [ "$1" = root ]; then echo "$HOME/node_modules"; fi; }
 apt() { :; }; useradd() { :; }; kubectl() { :; }
 install() { mkdir -p "\${@:6}"; }
@@ -34,26 +34,26 @@ systemctl() {
 }
 `;
 
-let rig: Rig;
-const shells: Running[] = [];
+let rig: ClusterRig;
+const shells: RunningProcess[] = [];
 beforeAll(build);
 beforeEach(async () => {
-  rig = await Rig.create("127.0.214");
-  for (const folder of ["bin", "home/.ssh", "etc/systemd/system"])
-    mkdirSync(rig.path(folder), { recursive: true });
+  rig = await ClusterRig.create("127.0.214");
+  for (const directory of ["bin", "home/.ssh", "etc/systemd/system"])
+    mkdirSync(rig.path(directory), { recursive: true });
   const installed = rig.path("home/node_modules/ciruela/packaging");
   cpSync("packaging", installed, { recursive: true });
   const site = `${installed}/etc/configs/site.yaml`;
-  writeFileSync(site, moved(readFileSync(site, "utf8")));
+  writeFileSync(site, relocate(readFileSync(site, "utf8")));
   const tools = execFileSync("sh", ["-c", 'for each; do command -v "$each"; done', "sh", ...TOOLS], {
     encoding: "utf8",
   }).split("\n");
   for (const [at, name] of TOOLS.entries()) symlinkSync(tools[at] ?? "", rig.path(`bin/${name}`));
-  const own = `--port ${rig.port} --host ${rig.addressOf(1)} --override-machine-id ${machineOf(1)}`;
-  const folders = `-c ${rig.path("etc/ciruela")} --db-dir ${rig.path("var/lib/ciruela")}`;
+  const serverOptions = `--port ${rig.port} --host ${rig.addressOf(1)} --override-machine-id ${machineOf(1)}`;
+  const directoryOptions = `-c ${rig.path("etc/ciruela")} --db-dir ${rig.path("var/lib/ciruela")}`;
   const programs = {
-    ciruela: `exec ${process.execPath} ${CLIENT} --port ${rig.port} "$@"`,
-    "ciruela-server": `[ "$1" = keygen ] || set -- ${own} ${folders} "$@"\nexec ${process.execPath} ${SERVER} "$@"`,
+    ciruela: `exec ${process.execPath} ${CLIENT_PROGRAM} --port ${rig.port} "$@"`,
+    "ciruela-server": `[ "$1" = keygen ] || set -- ${serverOptions} ${directoryOptions} "$@"\nexec ${process.execPath} ${SERVER_PROGRAM} "$@"`,
   };
   for (const [name, text] of Object.entries(programs)) symlinkSync(rig.script(text), rig.path(`bin/${name}`));
 });
@@ -64,27 +64,27 @@ afterEach(() => {
 });
 
 /** Returns the code blocks and inline code spans of a Markdown file, each with its section heading. */
-function codeOf(file: string): readonly (Code & { readonly heading: string })[] {
-  const page = pageOf(file, readFileSync(file, "utf8"));
+function codeOf(file: string): readonly (MarkdownCode & { readonly heading: string })[] {
+  const page = parseMarkdown(file, readFileSync(file, "utf8"));
   const lines = page.prose.split("\n");
   const above = (line: number) => lines.slice(0, line).findLast((each) => each.startsWith("#")) ?? "";
   return page.code.map((code) => ({ ...code, heading: above(code.line).replace(/^#+ /, "") }));
 }
 
-const hasOwnLine = ({ text }: Code): boolean =>
-  commandsOf(text).some(({ words }) => words[0]?.startsWith("ciruela"));
+const hasCiruelaCommand = ({ text }: MarkdownCode): boolean =>
+  parseShellCommands(text).some(({ words }) => words[0]?.startsWith("ciruela"));
 
 /** Rewrites host names and system directories to this test's server and directories. */
-function moved(text: string): string {
+function relocate(text: string): string {
   return text
     .replaceAll(/\bweb\d\b/g, rig.addressOf(1))
     .replaceAll(/(?<= )\/(?=etc\/|srv\/|var\/)/g, `${rig.path("")}/`);
 }
 
 /** Runs commands and returns the deployed page. Waits only for the shell, because a server that it started keeps the output pipes open. */
-async function type(text: string): Promise<string> {
+async function runInShell(text: string): Promise<string> {
   const env = rig.environment({ PATH: rig.path("bin") });
-  const shell = start(["bash", "-ec", `${STAND_INS}${moved(text)}`], {
+  const shell = spawnProcess(["bash", "-ec", `${SHELL_STUBS}${relocate(text)}`], {
     cwd: rig.path("home"),
     env,
     group: true,
@@ -102,15 +102,15 @@ test("the documented installation steps and README commands deploy a directory a
   const blocks = ["Install with npm", "Set up a cluster", "Kubernetes"].flatMap((title) =>
     code.filter(({ heading, language }) => heading === title && language === "sh"),
   );
-  const spans = code.filter((each) => each.language === null && hasOwnLine(each));
-  expect(code.filter((each) => hasOwnLine(each) && ![...blocks, ...spans].includes(each))).toEqual([]);
+  const spans = code.filter((each) => each.language === null && hasCiruelaCommand(each));
+  expect(code.filter((each) => hasCiruelaCommand(each) && ![...blocks, ...spans].includes(each))).toEqual([]);
   symlinkSync(".ssh/id_ciruela.pub", rig.path("home/id_ciruela.pub"));
-  expect(await type([...blocks, ...spans].map(({ text }) => text).join("\n"))).toBe("one\n");
+  expect(await runInShell([...blocks, ...spans].map(({ text }) => text).join("\n"))).toBe("one\n");
 
   const everyday = codeOf("README.md")
-    .filter(hasOwnLine)
+    .filter(hasCiruelaCommand)
     .flatMap(({ text }) => text.split("\n"));
   const served: string[] = [];
-  for (const line of everyday) served.push(await type(line));
+  for (const line of everyday) served.push(await runInShell(line));
   expect(served).toEqual(["two\n", "two\n", "one\n"]); // After sync, status and rollback.
 }, 240_000);

@@ -6,14 +6,14 @@ import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { Rig, rowsOf } from "../rig/rig.ts";
+import { ClusterRig, parseJsonRows } from "../rig/rig.ts";
 import { canMountVolumes, mountTmpfs, unmountBelow } from "../rig/volumes.ts";
 
 test.runIf(canMountVolumes)(
   "preserves a volume mounted inside an image across uploads and a restart, and reports it until it is unmounted (needs root)",
   async () => {
     await build();
-    const rig = await Rig.create("127.0.107");
+    const rig = await ClusterRig.create("127.0.107");
     onTestFinished(async () => {
       unmountBelow(rig.directory);
       await rig.close();
@@ -43,7 +43,9 @@ test.runIf(canMountVolumes)(
     await untilProblem("mount in /site/shop", photos);
     const status = (...more: readonly string[]) => rig.client(["status", ...more, rig.addressOf(1)]);
     expect((await status()).stdout).toContain(`(mount in /site/shop: a volume is mounted at ${photos};`);
-    expect(rowsOf(await status("--json"))[0]).toMatchObject({ problems: [{ about: "mount in /site/shop" }] });
+    expect(parseJsonRows(await status("--json"))[0]).toMatchObject({
+      problems: [{ about: "mount in /site/shop" }],
+    });
 
     await upload("two");
     await untilProblem("cleanup of /site/shop", "/photos");

@@ -8,21 +8,28 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { imageOf } from "../programs/interop/image.ts";
 import { tree } from "../programs/interop/tree.ts";
 import { until } from "../rig/process.ts";
-import { CURRENT, Victims } from "./victims.ts";
-import type { Fields } from "../rig/speaker/cbor.ts";
-import { falseIndex, Link, type Replier, type Reply, type Signed } from "../rig/speaker/link.ts";
+import { INITIAL_FILES, TargetServers } from "./victims.ts";
+import type { DecodedFields } from "../rig/speaker/cbor.ts";
+import {
+  forgedIndexResponse,
+  RawConnection,
+  type RawRequestHandler,
+  type RawReply,
+  type SignedUpload,
+} from "../rig/speaker/link.ts";
 
 const BLOCK_BYTES = 32_768;
-const LIARS = 16;
+const FAKE_SOURCES = 16;
 const FILES = { "data.json": '{"rate": 2}\n', "in/large": "larger ".repeat(40_000) };
 
-let victims: Victims;
+let targets: TargetServers;
 beforeAll(async () => {
-  victims = await Victims.create("127.0.44", "content");
+  targets = await TargetServers.create("127.0.44", "content");
 });
-afterAll(() => victims.close());
+afterAll(() => targets.close());
 
-const link = (reply?: Replier) => Link.to(victims.rig.addressOf(1), victims.rig.port, reply);
+const link = (reply?: RawRequestHandler) =>
+  RawConnection.to(targets.rig.addressOf(1), targets.rig.port, reply);
 
 function idOf(files: Readonly<Record<string, string>>): string {
   return imageOf(tree(Object.fromEntries(Object.entries(files).map(([name, text]) => [`/${name}`, text]))))
@@ -30,87 +37,88 @@ function idOf(files: Readonly<Record<string, string>>): string {
 }
 
 /** Returns the signed upload that is current at `path`, from the listing that any client can request. */
-async function stateOf(path: string): Promise<Signed> {
-  const asker = await link();
-  const state = (await asker.listing("/site")).find((each) => each.path === path);
-  asker.close();
+async function currentUploadAt(path: string): Promise<SignedUpload> {
+  const connection = await link();
+  const state = (await connection.listing("/site")).find((each) => each.path === path);
+  connection.close();
   if (state === undefined) throw new Error(`${path} is not listed`);
   return { ...state, signatures: state.signatures.slice(0, 1) };
 }
 
-const LIES = [
+const BAD_RESPONSES = [
   ["a corrupt index", "index"],
   ["corrupt blocks", "block"],
   ["blocks of the wrong length", "length"],
   ["nothing", "silence"],
 ] as const;
 
-async function announced(image: string, lie: string): Promise<readonly Link[]> {
-  const liars = await Promise.all(
-    Array.from({ length: LIARS }, () => link((type, fields) => liesOf(lie, type, fields))),
+async function connectFakeSources(image: string, fault: string): Promise<readonly RawConnection[]> {
+  const fakeSources = await Promise.all(
+    Array.from({ length: FAKE_SOURCES }, () => link((type, fields) => badResponseTo(fault, type, fields))),
   );
-  for (const liar of liars) liar.announce(image);
-  const heard = await Promise.all(liars.map((liar) => liar.barrier()));
-  expect(heard).toEqual(liars.map(() => "answered"));
-  return liars;
+  for (const fakeSource of fakeSources) fakeSource.announce(image);
+  const outcomes = await Promise.all(fakeSources.map((fakeSource) => fakeSource.barrier()));
+  expect(outcomes).toEqual(fakeSources.map(() => "answered"));
+  return fakeSources;
 }
 
-const countOf = (liars: readonly Link[]): number => liars.reduce((sum, { requests: asked }) => sum + asked.length, 0);
+const countRequests = (fakeSources: readonly RawConnection[]): number =>
+  fakeSources.reduce((sum, { requests }) => sum + requests.length, 0);
 
-test.each(LIES)(
+test.each(BAD_RESPONSES)(
   "does not download from a connection that merely announces an image and would send %s",
-  async (what, lie) => {
-    const name = `wanted-${lie}`;
-    const files = { ...FILES, own: lie };
-    const liars = await announced(idOf(files), lie);
-    await victims.upload(name, files);
-    expect(countOf(liars)).toBe(0);
-    for (const liar of liars) liar.close();
-    await victims.expectUnharmed(
-      `${LIARS} connections announce an image during its upload, and would supply ${what}`,
+  async (what, fault) => {
+    const name = `wanted-${fault}`;
+    const files = { ...FILES, own: fault };
+    const fakeSources = await connectFakeSources(idOf(files), fault);
+    await targets.upload(name, files);
+    expect(countRequests(fakeSources)).toBe(0);
+    for (const fakeSource of fakeSources) fakeSource.close();
+    await targets.expectUnharmed(
+      `${FAKE_SOURCES} connections announce an image during its upload, and would supply ${what}`,
       "they are not asked; the upload succeeds",
     );
   },
 );
 
-test.each(LIES)(
+test.each(BAD_RESPONSES)(
   "stores the correct image after the uploader disconnects and a fallback source sends %s",
-  async (what, lie) => {
-    const { rig } = victims;
-    const name = `left-${lie}`;
-    const files = { large: `${lie} is large `.repeat(1_000_000), small: lie };
-    const source = victims.tree(name, files);
-    const liars = await announced(idOf(files), lie);
+  async (what, fault) => {
+    const { rig } = targets;
+    const name = `left-${fault}`;
+    const files = { large: `${fault} is large `.repeat(1_000_000), small: fault };
+    const source = targets.tree(name, files);
+    const fakeSources = await connectFakeSources(idOf(files), fault);
     // Pause the peer, because a server falls back to such connections only if no peer is downloading the same image.
     process.kill(rig.pidOf(2), "SIGSTOP");
     const uploader = rig.spawnClient(
       rig.signed("sync", "--json", "--replace", `${source}:/site/${name}`, rig.addressOf(1)),
     );
-    let said = "";
-    uploader.stdout?.on("data", (bytes: Buffer) => (said += bytes.toString()));
-    await until("it is accepted", () => said.includes('"accepted"'));
+    let stdout = "";
+    uploader.stdout?.on("data", (bytes: Buffer) => (stdout += bytes.toString()));
+    await until("it is accepted", () => stdout.includes('"accepted"'));
     uploader.kill("SIGKILL");
-    await until("the liars are asked", () => countOf(liars) > 0).finally(() =>
+    await until("the liars are asked", () => countRequests(fakeSources) > 0).finally(() =>
       process.kill(rig.pidOf(2), "SIGCONT"),
     );
-    const asked = countOf(liars);
-    await victims.upload(name, files);
-    for (const liar of liars) liar.close();
-    await victims.expectUnharmed(
-      `the uploader leaves, and ${LIARS} such connections supply ${what}`,
-      `at least ${asked} ${asked === 1 ? "request" : "requests"}; the next upload of the image is stored correctly`,
+    const requests = countRequests(fakeSources);
+    await targets.upload(name, files);
+    for (const fakeSource of fakeSources) fakeSource.close();
+    await targets.expectUnharmed(
+      `the uploader leaves, and ${FAKE_SOURCES} such connections supply ${what}`,
+      `at least ${requests} ${requests === 1 ? "request" : "requests"}; the next upload of the image is stored correctly`,
     );
   },
 );
 
-function liesOf(lie: string, type: string, fields: Fields): Reply {
-  if (type === "GetIndex" && lie === "index") return falseIndex(fields);
-  if (type !== "GetBlock" || lie === "silence") return null;
-  return { data: Buffer.alloc(lie === "length" ? BLOCK_BYTES * 2 : BLOCK_BYTES, 0x65) };
+function badResponseTo(fault: string, type: string, fields: DecodedFields): RawReply {
+  if (type === "GetIndex" && fault === "index") return forgedIndexResponse(fields);
+  if (type !== "GetBlock" || fault === "silence") return null;
+  return { data: Buffer.alloc(fault === "length" ? BLOCK_BYTES * 2 : BLOCK_BYTES, 0x65) };
 }
 
 test("refuses to serve files that are not listed in any index", async () => {
-  const { rig, outside } = victims;
+  const { rig, outside } = targets;
   const secret = readFileSync(join(outside, "secret")).subarray(0, BLOCK_BYTES);
   // Also put the secret inside the image directory, as a file that no index lists.
   writeFileSync(join(rig.rootOf(1), "current/unlisted"), secret);
@@ -143,43 +151,43 @@ test("refuses to serve files that are not listed in any index", async () => {
   expect(await read(listed, ["/site/current", "/data.json", 0])).toBe("response");
   reader.close();
   rmSync(join(rig.rootOf(1), "current/unlisted"));
-  await victims.expectUnharmed(
+  await targets.expectUnharmed(
     "requests for blocks with a known hash, of files outside the directory or in no index",
     `${tried + 1} refused`,
   );
 });
 
 test("rejects a replayed upload of an older version", async () => {
-  const { rig } = victims;
-  await victims.upload("rolled", { file: "first" });
-  const old = await stateOf("/site/rolled");
-  await victims.upload("rolled", { file: "second" });
+  const { rig } = targets;
+  await targets.upload("rolled", { file: "first" });
+  const old = await currentUploadAt("/site/rolled");
+  await targets.upload("rolled", { file: "second" });
   const replayer = await link();
-  const answers = [
+  const responses = [
     await replayer.offer("ReplaceDir", old),
-    await replayer.offer("ReplaceDir", { ...old, old: (await stateOf("/site/rolled")).image }),
+    await replayer.offer("ReplaceDir", { ...old, old: (await currentUploadAt("/site/rolled")).image }),
     await replayer.offer("AppendDir", old),
     await replayer.offer("AppendDir", { ...old, path: "/site/elsewhere" }),
     await replayer.offer("ReplaceDir", { ...old, timestamp: Date.now() }),
   ];
-  for (const answer of answers) expect([null, "error", "accepted"]).not.toContain(answer);
+  for (const response of responses) expect([null, "error", "accepted"]).not.toContain(response);
   replayer.close();
   expect(readFileSync(join(rig.rootOf(2), "rolled/file"), "utf8")).toBe("second");
-  await victims.expectUnharmed(
+  await targets.expectUnharmed(
     "an old upload sent again: as replace, as append, at another path, with another time",
-    [...new Set(answers)].map((each) => `\`${each}\``).join(", "),
+    [...new Set(responses)].map((each) => `\`${each}\``).join(", "),
   );
 });
 
 test("an invalid signature added to a valid upload does not stop the image from replicating", async () => {
-  const good = await stateOf("/site/current");
+  const good = await currentUploadAt("/site/current");
   const poisoner = await link();
-  const answers = new Map<string, number>();
+  const responses = new Map<string, number>();
   const poisonWith = async (signatures: readonly Uint8Array[]): Promise<void> => {
-    const answer = await poisoner.offer("ReplaceDir", { ...good, signatures });
-    expect([null, "error"]).not.toContain(answer);
-    const what = answer === "accepted" ? "accepted as known" : `refused as \`${answer}\``;
-    answers.set(what, (answers.get(what) ?? 0) + 1);
+    const response = await poisoner.offer("ReplaceDir", { ...good, signatures });
+    expect([null, "error"]).not.toContain(response);
+    const what = response === "accepted" ? "accepted as known" : `refused as \`${response}\``;
+    responses.set(what, (responses.get(what) ?? 0) + 1);
   };
   for (let byte = 0; byte < 15; byte++) {
     const poison = new Uint8Array(64).fill(byte);
@@ -188,13 +196,13 @@ test("an invalid signature added to a valid upload does not stop the image from 
   }
   poisoner.close();
   // A new server verifies the signatures that it receives, so it gets the image only if they are still valid.
-  const { rig } = victims;
+  const { rig } = targets;
   rig.configure(4, [1, 2]);
   await rig.start(4);
-  await until("the new server has it", () => victims.has(4, "current", CURRENT));
+  await until("the new server has it", () => targets.has(4, "current", INITIAL_FILES));
   await rig.stop(4);
-  await victims.expectUnharmed(
+  await targets.expectUnharmed(
     "a known upload sent again, with a false signature before the good one or with the false one alone, 15 times each",
-    `${[...answers].map(([what, count]) => `${count} ${what}`).join(", ")}; a new server gets the image`,
+    `${[...responses].map(([what, count]) => `${count} ${what}`).join(", ")}; a new server gets the image`,
   );
 });

@@ -1,4 +1,4 @@
-/** Compiles and runs `flood.c`, which sends datagrams to a test server faster than Node can. */
+/** Compiles and runs `startDatagramFlood.c`, which sends datagrams to a test server faster than Node can. */
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-export type Flood = {
+export type DatagramFlood = {
   /** Stops the flood, and returns the number of datagrams sent and the rate achieved. */
   end(): Promise<{ readonly sent: number; readonly perSecond: number }>;
 };
@@ -21,10 +21,10 @@ export type FloodOptions = {
 };
 
 /** Starts the flood immediately. Requires a C compiler (the Debian package `gcc`). */
-export function flood({ from, to, port, perSecond, datagrams }: FloodOptions): Flood {
-  const folder = mkdtempSync(join(tmpdir(), "ciruela-flood-"));
-  const program = join(folder, "flood");
-  const file = join(folder, "datagrams");
+export function startDatagramFlood({ from, to, port, perSecond, datagrams }: FloodOptions): DatagramFlood {
+  const directory = mkdtempSync(join(tmpdir(), "ciruela-flood-"));
+  const program = join(directory, "flood");
+  const file = join(directory, "datagrams");
   const source = fileURLToPath(new URL("flood.c", import.meta.url));
   execFileSync("cc", ["-O2", "-Wall", "-Werror", "-o", program, source]);
   writeFileSync(
@@ -41,7 +41,7 @@ export function flood({ from, to, port, perSecond, datagrams }: FloodOptions): F
     async end() {
       child.kill("SIGTERM");
       const [code] = (await closed) as [number | null];
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
       const [sent, rate] = text.trim().split(" ").map(Number);
       if (code !== 0 || sent === undefined || rate === undefined)
         throw new Error(`the flood ended with ${code}`);

@@ -3,13 +3,13 @@ import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from "n
 import { join } from "node:path";
 
 /** For cgroup v1 and v2: the root directory, the file that sets the limit and the file that counts OOM kills. */
-const KINDS = [
+const CGROUP_VERSIONS = [
   { top: "/sys/fs/cgroup/memory", limit: "memory.limit_in_bytes", told: "memory.oom_control" },
   { top: "/sys/fs/cgroup", limit: "memory.max", told: "memory.events" },
 ] as const;
-const KILLS = /^oom_kill (\d+)$/m;
+const OOM_KILL_PATTERN = /^oom_kill (\d+)$/m;
 
-export type MemoryGroup = {
+export type MemoryCgroup = {
   /** Command prefix that runs a process inside the cgroup. */
   readonly under: readonly string[];
   /** Returns how many processes in the cgroup the OOM killer has killed. */
@@ -19,23 +19,23 @@ export type MemoryGroup = {
 };
 
 /** Creates a cgroup limited to `bytes`. Returns null if memory cgroups are unavailable or we may not create one. */
-export function memoryGroup(name: string, bytes: number): MemoryGroup | null {
-  for (const { top, limit, told } of KINDS) {
-    const folder = join(top, name);
+export function createMemoryCgroup(name: string, bytes: number): MemoryCgroup | null {
+  for (const { top: root, limit, told: eventsFile } of CGROUP_VERSIONS) {
+    const directory = join(root, name);
     try {
-      mkdirSync(folder);
+      mkdirSync(directory);
     } catch {
       continue;
     }
-    if (!existsSync(join(folder, limit))) {
-      rmdirSync(folder);
+    if (!existsSync(join(directory, limit))) {
+      rmdirSync(directory);
       continue;
     }
-    writeFileSync(join(folder, limit), String(bytes));
+    writeFileSync(join(directory, limit), String(bytes));
     return {
-      under: ["sh", "-c", 'echo $$ > "$0" && exec "$@"', join(folder, "cgroup.procs")],
-      kills: () => Number(KILLS.exec(readFileSync(join(folder, told), "utf8"))?.[1] ?? 0),
-      end: () => rmdirSync(folder),
+      under: ["sh", "-c", 'echo $$ > "$0" && exec "$@"', join(directory, "cgroup.procs")],
+      kills: () => Number(OOM_KILL_PATTERN.exec(readFileSync(join(directory, eventsFile), "utf8"))?.[1] ?? 0),
+      end: () => rmdirSync(directory),
     };
   }
   return null;

@@ -8,21 +8,21 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
-import { type MemoryGroup, memoryGroup } from "./memory-group.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
+import { type MemoryCgroup, createMemoryCgroup } from "./memory-group.ts";
 
 /** Memory limit for each server, which no attack may cause it to exceed. */
 const MEMORY_MIB_MAX = 256;
 const SERVERS = [1, 2] as const;
 /** Number of a server that is listed in `peers.txt` but not running. The tests send from its address. */
-export const LISTED = 3;
+export const LISTED_HOST = 3;
 /** Number of a host that is not in any server's `peers.txt`. */
-export const STRANGER = 66;
+export const UNLISTED_HOST = 66;
 
-export const CURRENT = { "data.json": '{"rate": 1}\n', "in/large": "large ".repeat(30_000) };
+export const INITIAL_FILES = { "data.json": '{"rate": 1}\n', "in/large": "large ".repeat(30_000) };
 
-export class Victims {
-  readonly rig: Rig;
+export class TargetServers {
+  readonly rig: ClusterRig;
   readonly outside: string;
   #uploads = 0;
   #pids: readonly number[] = [];
@@ -33,14 +33,14 @@ export class Victims {
   /** Peak memory of both servers as of the last attack, formatted for printing. */
   #memory = "";
   /** One memory cgroup per server. Empty if cgroups are unavailable. */
-  readonly #groups: readonly MemoryGroup[];
+  readonly #groups: readonly MemoryCgroup[];
 
-  private constructor(rig: Rig, part: string) {
+  private constructor(rig: ClusterRig, heading: string) {
     this.rig = rig;
-    this.#part = part;
+    this.#part = heading;
     const bytes = MEMORY_MIB_MAX * 1024 * 1024;
     this.#groups = SERVERS.flatMap(
-      (each) => memoryGroup(`ciruela-hostile-${process.pid}-${each}`, bytes) ?? [],
+      (each) => createMemoryCgroup(`ciruela-hostile-${process.pid}-${each}`, bytes) ?? [],
     );
     this.outside = mkdtempSync(join(tmpdir(), "ciruela-hostile-"));
     writeFileSync(join(this.outside, "secret"), "a secret of this machine\n".repeat(2_000));
@@ -54,21 +54,21 @@ export class Victims {
    */
   static async create(
     net: string,
-    part: string,
+    heading: string,
     prepare: (config: string) => void = () => {},
-  ): Promise<Victims> {
+  ): Promise<TargetServers> {
     await build();
-    const victims = new Victims(await Rig.create(net), part);
-    const { rig } = victims;
+    const targets = new TargetServers(await ClusterRig.create(net), heading);
+    const { rig } = targets;
     for (const each of SERVERS) {
-      rig.configure(each, [...SERVERS, LISTED]);
+      rig.configure(each, [...SERVERS, LISTED_HOST]);
       prepare(rig.configOf(each));
     }
-    await Promise.all(SERVERS.map((each, at) => rig.startUnder(victims.#groups[at]?.under ?? [], each)));
-    victims.#before = victims.#look();
-    await victims.upload("current", CURRENT);
-    victims.#pids = SERVERS.map((each) => rig.pidOf(each));
-    return victims;
+    await Promise.all(SERVERS.map((each, at) => rig.startUnder(targets.#groups[at]?.under ?? [], each)));
+    targets.#before = targets.#look();
+    await targets.upload("current", INITIAL_FILES);
+    targets.#pids = SERVERS.map((each) => rig.pidOf(each));
+    return targets;
   }
 
   /** Returns the first server's counters of rejected datagrams, from its status page. */
@@ -80,7 +80,7 @@ export class Victims {
   }
 
   tree(name: string, files: Readonly<Record<string, string>>): string {
-    return plant(this.rig.path("trees", name), files);
+    return writeFileTree(this.rig.path("trees", name), files);
   }
 
   /**
@@ -93,10 +93,10 @@ export class Victims {
     const ended = await rig.sync("--replace", `${source}:/site/${name}`, rig.addressOf(1));
     if (ended.status !== 0) throw new Error(`an honest upload fails: ${ended.stdout}${ended.stderr}`);
     await until("both servers have it", () => SERVERS.every((each) => this.has(each, name, files)));
-    const took = performance.now() - begin;
+    const durationMs = performance.now() - begin;
     this.#expectSame(`the upload of ${name}`, name);
     this.#before = this.#look();
-    return took;
+    return durationMs;
   }
 
   /** Adds an image that the test uploaded itself to the expected state, and checks that nothing else changed. */
@@ -116,7 +116,7 @@ export class Victims {
     const { rig } = this;
     for (const [at, each] of SERVERS.entries()) {
       if (rig.pidOf(each) !== this.#pids[at]) throw new Error(`server ${each} is another`);
-      const mib = memoryOf(rig.pidOf(each));
+      const mib = peakMemoryMiB(rig.pidOf(each));
       if ((this.#groups[at]?.kills() ?? 0) > 0)
         throw new Error(`${attack}: server ${each} had no more memory`);
       if (mib > MEMORY_MIB_MAX) throw new Error(`${attack}: server ${each} had ${mib} MiB`);
@@ -127,7 +127,7 @@ export class Victims {
     const name = `honest-${++this.#uploads}`;
     await this.upload(name, { file: `${name} `.repeat(20_000) });
     this.#lines.push(`| ${attack} | ${outcome} |`);
-    this.#memory = SERVERS.map((each) => memoryOf(rig.pidOf(each))).join(" and ");
+    this.#memory = SERVERS.map((each) => peakMemoryMiB(rig.pidOf(each))).join(" and ");
   }
 
   async close(): Promise<void> {
@@ -149,13 +149,13 @@ export class Victims {
   }
 
   #expectSame(when: string, except: string | null): void {
-    const [was, is] = [this.#before, this.#look()].map((look) =>
-      look
+    const [expected, actual] = [this.#before, this.#look()].map((checksums) =>
+      checksums
         .split("\n")
         .filter((line) => except === null || !line.includes(`/site/${except}/`))
         .join("\n"),
     );
-    if (was !== is) throw new Error(`${when}: there was ${was}, there is ${is}`);
+    if (expected !== actual) throw new Error(`${when}: there was ${expected}, there is ${actual}`);
   }
 
   /** Returns checksums of all synchronised files, and of the outside directory that servers must never touch. */
@@ -167,7 +167,7 @@ export class Victims {
 }
 
 /** Returns the peak resident memory of a process, in MiB. */
-function memoryOf(pid: number): number {
+function peakMemoryMiB(pid: number): number {
   const kib = /^VmHWM:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1];
   return Math.ceil(Number(kib) / 1024);
 }

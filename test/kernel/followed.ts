@@ -6,24 +6,24 @@ import {
   createRig,
   imageOf,
   machineOf,
-  NOTHING,
+  EMPTY_GOSSIP,
   pathOf,
   type Rig,
   type RigOptions,
-  WALL,
+  START_WALL_MS,
 } from "./rig.ts";
 
-export const IMAGE = imageOf(7);
-/** The version that these tests upload, in the form that a `Follow` notification carries. */
-export const VERSION = {
+export const SWARM_IMAGE = imageOf(7);
+/** The version that these tests upload, in the form that a `FollowSubscription` notification carries. */
+export const SWARM_VERSION = {
   path: pathOf("a"),
-  image: IMAGE,
-  timestamp: WALL,
+  image: SWARM_IMAGE,
+  timestamp: START_WALL_MS,
   signatures: [new Uint8Array(64).fill(1)],
 };
 
 /** Returns a started server whose peers 1 and 2 support the `follow` feature. */
-export function startedWithPeers(options: RigOptions = {}): Rig {
+export function startRigWithPeers(options: RigOptions = {}): Rig {
   const rig = createRig(options);
   rig.start();
   for (const peer of [1, 2]) {
@@ -31,7 +31,7 @@ export function startedWithPeers(options: RigOptions = {}): Rig {
     const packet = {
       machine: machineOf(peer),
       yourConfig: rig.node.directories.digest,
-      message: NOTHING,
+      message: EMPTY_GOSSIP,
       features: ["many-blocks", "follow"] as const,
     };
     rig.feed({ kind: "datagram", from: addressOf(peer), bytes: encodePacket(packet) });
@@ -40,7 +40,7 @@ export function startedWithPeers(options: RigOptions = {}): Rig {
 }
 
 /** Opens an incoming connection from a client or peer that offers the given features. */
-export function open(rig: Rig, conn: number, address: string, offer?: string): void {
+export function acceptConnection(rig: Rig, conn: number, address: string, offer?: string): void {
   rig.feed({
     kind: "conn_open",
     conn: conn as ConnId,

@@ -2,23 +2,23 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
-  below,
+  randomBelow,
   chance,
-  keyed,
-  keyOf,
-  next,
+  keyedPrng,
+  prngKeyOf,
+  nextUint32,
   type Prng,
   sample,
-  sampleOf,
+  sampleMatching,
   shuffle,
-  streamOf,
+  derivePrng,
 } from "../../kernel/prng.ts";
 
 const MASK = 0xffff_ffffn;
 const rotate = (word: bigint, by: bigint) => ((word << by) | (word >> (32n - by))) & MASK;
 
 /** Reference implementation: the published C code of xoshiro128**, transcribed with BigInt. */
-function twin(state: bigint[]): bigint {
+function referenceNext(state: bigint[]): bigint {
   const [a = 0n, b = 0n, c = 0n, d = 0n] = state;
   const result = (rotate((b * 5n) & MASK, 7n) * 9n) & MASK;
   let [s0, s1, s2, s3] = [a, b, c, d];
@@ -35,40 +35,42 @@ function twin(state: bigint[]): bigint {
 
 test("matches the reference implementation of xoshiro128**", () => {
   const one: Prng = { a: 1, b: 2, c: 3, d: 4 };
-  expect([next(one), next(one), next(one), next(one)]).toEqual([11520, 0, 5927040, 70819200]);
+  expect([nextUint32(one), nextUint32(one), nextUint32(one), nextUint32(one)]).toEqual([
+    11520, 0, 5927040, 70819200,
+  ]);
   const word = fc.integer({ min: 0, max: 0xffff_ffff });
   fc.assert(
     fc.property(word, word, word, word, (a, b, c, d) => {
       const prng = { a, b, c, d };
       const wide = [a, b, c, d].map(BigInt);
-      for (let n = 0; n < 20; n++) expect(BigInt(next(prng))).toBe(twin(wide));
+      for (let n = 0; n < 20; n++) expect(BigInt(nextUint32(prng))).toBe(referenceNext(wide));
       expect([prng.a, prng.b, prng.c, prng.d].map((each) => BigInt(each >>> 0))).toEqual(wide);
     }),
   );
 });
 
-const first = (prng: Prng) => [next(prng), next(prng)].join();
+const firstOutputs = (prng: Prng) => [nextUint32(prng), nextUint32(prng)].join();
 
 test("derives a distinct, reproducible stream for each key", () => {
-  expect(first(keyed(7, "node", "n1"))).toBe(first(keyed(7, "node", "n1")));
+  expect(firstOutputs(keyedPrng(7, "node", "n1"))).toBe(firstOutputs(keyedPrng(7, "node", "n1")));
   const all = [
-    keyed(7),
-    keyed(8),
-    keyed(7, ""),
-    keyed(7, "", ""),
-    keyed(7, "ab", "c"),
-    keyed(7, "a", "bc"),
-    keyed(7, "abc"),
-    keyed(7, "c", "ab"),
-    ...Array.from({ length: 2000 }, (_, n) => keyed(7, "link", String(n))),
-  ].map(first);
+    keyedPrng(7),
+    keyedPrng(8),
+    keyedPrng(7, ""),
+    keyedPrng(7, "", ""),
+    keyedPrng(7, "ab", "c"),
+    keyedPrng(7, "a", "bc"),
+    keyedPrng(7, "abc"),
+    keyedPrng(7, "c", "ab"),
+    ...Array.from({ length: 2000 }, (_, n) => keyedPrng(7, "link", String(n))),
+  ].map(firstOutputs);
   expect(new Set(all).size).toBe(all.length);
 });
 
 test("distributes the first outputs of streams with similar keys uniformly", () => {
   const buckets = Array.from({ length: 16 }, () => 0);
   for (let n = 0; n < 16_000; n++) {
-    const bucket = next(keyed(1, "x", String(n))) >>> 28;
+    const bucket = nextUint32(keyedPrng(1, "x", String(n))) >>> 28;
     buckets[bucket] = (buckets[bucket] ?? 0) + 1;
   }
   const chiSquare = buckets.reduce((sum, seen) => sum + (seen - 1000) ** 2 / 1000, 0);
@@ -76,18 +78,18 @@ test("distributes the first outputs of streams with similar keys uniformly", () 
 });
 
 test("draws integers below a limit without modulo bias", () => {
-  const prng = keyed(5, "below");
-  const bound = 3 * 2 ** 30; // Plain modulo would draw the lowest third twice as often as the others.
+  const prng = keyedPrng(5, "below");
+  const limit = 3 * 2 ** 30; // Plain modulo would draw the lowest third twice as often as the others.
   let low = 0;
-  for (let n = 0; n < 9000; n++) if (below(prng, bound) < 2 ** 30) low += 1;
+  for (let n = 0; n < 9000; n++) if (randomBelow(prng, limit) < 2 ** 30) low += 1;
   expect(Math.abs(low - 3000)).toBeLessThan(200); // 200 is 4.5 standard deviations. A biased draw would give 4,500.
-  fc.assert(fc.property(fc.integer({ min: 1, max: 2 ** 32 }), (n) => below(prng, n) < n));
+  fc.assert(fc.property(fc.integer({ min: 1, max: 2 ** 32 }), (n) => randomBelow(prng, n) < n));
   for (const wrong of [0, -1, 1.5, 2 ** 32 + 1, Number.NaN])
-    expect(() => below(prng, wrong)).toThrow(/bound/);
+    expect(() => randomBelow(prng, wrong)).toThrow(/bound/);
 });
 
 test("never succeeds with probability 0, and always with probability 1", () => {
-  const prng = keyed(5, "chance");
+  const prng = keyedPrng(5, "chance");
   let hits = 0;
   for (let n = 0; n < 1000; n++) {
     expect(chance(prng, 0, 10)).toBe(false);
@@ -98,7 +100,7 @@ test("never succeeds with probability 0, and always with probability 1", () => {
 });
 
 test("shuffles without modifying its input, and can produce every permutation", () => {
-  const prng = keyed(5, "shuffle");
+  const prng = keyedPrng(5, "shuffle");
   const items = [1, 2, 3, 4];
   const orders = new Set(Array.from({ length: 1000 }, () => shuffle(prng, items).join()));
   expect(orders.size).toBe(24);
@@ -112,8 +114,8 @@ test("samples the same items that a full shuffle would put first", () => {
   fc.assert(
     fc.property(fc.nat(1_000), fc.nat(60), (size, count) => {
       const items = Array.from({ length: size }, (_, at) => at);
-      const shuffled = shuffle(keyed(size, "few"), items);
-      expect(sample(keyed(size, "few"), items, count)).toEqual(shuffled.slice(0, count));
+      const shuffled = shuffle(keyedPrng(size, "few"), items);
+      expect(sample(keyedPrng(size, "few"), items, count)).toEqual(shuffled.slice(0, count));
     }),
   );
 });
@@ -122,7 +124,9 @@ test("gives the same stream for a precomputed key prefix as for the full key", (
   const text = fc.string({ unit: "binary" });
   fc.assert(
     fc.property(text, text, text, (seed, one, last) => {
-      expect(first(streamOf(keyOf(seed, one), last))).toBe(first(keyed(seed, one, last)));
+      expect(firstOutputs(derivePrng(prngKeyOf(seed, one), last))).toBe(
+        firstOutputs(keyedPrng(seed, one, last)),
+      );
     }),
   );
 });
@@ -132,18 +136,23 @@ test("samples matching items uniformly without scanning the whole list", () => {
     fc.property(fc.nat(600), fc.nat(8), fc.integer({ min: 1, max: 9 }), (size, count, every) => {
       const items = Array.from({ length: size }, (_, at) => at);
       const fits = (item: number): boolean => item % every === 0;
-      const chosen = sampleOf(keyed(size, "some"), items, count, fits);
+      const chosen = sampleMatching(keyedPrng(size, "some"), items, count, fits);
       expect(chosen.filter(fits)).toHaveLength(Math.min(count, items.filter(fits).length));
       expect(new Set(chosen).size).toBe(chosen.length);
     }),
   );
   const items = Array.from({ length: 400 }, (_, at) => at);
   const seen = new Map<number, number>();
-  let looks = 0;
+  let predicateCalls = 0;
   for (let n = 0; n < 4_000; n++)
-    for (const each of sampleOf(keyed(n, "even"), items, 2, (item) => (looks += 1) > 0 && item % 2 === 0))
+    for (const each of sampleMatching(
+      keyedPrng(n, "even"),
+      items,
+      2,
+      (item) => (predicateCalls += 1) > 0 && item % 2 === 0,
+    ))
       seen.set(each, (seen.get(each) ?? 0) + 1);
-  expect(looks).toBeLessThan(4_000 * 8);
+  expect(predicateCalls).toBeLessThan(4_000 * 8);
   expect(seen.size).toBe(200);
   // Each item is expected 40 times; the tolerance is five standard deviations.
   for (const times of seen.values()) expect(Math.abs(times - 40)).toBeLessThan(32);

@@ -16,7 +16,7 @@ import type {
   DiskResult,
   DiskValue,
   FoundImage,
-  LastRun,
+  PreviousRunState,
 } from "../../kernel/storage/request.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import { FEATURES } from "../../kernel/features/feature.ts";
@@ -48,18 +48,18 @@ import {
   type GossipMessage,
   type Packet,
 } from "../../kernel/wire/packet.ts";
-import { OPEN, type Security } from "../../kernel/security.ts";
+import { OPEN_SECURITY, type Security } from "../../kernel/security.ts";
 
 export const SELF = "00".repeat(16) as MachineId;
 export const machineOf = (number: number): MachineId => number.toString(16).padStart(32, "0") as MachineId;
 export const addressOf = (number: number): Address => `10.0.0.${number}:24783` as Address;
 export const imageOf = (number: number): ImageId => number.toString(16).padStart(64, "0") as ImageId;
 export const pathOf = (name: string): VPath => `/site/${name}` as VPath;
-export const WALL = 1_700_000_000_000;
+export const START_WALL_MS = 1_700_000_000_000;
 
 const ZERO = { bytes: 0, blocks: 0 };
 const NO_TRANSFER = { fetched: ZERO, reused: ZERO, linked: ZERO, served: ZERO };
-export const LAST_RUN: Omit<LastRun, "problems" | "complete"> = {
+export const LAST_RUN: Omit<PreviousRunState, "problems" | "complete"> = {
   transfer: NO_TRANSFER,
   wasClean: true,
   ranUntil: null,
@@ -67,7 +67,7 @@ export const LAST_RUN: Omit<LastRun, "problems" | "complete"> = {
 };
 
 /** The gossip message of an idle server that has no base directories. */
-export const NOTHING: BaseDirs = {
+export const EMPTY_GOSSIP: BaseDirs = {
   type: "BaseDirs",
   inProgress: new Map(),
   watching: [],
@@ -82,13 +82,13 @@ export function stateOf(image: ImageId, ...timestamps: readonly number[]): Signe
 }
 
 /**
- * Returns the start-up scan result for a path that has the state `committed` and nothing else, unless `more` overrides
+ * Returns the start-up scan result for a path that has the state `committed` and nothing else, unless `overrides` overrides
  * a field.
  */
-export function found(
+export function foundImage(
   path: VPath,
   committed: SignedState | null,
-  more: Partial<FoundImage> = {},
+  overrides: Partial<FoundImage> = {},
 ): FoundImage {
   return {
     path,
@@ -98,11 +98,11 @@ export function found(
     promised: null,
     floor: null,
     published: null,
-    ...more,
+    ...overrides,
   };
 }
 
-export function directoryOf(key: string, more: RigOptions["settings"] = {}): DirectoryConfig {
+export function directoryOf(key: string, overrides: RigOptions["settings"] = {}): DirectoryConfig {
   return directoryConfig({
     key,
     root: `/srv/${key}` as RootName,
@@ -114,22 +114,23 @@ export function directoryOf(key: string, more: RigOptions["settings"] = {}): Dir
     keepMin: 2,
     keepMax: 100,
     keepRecentMs: 172_800_000,
-    ...more,
+    ...overrides,
   });
 }
 
 /** Returns the event for loading the keep list of `site` with these lines. Null means that the file is unreadable. */
 export function keepList(lines: readonly string[] | null): Event {
-  const place = { key: "site", numLevels: 1, roots: ["/srv/site"] };
-  if (lines === null) return { kind: "keep_list", place, file: { kind: "unread", why: "no such file" } };
+  const location = { key: "site", numLevels: 1, roots: ["/srv/site"] };
+  if (lines === null)
+    return { kind: "keep_list", place: location, file: { kind: "unread", why: "no such file" } };
   return {
     kind: "keep_list",
-    place,
+    place: location,
     file: { kind: "text", text: lines.map((line) => `${line}\n`).join("") },
   };
 }
 
-export type Pending = { readonly op: OpId; readonly request: DiskRequest };
+export type PendingDiskOperation = { readonly op: OpId; readonly request: DiskRequest };
 export type Rig = ReturnType<typeof createRig>;
 
 export type RigOptions = {
@@ -141,8 +142,8 @@ export type RigOptions = {
   readonly server?: ServerSettings;
 };
 
-export function createRig(more: RigOptions = {}) {
-  const directories = (more.keys ?? ["site"]).map((key) => directoryOf(key, more.settings));
+export function createRig(options: RigOptions = {}) {
+  const directories = (options.keys ?? ["site"]).map((key) => directoryOf(key, options.settings));
   const config: Config = {
     machine: SELF,
     hostname: "n0",
@@ -150,15 +151,15 @@ export function createRig(more: RigOptions = {}) {
     directories,
     acceptUnlisted: false,
     features: FEATURES,
-    settings: more.server ?? DEFAULT_SETTINGS,
-    security: more.security ?? OPEN,
-    limits: { ...DEFAULT_LIMITS, ...more.limits },
+    settings: options.server ?? DEFAULT_SETTINGS,
+    security: options.security ?? OPEN_SECURITY,
+    limits: { ...DEFAULT_LIMITS, ...options.limits },
   };
   let mono = 0;
-  let error = 0;
-  const now = () => ({ mono: mono as MonoMs, wall: (WALL + error + mono) as UnixMs });
+  let clockOffsetMs = 0;
+  const now = () => ({ mono: mono as MonoMs, wall: (START_WALL_MS + clockOffsetMs + mono) as UnixMs });
   const node: NodeState = createNode(config, "rig", now());
-  const pending: Pending[] = [];
+  const pending: PendingDiskOperation[] = [];
   const verifies: OpId[] = [];
   const all: Effect[] = [];
 
@@ -189,7 +190,7 @@ export function createRig(more: RigOptions = {}) {
     now,
     /** Shifts the wall clock by `ms` without changing the monotonic clock. */
     setClock(ms: number): void {
-      error += ms;
+      clockOffsetMs += ms;
     },
     wait(ms: number): readonly Effect[] {
       mono += ms;
@@ -199,14 +200,14 @@ export function createRig(more: RigOptions = {}) {
     begin(): void {
       const master = ["11".repeat(32) as PublicKey];
       feed({ kind: "keys_changed", keys: { master, named: new Map(), ending: [] } });
-      const peers = Array.from({ length: more.peers ?? 2 }, (_, at) => ({
+      const peers = Array.from({ length: options.peers ?? 2 }, (_, at) => ({
         address: addressOf(at + 1),
         name: `n${at + 1}`,
       }));
       feed({ kind: "peers_resolved", peers });
       feed({ kind: "wake" });
     },
-    start(found: readonly FoundImage[] = [], lastRun: Partial<LastRun> = {}): readonly Effect[] {
+    start(found: readonly FoundImage[] = [], lastRun: Partial<PreviousRunState> = {}): readonly Effect[] {
       rig.begin();
       const last = { ...LAST_RUN, ...lastRun };
       let effects = rig.done("recover", { kind: "recovered", ...last, problems: [], complete: true });
@@ -238,7 +239,7 @@ export function createRig(more: RigOptions = {}) {
     /** Completes the index load and the stage preparation for an image. The stage has all blocks except `missing`. */
     prepare(image: ImageId, blocks = 1, missing: readonly number[] = []): readonly Effect[] {
       rig.done("load_index", { kind: "index", index: indexOf(image, blocks) });
-      return rig.done("prepare_stage", stageLacking(blocks, missing));
+      return rig.done("prepare_stage", stageWithMissingBlocks(blocks, missing));
     },
     /**
      * Completes every disk step, from the upload record to the commit, for a one-block image whose block is already
@@ -274,7 +275,13 @@ export function createRig(more: RigOptions = {}) {
       const count = node.admission.uploads.get(ticket)?.version.signatures.length ?? 0;
       return feed({ kind: "verified", op, holds: Array.from({ length: count }, () => true) });
     },
-    upload(conn: number, id: number, name: string, image: ImageId, timestamp = WALL): readonly Effect[] {
+    upload(
+      conn: number,
+      id: number,
+      name: string,
+      image: ImageId,
+      timestamp = START_WALL_MS,
+    ): readonly Effect[] {
       const signatures = [new Uint8Array(64).fill(id)];
       rig.request(conn, id, {
         type: "ReplaceDir",
@@ -294,8 +301,8 @@ export function createRig(more: RigOptions = {}) {
  * Returns a server that has accepted an upload of `image` from the client on connection 2 and has written its upload
  * record.
  */
-export function promised(image: ImageId, more: RigOptions = {}): Rig {
-  const rig = createRig(more);
+export function startPendingUpload(image: ImageId, options: RigOptions = {}): Rig {
+  const rig = createRig(options);
   rig.start();
   rig.open(2);
   rig.frame(2, { kind: "notification", notification: { type: "PublishImage", image } });
@@ -336,7 +343,7 @@ export function indexOf(image: ImageId, blocks: number): PackedIndex {
 export const hashOfNumber = (block: number): BlockHash => block.toString(16).padStart(64, "0") as BlockHash;
 
 /** Returns the result of preparing a stage in which the given blocks are missing. */
-export function stageLacking(blocks: number, missing: readonly number[]): DiskValue {
+export function stageWithMissingBlocks(blocks: number, missing: readonly number[]): DiskValue {
   const stored = new Uint8Array(Math.ceil(blocks / 8)).fill(0xff);
   for (const block of missing) stored[block >> 3] = (stored[block >> 3] ?? 0) & ~(1 << (block & 7));
   const reused = blocks - missing.length;
@@ -344,7 +351,7 @@ export function stageLacking(blocks: number, missing: readonly number[]): DiskVa
 }
 
 /** Returns a `GetBlocks` response that contains every requested block at full size. */
-export function fullBlocks(request: Request): Response {
+export function fullBlocksResponse(request: Request): Response {
   if (request.type !== "GetBlocks") throw new Error(`${request.type} is not a GetBlocks request`);
   const count = request.blocks.length;
   const given = Uint8Array.from(

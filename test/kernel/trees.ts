@@ -11,12 +11,12 @@ import {
 import { entryOf, firstBlockOf } from "../../kernel/index/view.ts";
 import type { ByteString } from "../../kernel/text.ts";
 
-export type Leaf =
+export type TreeLeaf =
   /** Every byte of the file's block hashes equals `mark`, which stands in for its content. */
   | { readonly size: number; readonly mark: number; readonly executable: boolean }
   | { readonly target: string };
 /** Maps each absolute path to its file or link. Directories are implied by the paths. */
-export type Tree = Readonly<Record<string, Leaf>>;
+export type TestTree = Readonly<Record<string, TreeLeaf>>;
 
 const order = (a: string, b: string) => (a < b ? -1 : 1);
 
@@ -24,7 +24,7 @@ const order = (a: string, b: string) => (a < b ? -1 : 1);
  * Builds the index of a tree, ordering entries independently of the code under test: files and links by name, then
  * subdirectories.
  */
-export function indexOf(tree: Tree): IndexBody {
+export function indexOf(tree: TestTree): IndexBody {
   const builder = createBuilder("blake2b/256", 32_768);
   const marks: number[] = [];
   const write = (prefix: string): void => {
@@ -41,8 +41,8 @@ export function indexOf(tree: Tree): IndexBody {
       }
     }
     const inner = below.map((path) => path.slice(prefix.length)).filter((rest) => rest.includes("/"));
-    for (const folder of [...new Set(inner.map((rest) => rest.split("/")[0] ?? ""))].toSorted(order))
-      write(`${prefix}${folder}/`);
+    for (const directory of [...new Set(inner.map((rest) => rest.split("/")[0] ?? ""))].toSorted(order))
+      write(`${prefix}${directory}/`);
   };
   write("/");
   const body = build(builder);
@@ -51,8 +51,8 @@ export function indexOf(tree: Tree): IndexBody {
 }
 
 /** Converts an index back to a tree. Empty directories are lost. */
-export function treeOf(index: IndexBody): Tree {
-  const out: Record<string, Leaf> = {};
+export function treeOf(index: IndexBody): TestTree {
+  const out: Record<string, TreeLeaf> = {};
   for (let at = 0; at < index.entryCount; at++) {
     const entry = entryOf(index, at);
     if (entry.kind === "link") out[entry.path] = { target: entry.target };
@@ -65,7 +65,7 @@ export function treeOf(index: IndexBody): Tree {
 }
 
 const names = fc.constantFrom("a", "b", "B", "a-", "\xe9");
-const leaf: fc.Arbitrary<Leaf> = fc.oneof(
+const leaf: fc.Arbitrary<TreeLeaf> = fc.oneof(
   fc.record({
     size: fc.constantFrom(0, 1, 32_768, 40_000),
     mark: fc.integer({ min: 1, max: 3 }),
@@ -75,9 +75,11 @@ const leaf: fc.Arbitrary<Leaf> = fc.oneof(
 );
 
 /** Generates a random tree. If a file and a directory have the same name, the directory is dropped. */
-export const anyTree: fc.Arbitrary<Tree> = fc
+export const anyTree: fc.Arbitrary<TestTree> = fc
   .dictionary(
-    fc.tuple(fc.constantFrom("", "a/", "d2/", "d2/e/"), names).map(([folder, own]) => `/${folder}${own}`),
+    fc
+      .tuple(fc.constantFrom("", "a/", "d2/", "d2/e/"), names)
+      .map(([directory, own]) => `/${directory}${own}`),
     leaf,
     { maxKeys: 8 },
   )
@@ -88,10 +90,10 @@ export const anyTree: fc.Arbitrary<Tree> = fc
     );
   });
 
-/** Returns `two` overlaid on `one`, omitting the entry of `one` at position `left` and any that conflict with `two`. */
-export function mixed(one: Tree, two: Tree, left: number): Tree {
-  const meets = (path: string): boolean =>
+/** Returns `two` overlaid on `one`, omitting the entry of `one` at position `omitted` and any that conflict with `two`. */
+export function mixTrees(one: TestTree, two: TestTree, omitted: number): TestTree {
+  const conflicts = (path: string): boolean =>
     Object.keys(two).some((other) => other.startsWith(`${path}/`) || path.startsWith(`${other}/`));
-  const kept = Object.entries(one).filter(([path], at) => at !== left && !meets(path));
-  return { ...Object.fromEntries(kept), ...two };
+  const retained = Object.entries(one).filter(([path], at) => at !== omitted && !conflicts(path));
+  return { ...Object.fromEntries(retained), ...two };
 }

@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, readFile, realpath, rm, symlink, writeFile } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { patternOf, type Tested, tryMutants } from "../../sim/cli/bugs/by-test.ts";
+import { titlePattern, type MutantWithTest, testMutants } from "../../sim/cli/bugs/by-test.ts";
 import { parseMutant } from "../../sim/cli/mutant.ts";
 import { until } from "../rig/process.ts";
 
@@ -21,22 +21,22 @@ test.each([[2, 2]])("%i and %i", (a, b) => expect(add(a, b)).toBe(4));
 
 const LOOP = `(writeFileSync("pid", String(process.pid)), (() => { for (;;); })())`;
 
-async function makeFolder(): Promise<string> {
-  const folder = await realpath(await mkdtemp(join(tmpdir(), "ciruela-gaps-")));
-  for (const name of ["kernel", "test"]) await mkdir(join(folder, name));
-  await writeFile(join(folder, "kernel/add.ts"), SOURCE);
-  await writeFile(join(folder, "test/add.test.ts"), TESTS);
-  await symlink(join(process.cwd(), "node_modules"), join(folder, "node_modules"));
-  return folder;
+async function makeDirectory(): Promise<string> {
+  const directory = await realpath(await mkdtemp(join(tmpdir(), "ciruela-gaps-")));
+  for (const name of ["kernel", "test"]) await mkdir(join(directory, name));
+  await writeFile(join(directory, "kernel/add.ts"), SOURCE);
+  await writeFile(join(directory, "test/add.test.ts"), TESTS);
+  await symlink(join(process.cwd(), "node_modules"), join(directory, "node_modules"));
+  return directory;
 }
 
-const mutant = (title: string, after = "a - b"): Tested => ({
+const mutant = (title: string, after = "a - b"): MutantWithTest => ({
   ...parseMutant(title, `// why\nfile kernel/add.ts\n- a + b\n+ ${after}\n`),
   test: { file: "test/add.test.ts", title },
 });
 
 test("matches a test title with any text in place of its placeholders", () => {
-  const pattern = new RegExp(patternOf("of $kind (%s) it is $1.5?"));
+  const pattern = new RegExp(titlePattern("of $kind (%s) it is $1.5?"));
   for (const title of ["of a (b) it is $1.5?", "group of a (b) it is $1.5?"]) expect(title).toMatch(pattern);
   for (const title of ["of a (b) it is $1x5?", "of a (b) it is $1.5? no"]) expect(title).not.toMatch(pattern);
 });
@@ -44,11 +44,11 @@ test("matches a test title with any text in place of its placeholders", () => {
 test("distinguishes killed and surviving mutants, missing tests, and tests that fail without the mutant", {
   timeout: 120_000,
 }, async () => {
-  const folder = await makeFolder();
+  const directory = await makeDirectory();
   try {
     const verdicts: (readonly [string, string])[] = [];
     const mutants = ["sums", "sums of nothing", "is red", "sum", "%i and %i"].map((title) => mutant(title));
-    for await (const [{ name }, verdict] of tryMutants(folder, [...mutants, mutant("sums", "a +")]))
+    for await (const [{ name }, verdict] of testMutants(directory, [...mutants, mutant("sums", "a +")]))
       verdicts.push([name, verdict]);
     expect(verdicts).toEqual([
       ["sums", "killed"],
@@ -58,9 +58,9 @@ test("distinguishes killed and surviving mutants, missing tests, and tests that 
       ["%i and %i", "killed"],
       ["sums", "SURVIVED"], // A compile error does not count as a kill.
     ]);
-    expect(await readFile(join(folder, "kernel/add.ts"), "utf8")).toBe(SOURCE);
+    expect(await readFile(join(directory, "kernel/add.ts"), "utf8")).toBe(SOURCE);
   } finally {
-    await rm(folder, { recursive: true });
+    await rm(directory, { recursive: true });
   }
 });
 
@@ -70,15 +70,15 @@ test.each([
 ])(
   "reports %s instead of a kill when the test does not finish normally",
   { timeout: 120_000 },
-  async (says, after, ms) => {
-    const folder = await makeFolder();
+  async (expected, after, ms) => {
+    const directory = await makeDirectory();
     try {
       const verdicts: string[] = [];
-      for await (const [, verdict] of tryMutants(folder, [mutant("sums", after)], undefined, ms))
+      for await (const [, verdict] of testMutants(directory, [mutant("sums", after)], undefined, ms))
         verdicts.push(verdict);
-      expect(verdicts).toEqual([says]);
+      expect(verdicts).toEqual([expected]);
     } finally {
-      await rm(folder, { recursive: true });
+      await rm(directory, { recursive: true });
     }
   },
 );
@@ -86,17 +86,17 @@ test.each([
 test("leaves no process running after an abort, even one in an infinite loop", {
   timeout: 120_000,
 }, async () => {
-  const folder = await makeFolder();
+  const directory = await makeDirectory();
   try {
     const stopping = new AbortController();
-    const trying = tryMutants(folder, [mutant("sums", LOOP)], stopping.signal).next();
-    const pid = async () => Number(await readFile(join(folder, "pid"), "utf8").catch(() => 0));
+    const trying = testMutants(directory, [mutant("sums", LOOP)], stopping.signal).next();
+    const pid = async () => Number(await readFile(join(directory, "pid"), "utf8").catch(() => 0));
     await until("the bug runs", async () => (await pid()) > 0, 60_000);
     stopping.abort();
     await expect(trying).rejects.toThrow("aborted");
     await until("its process is gone", async () => !existsSync(`/proc/${await pid()}`));
-    expect(await readFile(join(folder, "kernel/add.ts"), "utf8")).toBe(SOURCE);
+    expect(await readFile(join(directory, "kernel/add.ts"), "utf8")).toBe(SOURCE);
   } finally {
-    await rm(folder, { recursive: true });
+    await rm(directory, { recursive: true });
   }
 });

@@ -1,56 +1,66 @@
 /** Checks that the `.mutant` files and mistakes.txt match the current sources and tests. No mutant is run here. */
 import { expect, test } from "vitest";
-import { readMistakes } from "../../sim/cli/bugs/mistakes.ts";
-import { formatMistake, formatResult, type Result, summaryOf } from "../../sim/cli/bugs/report.ts";
+import { readLegacyBugs } from "../../sim/cli/bugs/mistakes.ts";
+import {
+  formatLegacyBug,
+  formatMutantResult,
+  type MutantSearchResult,
+  summariseMutantSearch,
+} from "../../sim/cli/bugs/report.ts";
 import {
   allMutants,
-  fitting,
+  requireApplicable,
   mutate,
   type NamedTest,
-  ORIGINS,
+  MUTANT_ORIGINS,
   parseMutant,
-  sourceOf,
+  readProjectSource,
 } from "../../sim/cli/mutant.ts";
 
 const bugs = allMutants();
-const mistakes = readMistakes();
+const mistakes = readLegacyBugs();
 
 /** Number of known 0.6.12 bugs in each category. Weaknesses (`W`) are omitted because their numbering has gaps. */
-const PARTS = { S: 15, C: 11, B: 31, K: 11 };
+const BUG_COUNTS = { S: 15, C: 11, B: 31, K: 11 };
 
 /**
  * Returns true if the file contains a test with this title. In a `test.each` row, the ID and the text may be separate
  * strings.
  */
-function exists({ file, title }: NamedTest): boolean {
-  if (file.endsWith(".story")) return sourceOf(file).includes(`\n# ${title}\n`);
+function testExists({ file, title }: NamedTest): boolean {
+  if (file.endsWith(".story")) return readProjectSource(file).includes(`\n# ${title}\n`);
   const literal = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
   const quoted = (part: string): string =>
     `(?:"${literal(part.replaceAll('"', '\\"'))}"|\`${literal(part)}\`)`;
   // A table's title template may add a common ending to the ID and the label of each row.
-  const endings = Array.from(sourceOf(file).matchAll(/"%s %s( [^"]+)"/g), ([, ending = ""]) => ending);
+  const endings = Array.from(
+    readProjectSource(file).matchAll(/"%s %s( [^"]+)"/g),
+    ([, ending = ""]) => ending,
+  );
   const ending = endings.find((each) => title.endsWith(each)) ?? "";
   const [id = "", ...rest] = title.slice(0, title.length - ending.length).split(" ");
-  return new RegExp(`${quoted(title)}|${quoted(id)},\\s+${quoted(rest.join(" "))}`).test(sourceOf(file));
+  return new RegExp(`${quoted(title)}|${quoted(id)},\\s+${quoted(rest.join(" "))}`).test(
+    readProjectSource(file),
+  );
 }
 
 test("every mutant applies to exactly one location in the current kernel", () => {
-  for (const origin of ORIGINS)
+  for (const origin of MUTANT_ORIGINS)
     expect(bugs.filter((bug) => bug.origin === origin).length, origin).toBeGreaterThanOrEqual(20);
   for (const bug of bugs) {
     expect(bug.file, bug.name).toMatch(/^kernel\//);
     expect(bug.after, bug.name).not.toBe(bug.before);
-    expect.soft(() => mutate(sourceOf(bug.file), bug), bug.name).not.toThrow();
+    expect.soft(() => mutate(readProjectSource(bug.file), bug), bug.name).not.toThrow();
   }
 });
 
 test("every test that a mutant or a known 0.6.12 bug refers to exists", () => {
   const named = [...bugs.flatMap((bug) => bug.test ?? []), ...mistakes.flatMap(({ tests }) => tests)];
-  expect(named.filter((each) => !exists(each))).toEqual([]);
+  expect(named.filter((each) => !testExists(each))).toEqual([]);
 });
 
 test("every known 0.6.12 bug is listed once, with a safeguard or a reason for accepting it", () => {
-  const ids = Object.entries(PARTS).flatMap(([part, count]) =>
+  const ids = Object.entries(BUG_COUNTS).flatMap(([part, count]) =>
     Array.from({ length: count }, (_, at) => `${part}${at + 1}`),
   );
   expect(mistakes.slice(0, ids.length).map(({ id }) => id)).toEqual(ids);
@@ -72,7 +82,7 @@ test("the list of known bugs refers to every 0.6.12 mutant, and otherwise only t
 });
 
 test("prints a known 0.6.12 bug with the mutants and tests that guard against it", () => {
-  const text = mistakes.map((mistake) => formatMistake(mistake, bugs)).join("\n");
+  const text = mistakes.map((mistake) => formatLegacyBug(mistake, bugs)).join("\n");
   expect(text).toContain(
     "S1: 0.6.12 accepts an index without comparing it with its hash\n  planted as S1-index-not-hashed, found by test/",
   );
@@ -85,17 +95,17 @@ const TEXT = "// why\nfile a.ts\n- one\n+ two\n";
 test("formats the search result for each mutant, and a summary", () => {
   const some = ["a", "b", "c", "d"].map((name) => parseMutant(name, `${TEXT}origin fix: 635d971\n`));
   const unfound = { seed: null, tried: 90, kept: null, oracle: null, lines: null };
-  const results = new Map<string, Result>([
+  const results = new Map<string, MutantSearchResult>([
     ["a", { seed: 7, tried: 7, kept: null, oracle: "went_back", lines: 2 }],
     ["b", unfound],
     ["c", { ...unfound, kept: "client-dies", oracle: "went_back" }],
   ]);
-  expect(Array.from(results.values(), formatResult)).toEqual([
+  expect(Array.from(results.values(), formatMutantResult)).toEqual([
     "seed 7, went_back, 2 lines",
     "not found in 90 seeds",
     "not found in 90 seeds, but found by the script client-dies (went_back)",
   ]);
-  expect(summaryOf(some, results)).toBe(
+  expect(summariseMutantSearch(some, results)).toBe(
     "Found: 1 of 3 by seeds, and 1 more by regression scripts. Median first failing seed: 7. Longest reduced script: 2 lines. Not searched for: 1.",
   );
 });
@@ -127,7 +137,7 @@ test.each([
   ],
 ])("rejects a mutant that does not apply to %s, even with CRLF line endings", (file, words) => {
   const bug = parseMutant("x", `// why\r\norigin planted\r\nfile ${file}\r\n- no such line\r\n`);
-  expect(() => fitting(bug)).toThrow(words);
+  expect(() => requireApplicable(bug)).toThrow(words);
 });
 
 test("rejects a mutant whose original text is missing or occurs twice", () => {

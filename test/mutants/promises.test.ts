@@ -5,7 +5,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { mutantNames } from "../../sim/cli/mutant.ts";
-import { PROMISES } from "../../sim/oracle/violation.ts";
+import { INVARIANTS } from "../../sim/oracle/violation.ts";
 
 function read(path: string): string {
   return readFileSync(new URL(`../../docs/${path}`, import.meta.url), "utf8");
@@ -23,16 +23,16 @@ const rows = table
   );
 
 test("the table has a row for every guarantee in guarantees.md", () => {
-  const promised = Array.from(read("guarantees.md").matchAll(/^\| \*\*(.+?)\*\* \|/gm), ([, name]) => name);
-  expect(promised.length).toBeGreaterThanOrEqual(7);
-  expect(rows.map(([name]) => name).slice(0, promised.length)).toEqual(promised);
+  const guarantees = Array.from(read("guarantees.md").matchAll(/^\| \*\*(.+?)\*\* \|/gm), ([, name]) => name);
+  expect(guarantees.length).toBeGreaterThanOrEqual(7);
+  expect(rows.map(([name]) => name).slice(0, guarantees.length)).toEqual(guarantees);
 });
 
 test("every row names two existing oracles and two existing mutants, and no mutant appears twice", () => {
   const names = mutantNames();
-  for (const [promise, most, first, least, second] of rows) {
-    for (const oracle of [most, least]) expect(Object.keys(PROMISES), promise).toContain(oracle);
-    for (const bug of [first, second]) expect(names, promise).toContain(bug);
+  for (const [guarantee, most, first, least, second] of rows) {
+    for (const oracle of [most, least]) expect(Object.keys(INVARIANTS), guarantee).toContain(oracle);
+    for (const bug of [first, second]) expect(names, guarantee).toContain(bug);
   }
   expect(new Set(rows.flatMap(([, , first, , second]) => [first, second])).size).toBe(2 * rows.length);
 });

@@ -1,5 +1,5 @@
 /** Fixture that `switches.test.ts` mutates. */
-export { setSwitches } from "../../sim/cli/bugs/switched.ts";
+export { setActiveMutants } from "../../sim/cli/bugs/switched.ts";
 
 const FACTOR = 10;
 export const TABLE = { scaled };

@@ -7,7 +7,7 @@ import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { createFileSystem } from "../../adapters/disk/file-system.ts";
-import { refusalOf } from "../../adapters/disk/refusal.ts";
+import { checkWritable } from "../../adapters/disk/refusal.ts";
 import { errnoName, errnoOf, osErrorName } from "../../adapters/os-error.ts";
 import {
   type FileName,
@@ -124,7 +124,7 @@ test("treats EDQUOT as a full disk", async () => {
   expect(attempt(write, 0, EDQUOT)?.thrown).toMatchObject({ code: "no_space", detail: "EDQUOT" });
   const refusal = withFault(
     () => EDQUOT,
-    () => refusalOf(top),
+    () => checkWritable(top),
   );
   expect(await refusal).toEqual({ code: "no_space", detail: "EDQUOT" });
 });

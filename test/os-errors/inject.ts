@@ -12,7 +12,7 @@ import koffi from "koffi";
  * Returns the errno that a call should fail with, or null. `target` is the call's first argument: a path or a
  * descriptor.
  */
-export type Fault = (syscall: string, target: unknown) => number | null;
+export type SyscallFault = (syscall: string, target: unknown) => number | null;
 
 /** Every Linux errno, plus one that NFS leaks from the kernel (524) and one that does not exist (1000). */
 export const ERRNOS: readonly number[] = [...Array.from({ length: 133 }, (_, at) => at + 1), 524, 1_000];
@@ -55,13 +55,13 @@ const LIBUV_NAMES = getSystemErrorMap();
 
 type Call = (...args: unknown[]) => unknown;
 
-let fault: Fault | null = null;
+let fault: SyscallFault | null = null;
 
-export function setFault(next: Fault | null): void {
+export function setFault(next: SyscallFault | null): void {
   fault = next;
 }
 
-export function withFault<T>(next: Fault, run: () => T): T {
+export function withFault<T>(next: SyscallFault, run: () => T): T {
   fault = next;
   try {
     return run();
@@ -71,7 +71,7 @@ export function withFault<T>(next: Fault, run: () => T): T {
 }
 
 /** Runs `run` with injection disabled, so that nested calls such as those inside `readFileSync` do not fail. */
-function undisturbed<T>(run: () => T): T {
+function withoutFaults<T>(run: () => T): T {
   const before = fault;
   fault = null;
   try {
@@ -83,7 +83,7 @@ function undisturbed<T>(run: () => T): T {
 
 function errnoFor(syscall: string, target: unknown): number | null {
   const current = fault;
-  return current === null ? null : undisturbed(() => current(syscall, target));
+  return current === null ? null : withoutFaults(() => current(syscall, target));
 }
 
 export function nodeError(errno: number, syscall: string, target?: unknown): Error {
@@ -110,7 +110,7 @@ for (const name of NODE_CALLS) {
     // Node aborts in this case too.
     if (takesFastPath(name, args) && errnoFor("close", args[0]) !== null) process.abort();
     const errno = errnoFor(name, args[0]);
-    if (errno === null) return undisturbed(() => real(...args));
+    if (errno === null) return withoutFaults(() => real(...args));
     if (name === "close") real(...args); // Linux releases the descriptor even if close fails
     if (name === "rm" && errno === constants.errno.ENOENT) return undefined; // all callers pass `force`
     throw nodeError(errno, name, args[0]);

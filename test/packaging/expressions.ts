@@ -2,26 +2,26 @@
 import { readFileSync } from "node:fs";
 import { parse } from "yaml";
 
-export const ALERTS = "packaging/prometheus/alerts.yml";
-export const DASHBOARD = "packaging/prometheus/dashboard.json";
+export const ALERTS_FILE = "packaging/prometheus/alerts.yml";
+export const GRAFANA_DASHBOARD_FILE = "packaging/prometheus/dashboard.json";
 
-type Rule = { readonly alert?: string; readonly record?: string; readonly expr: string };
+type PrometheusRule = { readonly alert?: string; readonly record?: string; readonly expr: string };
 
-export function alertRules(): readonly (Rule & { readonly alert: string })[] {
+export function alertRules(): readonly (PrometheusRule & { readonly alert: string })[] {
   return allRules().flatMap(({ alert, expr }) => (alert === undefined ? [] : [{ alert, expr }]));
 }
 
 /** Returns all Prometheus rules: both alerting rules and recording rules. */
-export function allRules(): readonly Rule[] {
-  const { groups } = parse(readFileSync(ALERTS, "utf8")) as {
-    readonly groups: readonly { readonly rules: readonly Rule[] }[];
+export function allRules(): readonly PrometheusRule[] {
+  const { groups } = parse(readFileSync(ALERTS_FILE, "utf8")) as {
+    readonly groups: readonly { readonly rules: readonly PrometheusRule[] }[];
   };
   return groups.flatMap(({ rules }) => rules);
 }
 
 /** Returns the queries of the dashboard's panels and template variables. */
 export function dashboardExpressions(): readonly string[] {
-  const { panels, templating } = JSON.parse(readFileSync(DASHBOARD, "utf8")) as {
+  const { panels, templating } = JSON.parse(readFileSync(GRAFANA_DASHBOARD_FILE, "utf8")) as {
     readonly panels: readonly { readonly targets: readonly { readonly expr: string }[] }[];
     readonly templating: { readonly list: readonly { readonly definition?: string }[] };
   };

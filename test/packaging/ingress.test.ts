@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
 import { parseServerFile } from "../../adapters/config/server-file.ts";
-import { manifests } from "./kubernetes.ts";
+import { loadManifests } from "./kubernetes.ts";
 
 const INGRESS = "packaging/kubernetes/ingress.yaml";
 
@@ -20,7 +20,7 @@ function pageNamesIn(file: string): readonly string[] {
 test("the ingress routes to the servers' TCP port under a host name that they accept", () => {
   const documents = parseAllDocuments(readFileSync(INGRESS, "utf8"));
   const [service, ingress] = Array.from(documents, (each): unknown => each.toJS());
-  const { set, service: headless } = manifests();
+  const { set, service: headless } = loadManifests();
   const { namespace } = headless.metadata;
   expect(set.spec.template.spec.containers[0].ports).toContainEqual(
     expect.objectContaining({ name: "tcp", protocol: "TCP" }),
@@ -47,7 +47,7 @@ test("uncommenting the closed-mode lines makes Traefik use TLS with the transpor
     "",
   );
   const [service, , transport] = Array.from(parseAllDocuments(text), (each): unknown => each.toJS());
-  const { namespace } = manifests().service.metadata;
+  const { namespace } = loadManifests().service.metadata;
   expect(transport).toMatchObject({ kind: "ServersTransport", metadata: { name: "closed", namespace } });
   const annotations = {
     "traefik.ingress.kubernetes.io/service.serversscheme": "https",

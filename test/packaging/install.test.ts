@@ -12,7 +12,7 @@ const read = (file: string): string => readFileSync(file, "utf8");
 /**
  * Shell stubs: `curl` writes the URL into the output file, and `npm` prints the content of the file to be installed.
  */
-const STAND_INS = `
+const SHELL_STUBS = `
 curl() { while [ "$1" != --output ]; do shift; done; printf %s "$3" > "$2"; }
 npm() { for last; do :; done; echo "installed $(cat "$last")"; }
 `;
@@ -33,7 +33,7 @@ test.each(installScripts())(
   (_, script) => {
     const directory = mkdtempSync(join(tmpdir(), "ciruela-pipeline-"));
     onTestFinished(() => rmSync(directory, { recursive: true }));
-    writeFileSync(join(directory, "step"), STAND_INS + script.replaceAll("/tmp/", `${directory}/`));
+    writeFileSync(join(directory, "step"), SHELL_STUBS + script.replaceAll("/tmp/", `${directory}/`));
     const run = (checksum: string) =>
       spawnSync("bash", ["-e", join(directory, "step")], {
         encoding: "utf8",

@@ -2,12 +2,12 @@
 import { readFileSync } from "node:fs";
 import { parseAllDocuments } from "yaml";
 
-type Named = {
+type KubernetesObject = {
   readonly kind: string;
   readonly metadata: { readonly name: string; readonly namespace: string };
 };
 type Probe = { readonly httpGet: { readonly path: string } };
-type Texts = Readonly<Record<string, string>>;
+type StringMap = Readonly<Record<string, string>>;
 
 export type Container = {
   readonly command?: readonly string[];
@@ -19,26 +19,28 @@ export type Container = {
   readonly livenessProbe?: Probe;
   readonly readinessProbe?: Probe;
 };
-type Item = { readonly key: string; readonly path: string };
-type ConfigMap = Named & { readonly data: Texts };
-type Service = Named & {
+type ConfigMapItem = { readonly key: string; readonly path: string };
+type ConfigMap = KubernetesObject & { readonly data: StringMap };
+type Service = KubernetesObject & {
   readonly spec: {
     readonly clusterIP: string;
-    readonly selector: Texts;
+    readonly selector: StringMap;
     readonly ports: readonly { readonly port: number }[];
   };
 };
-type DaemonSet = Named & {
+type DaemonSet = KubernetesObject & {
   readonly spec: {
     readonly template: {
-      readonly metadata: { readonly labels: Texts; readonly annotations: Texts };
+      readonly metadata: { readonly labels: StringMap; readonly annotations: StringMap };
       readonly spec: {
         readonly initContainers: readonly [Container];
         readonly containers: readonly [Container];
         readonly volumes: readonly {
           readonly name: string;
           readonly projected?: {
-            readonly sources: readonly { readonly configMap?: { readonly items: readonly Item[] } }[];
+            readonly sources: readonly {
+              readonly configMap?: { readonly items: readonly ConfigMapItem[] };
+            }[];
           };
         }[];
       };
@@ -49,24 +51,28 @@ type DaemonSet = Named & {
 const FILE = "packaging/kubernetes/ciruela.yaml";
 
 function find(kind: string): unknown {
-  const all = parseAllDocuments(readFileSync(FILE, "utf8")).map((each) => each.toJS() as Named);
+  const all = parseAllDocuments(readFileSync(FILE, "utf8")).map((each) => each.toJS() as KubernetesObject);
   const found = all.find((each) => each.kind === kind);
   if (found === undefined) throw new Error(`${FILE} has no ${kind}`);
   return found;
 }
 
-export const daemonSet = (): DaemonSet => find("DaemonSet") as DaemonSet;
+export const loadDaemonSet = (): DaemonSet => find("DaemonSet") as DaemonSet;
 
-export function manifests(): {
+export function loadManifests(): {
   readonly configMap: ConfigMap;
   readonly service: Service;
   readonly set: DaemonSet;
 } {
-  return { configMap: find("ConfigMap") as ConfigMap, service: find("Service") as Service, set: daemonSet() };
+  return {
+    configMap: find("ConfigMap") as ConfigMap,
+    service: find("Service") as Service,
+    set: loadDaemonSet(),
+  };
 }
 
 /** Returns the files that the ConfigMap projects into the configuration directory. */
-export function itemsOf({ spec }: DaemonSet): readonly Item[] {
+export function configMapItemsOf({ spec }: DaemonSet): readonly ConfigMapItem[] {
   const sources = spec.template.spec.volumes.flatMap(({ projected }) => projected?.sources ?? []);
   return sources.flatMap(({ configMap }) => configMap?.items ?? []);
 }

@@ -2,24 +2,24 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
-import { loadClient } from "../../adapters/cli/words/command-line.ts";
-import { tableOf } from "../../adapters/cli/words/option-table.ts";
-import { describeServer } from "../../adapters/config/server-options.ts";
+import { loadAllCommands } from "../../adapters/cli/words/command-line.ts";
+import { buildHelpModel } from "../../adapters/cli/words/option-table.ts";
+import { defineServerCommand } from "../../adapters/config/server-options.ts";
 import { parseDirectoryFile } from "../../adapters/config/directory-file.ts";
 import { parseServerFile } from "../../adapters/config/server-file.ts";
 import { healthOf, statusPage } from "../../kernel/status.ts";
-import { wrongCommands } from "../docs/commands.ts";
-import { pageOf } from "../docs/markdown.ts";
+import { findInvalidCommands } from "../docs/commands.ts";
+import { parseMarkdown } from "../docs/markdown.ts";
 import { createRig } from "../kernel/rig.ts";
-import { daemonSet, itemsOf, manifests } from "./kubernetes.ts";
+import { loadDaemonSet, configMapItemsOf, loadManifests } from "./kubernetes.ts";
 
-const describeClient = await loadClient();
+const describeClient = await loadAllCommands();
 
 const { node } = createRig();
 const CONTAINERFILE = readFileSync("packaging/container/Containerfile", "utf8");
 
 test("the Kubernetes manifests parse, and their names, ports and probe paths are consistent with the server", () => {
-  const { configMap, service, set } = manifests();
+  const { configMap, service, set } = loadManifests();
   const { spec } = set.spec.template;
   const [server] = spec.containers;
   expect(service.spec.clusterIP).toBe("None");
@@ -34,7 +34,7 @@ test("the Kubernetes manifests parse, and their names, ports and probe paths are
   for (const { volumeMounts } of [server, ...spec.initContainers])
     for (const { name } of volumeMounts) expect(spec.volumes.map((volume) => volume.name)).toContain(name);
   expect(
-    itemsOf(set)
+    configMapItemsOf(set)
       .map(({ key }) => key)
       .toSorted(),
   ).toEqual(Object.keys(configMap.data).toSorted());
@@ -45,7 +45,7 @@ test("the namespace admits pods with hostPath volumes", () => {
   expect(namespace?.toJS()).toMatchObject({
     kind: "Namespace",
     metadata: {
-      name: daemonSet().metadata.namespace,
+      name: loadDaemonSet().metadata.namespace,
       labels: { "pod-security.kubernetes.io/enforce": "privileged" },
     },
   });
@@ -60,7 +60,7 @@ test("the closed-mode liveness probe is the container's health check with /livez
 });
 
 test("the ConfigMap's server.yaml is valid, with and without the commented-out closed mode", () => {
-  const text = manifests().configMap.data["server.yaml"] ?? "";
+  const text = loadManifests().configMap.data["server.yaml"] ?? "";
   for (const [settings, mode] of [
     [text, null],
     [text.replace("# ", ""), "closed"],
@@ -72,7 +72,7 @@ test("the ConfigMap's server.yaml is valid, with and without the commented-out c
 });
 
 test("the packaged directory configurations are valid and point to a location that the service can write", () => {
-  const { configMap, set } = manifests();
+  const { configMap, set } = loadManifests();
   const files = [configMap.data["site.yaml"] ?? "", readFileSync("packaging/etc/configs/site.yaml", "utf8")];
   for (const text of files) {
     expect(parseDirectoryFile("site.yaml", "site", Buffer.from(text))).toMatchObject({ ok: true });
@@ -86,7 +86,7 @@ test("the packaged directory configurations are valid and point to a location th
 });
 
 test("the container image's user, ports and health check match the manifests and the server", () => {
-  const { set } = manifests();
+  const { set } = loadManifests();
   const [server] = set.spec.template.spec.containers;
   const { runAsUser, runAsGroup } = server.securityContext;
   expect(CONTAINERFILE).toContain(`\nUSER ${runAsUser}:${runAsGroup}\n`);
@@ -100,20 +100,24 @@ test("the container image's user, ports and health check match the manifests and
 type Job = { readonly steps?: readonly { readonly run?: string }[]; readonly script?: readonly string[] };
 
 test("the pipelines and manifests use only command-line options that exist", () => {
-  const client = tableOf((write) => describeClient("1.2.3", write));
-  const server = tableOf((write) => describeServer("1.2.3", write));
-  const known = { client, server, scripts: {}, sourcesOf: () => null, exists: () => false };
+  const client = buildHelpModel((write) => describeClient("1.2.3", write));
+  const server = buildHelpModel((write) => defineServerCommand("1.2.3", write));
+  const inventory = { client, server, scripts: {}, sourcesOf: () => null, exists: () => false };
   const github = parse(readFileSync("packaging/pipelines/github.yml", "utf8")) as { jobs: { deploy: Job } };
   const gitlab = parse(readFileSync("packaging/pipelines/gitlab-ci.yml", "utf8")) as { deploy: Job };
   const lines = [
     ...(github.jobs.deploy.steps ?? []).map(({ run }) => run ?? ""),
     ...(gitlab.deploy.script ?? []),
   ];
-  const own = lines.filter((line) => line.startsWith("ciruela "));
-  expect(own).toHaveLength(2);
-  const start = ["ciruela-server", ...(daemonSet().spec.template.spec.containers[0].args ?? [])].join(" ");
-  for (const line of [...own, start])
-    expect(wrongCommands([pageOf("a.md", `\`\`\`sh\n${line}\n\`\`\`\n`)], known)).toEqual([]);
+  const clientLines = lines.filter((line) => line.startsWith("ciruela "));
+  expect(clientLines).toHaveLength(2);
+  const start = ["ciruela-server", ...(loadDaemonSet().spec.template.spec.containers[0].args ?? [])].join(
+    " ",
+  );
+  for (const line of [...clientLines, start])
+    expect(findInvalidCommands([parseMarkdown("a.md", `\`\`\`sh\n${line}\n\`\`\`\n`)], inventory)).toEqual(
+      [],
+    );
 });
 
 test("both pipeline examples pass CIRUELA_CLUSTER to the client, empty by default", () => {

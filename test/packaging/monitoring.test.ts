@@ -4,20 +4,23 @@ import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { processMetrics } from "../../adapters/daemon/process-metrics.ts";
 import { securityMetrics } from "../../adapters/daemon/security-metrics.ts";
-import { certificateOf } from "../../adapters/trust/certificate.ts";
+import { generateCertificate } from "../../adapters/trust/certificate.ts";
 import { type Metric, metricsOf } from "../../kernel/status.ts";
 import { createRig } from "../kernel/rig.ts";
-import { codeIn, tableBelow } from "../reference.ts";
-import { CLUSTER } from "../rig/closed.ts";
+import { codeSpansOf, tableBelow } from "../reference.ts";
+import { TEST_CLUSTER_KEY } from "../rig/closed.ts";
 import { alertRules, allRules, dashboardExpressions } from "./expressions.ts";
 
 const METRICS: readonly Metric[] = [
   ...metricsOf(createRig().node),
-  ...securityMetrics({ mode: "closed", keys: [CLUSTER], certificate: await certificateOf(CLUSTER) }, null),
+  ...securityMetrics(
+    { mode: "closed", keys: [TEST_CLUSTER_KEY], certificate: await generateCertificate(TEST_CLUSTER_KEY) },
+    null,
+  ),
   ...processMetrics("1"),
 ];
 /** Metrics that Prometheus itself generates for each scrape target. */
-const OWN = ["up"];
+const BUILT_IN_METRICS = ["up"];
 /** Matches metric names in a PromQL expression, but not keywords or label names. */
 const METRIC_NAME = /\b(?:\w+:)?(?:ciruela|process|nodejs|go)_[\w:]+|\bup\b/g;
 
@@ -38,7 +41,7 @@ test("alerts and dashboard panels use only metrics and labels that exist", () =>
   const expressions = [...allRules().map(({ expr }) => expr), ...dashboardExpressions()];
   const names = new Set([
     ...METRICS.map(({ name }) => name),
-    ...OWN,
+    ...BUILT_IN_METRICS,
     ...allRules().flatMap(({ record }) => record ?? []),
   ]);
   const labels = new Set(["job", "instance", ...METRICS.flatMap(labelsOf)]);
@@ -63,9 +66,9 @@ test("alert rules use only problem kinds that exist, and every kind can fire an 
     .join();
   expect(kindsIn(all, "(?:=~?|!~)").filter((kind) => !kinds.includes(kind))).toEqual([]);
   const { expr = "" } = alertRules().find(({ alert }) => alert === "CiruelaProblem") ?? {};
-  const apart = kindsIn(expr, "!~");
+  const excluded = kindsIn(expr, "!~");
   // The CiruelaPeerSilent alert covers this kind.
-  expect(apart.filter((kind) => !kindsIn(expr, "=~?").includes(kind))).toEqual(["peer"]);
+  expect(excluded.filter((kind) => !kindsIn(expr, "=~?").includes(kind))).toEqual(["peer"]);
 });
 
 function labelsOf({ samples }: Metric): readonly string[] {
@@ -73,13 +76,13 @@ function labelsOf({ samples }: Metric): readonly string[] {
 }
 
 test("the manual documents every alert, and its scrape configuration uses the job name that the alerts expect", () => {
-  const documented = tableBelow("docs/monitoring.md", "Alerts").flatMap(([alert]) => codeIn(alert));
+  const documented = tableBelow("docs/monitoring.md", "Alerts").flatMap(([alert]) => codeSpansOf(alert));
   expect(documented).toEqual(alertRules().map(({ alert }) => alert));
   const [, yaml = ""] =
     /```yaml\n(scrape_configs:[\s\S]*?)```/.exec(readFileSync("docs/monitoring.md", "utf8")) ?? [];
   const { scrape_configs: jobs } = parse(yaml) as {
     scrape_configs: readonly { readonly job_name: string }[];
   };
-  const named = alertRules().flatMap(({ expr }) => /job="(\w+)"/.exec(expr)?.[1] ?? []);
-  expect(new Set(named)).toEqual(new Set(jobs.map(({ job_name: name }) => name)));
+  const alertJobs = alertRules().flatMap(({ expr }) => /job="(\w+)"/.exec(expr)?.[1] ?? []);
+  expect(new Set(alertJobs)).toEqual(new Set(jobs.map(({ job_name: name }) => name)));
 });

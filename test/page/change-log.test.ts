@@ -8,18 +8,18 @@ import { createChangeLog, type ChangeLog } from "../../adapters/page/change-log.
 
 const KEY = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"; // RFC 8032, section 7.1
 const SIZES = { fetched_bytes: 1, linked_bytes: 2 };
-const folders: string[] = [];
+const directories: string[] = [];
 afterEach(() => {
-  for (const folder of folders.splice(0)) rmSync(folder, { recursive: true });
+  for (const createDirectory of directories.splice(0)) rmSync(createDirectory, { recursive: true });
 });
 
-function folder(): string {
+function createDirectory(): string {
   const path = mkdtempSync(join(tmpdir(), "ciruela-history-"));
-  folders.push(path);
+  directories.push(path);
   return path;
 }
 
-function stored(changeLog: ChangeLog, path: string, image: string): void {
+function recordStored(changeLog: ChangeLog, path: string, image: string): void {
   changeLog.trace("download_done", { path, image, timestamp: 5, ...SIZES });
 }
 
@@ -36,14 +36,14 @@ test("attributes a stored image to the key and client of its own upload only", (
   changeLog.trace("upload_learnt", { path: "/site/x", image: "a", timestamp: 5, peer: "10.0.0.2:24783" });
   changeLog.trace("upload_accepted", upload);
   changeLog.trace("upload_learnt", { path: "/site/y", image: "b", timestamp: 5, peer: "10.0.0.2:24783" });
-  stored(changeLog, "/site/x", "a");
-  stored(changeLog, "/site/y", "c"); // recovered at startup, after another version was announced
+  recordStored(changeLog, "/site/x", "a");
+  recordStored(changeLog, "/site/y", "c"); // recovered at startup, after another version was announced
   changeLog.trace("image_removed", { path: "/site/x", image: "a", timestamp: 5 });
   changeLog.trace("download_aborted", { path: "/site/y", image: "b", reason: "no_source" });
-  const place = { at: 70, path: "/site/x", image: "a" };
+  const common = { at: 70, path: "/site/x", image: "a" };
   expect(changeLog.after(0)).toEqual([
     {
-      ...place,
+      ...common,
       number: 1,
       what: "stored",
       signed: 5,
@@ -53,7 +53,7 @@ test("attributes a stored image to the key and client of its own upload only", (
       client: "10.0.0.9:1",
     },
     { number: 2, at: 70, path: "/site/y", what: "stored", image: "c", signed: 5, ...SIZES },
-    { ...place, number: 3, what: "removed", signed: 5 },
+    { ...common, number: 3, what: "removed", signed: 5 },
     {
       number: 4,
       at: 70,
@@ -71,7 +71,7 @@ test("retains only the latest changes, and returns those after a given number", 
   const numbersAfter = (number: number) => changeLog.after(number).map((each) => each.number);
   expect(numbersAfter(0)).toEqual([]);
   for (let at = 1; at <= 20; at++) {
-    stored(changeLog, `/site/${at}`, "a");
+    recordStored(changeLog, `/site/${at}`, "a");
     expect(numbersAfter(0)).toEqual([at - 2, at - 1, at].filter((number) => number > 0));
     expect(numbersAfter(at - 1)).toEqual([at]);
     expect(numbersAfter(at)).toEqual([]);
@@ -79,11 +79,11 @@ test("retains only the latest changes, and returns those after a given number", 
 });
 
 test("resumes after a restart, even when a crash has left a torn last line", async () => {
-  const db = folder();
+  const db = createDirectory();
   const first = openChangeLog(db, () => 1);
-  stored(first, "/site/x", "a");
+  recordStored(first, "/site/x", "a");
   await first.save();
-  stored(first, "/site/y", "b");
+  recordStored(first, "/site/y", "b");
   await Promise.all([first.save(), first.save()]);
   appendFileSync(join(db, "changes.jsonl"), '\n{"number":3,"at":1,"pa');
 
@@ -92,7 +92,7 @@ test("resumes after a restart, even when a crash has left a torn last line", asy
     [1, "/site/x"],
     [2, "/site/y"],
   ]);
-  stored(second, "/site/z", "c");
+  recordStored(second, "/site/z", "c");
   await second.save();
   expect(openChangeLog(db, () => 3).after(2)).toEqual([
     { number: 3, at: 2, path: "/site/z", what: "stored", image: "c", signed: 5, ...SIZES },
@@ -100,10 +100,10 @@ test("resumes after a restart, even when a crash has left a torn last line", asy
 });
 
 test("keeps the file at no more than twice the number of retained changes", async () => {
-  const db = folder();
+  const db = createDirectory();
   const changeLog = openChangeLog(db, () => 1);
   for (let round = 0; round < 5; round++) {
-    for (let at = 0; at < 5_000; at++) stored(changeLog, "/site/x", "a");
+    for (let at = 0; at < 5_000; at++) recordStored(changeLog, "/site/x", "a");
     await changeLog.save();
   }
   const lines = readFileSync(join(db, "changes.jsonl"), "utf8").trim().split("\n");
@@ -114,7 +114,7 @@ test("keeps the file at no more than twice the number of retained changes", asyn
 
 test("keeps changes in memory when the file cannot be written", async () => {
   const changeLog = openChangeLog("/nowhere/at/all", () => 1);
-  stored(changeLog, "/site/x", "a");
+  recordStored(changeLog, "/site/x", "a");
   await changeLog.save();
   expect(changeLog.after(0).length).toBe(1);
 });

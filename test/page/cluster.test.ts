@@ -1,51 +1,58 @@
 /** Tests the dashboard's model of the cluster: rollout status, grouping of problems, summaries and URLs. */
 import { expect, test } from "vitest";
-import { changesOf, serversOf } from "../../adapters/page/browser/answers.ts";
-import { createCluster } from "../../adapters/page/browser/cluster.ts";
+import { parseChanges, parseServersResponse } from "../../adapters/page/browser/answers.ts";
+import { createClusterState } from "../../adapters/page/browser/cluster.ts";
 import { classifyChanges } from "../../adapters/page/browser/outcome.ts";
-import { linkTo, urlOf } from "../../adapters/page/browser/place.ts";
-import { recentOf } from "../../adapters/page/browser/recent.ts";
-import { spreadWords } from "../../adapters/page/browser/spread.ts";
-import { summaryOf } from "../../adapters/page/browser/summary.ts";
-import { troublesOf } from "../../adapters/page/browser/trouble.ts";
+import { dashboardUrlOf, statusUrlOf } from "../../adapters/page/browser/place.ts";
+import { summariseRecent } from "../../adapters/page/browser/recent.ts";
+import { formatRolloutCount } from "../../adapters/page/browser/spread.ts";
+import { formatClusterSummary } from "../../adapters/page/browser/summary.ts";
+import { groupProblems } from "../../adapters/page/browser/trouble.ts";
 import {
-  fullTimeOf,
-  holdWords,
-  lostWords,
-  refusalWords,
+  formatFullTime,
+  formatHoldReason,
+  formatConnectionLost,
+  formatRejection,
   withLocalTimes,
 } from "../../adapters/page/browser/words.ts";
-import { wordsOfDisk } from "../../kernel/storage/words.ts";
+import { describeDiskError } from "../../kernel/storage/words.ts";
 
 const PATH = "/site/x";
-const overview = (more: object) => ({
+const overview = (overrides: object) => ({
   run: "r",
   state: "running",
   directories: ["site"],
   paths: {},
-  ...more,
+  ...overrides,
 });
-const fetches = {
+const downloading = {
   running: [{ path: PATH, image_id: "new", new_blocks: 4, missing_blocks: 1, stalled: false }],
 };
 
-function spread(state: "answers" | "silent") {
-  const cluster = createCluster();
+function rolloutFor(state: "answers" | "silent") {
+  const cluster = createClusterState();
   const held = { paths: { [PATH]: { image: "old", timestamp: "2026-01-01T00:00:00.000Z" } } };
-  const other = { address: "10.0.0.2:1", name: "n2", state, heard: 1, page: overview(fetches) };
-  cluster.take(serversOf({ now: 2, self: overview({ hostname: "n1", ...held }), servers: [other] }));
-  const { image, holders, fetching, behind: lacking } = cluster.spreadOf(PATH);
-  return [image, holders.length, fetching.map(([, share]) => share), lacking.map(({ name }) => name)];
+  const other = { address: "10.0.0.2:1", name: "n2", state, heard: 1, page: overview(downloading) };
+  cluster.take(
+    parseServersResponse({ now: 2, self: overview({ hostname: "n1", ...held }), servers: [other] }),
+  );
+  const { image, holders, fetching, behind } = cluster.spreadOf(PATH);
+  return [image, holders.length, fetching.map(([, share]) => share), behind.map(({ name }) => name)];
 }
 
 test("shows a server's download progress only while the server responds", () => {
-  expect(spread("answers")).toEqual(["new", 0, [0.75], ["n1"]]);
-  expect(spread("silent")).toEqual(["old", 1, [], ["n2"]]);
+  expect(rolloutFor("answers")).toEqual(["new", 0, [0.75], ["n1"]]);
+  expect(rolloutFor("silent")).toEqual(["old", 1, [], ["n2"]]);
 });
 
 test("describes what a downloaded but held version is waiting for", () => {
-  const cluster = createCluster();
-  const held = { ...fetches.running[0], missing_blocks: 0, waits_for: ["n1"], canary: { step: 1, steps: 3 } };
+  const cluster = createClusterState();
+  const held = {
+    ...downloading.running[0],
+    missing_blocks: 0,
+    waits_for: ["n1"],
+    canary: { step: 1, steps: 3 },
+  };
   const other = {
     address: "10.0.0.2:1",
     name: "n2",
@@ -53,13 +60,15 @@ test("describes what a downloaded but held version is waiting for", () => {
     heard: 1,
     page: overview({ running: [held] }),
   };
-  cluster.take(serversOf({ now: 2, self: overview({ hostname: "n1" }), servers: [other] }));
-  expect(holdWords(cluster.spreadOf(PATH).hold)).toBe("canary rollout, step 1 of 3: waiting for n1");
-  expect(holdWords({ waitsFor: [], isBeingChecked: true, step: null })).toBe("the check hook is running");
+  cluster.take(parseServersResponse({ now: 2, self: overview({ hostname: "n1" }), servers: [other] }));
+  expect(formatHoldReason(cluster.spreadOf(PATH).hold)).toBe("canary rollout, step 1 of 3: waiting for n1");
+  expect(formatHoldReason({ waitsFor: [], isBeingChecked: true, step: null })).toBe(
+    "the check hook is running",
+  );
 });
 
 test("lists a server with both an IPv4 and an IPv6 address once", () => {
-  const cluster = createCluster();
+  const cluster = createClusterState();
   const at = (address: string, name: string, state: string, run: string | null) => {
     return { address, name, state, heard: 1, page: run === null ? null : overview({ run, hostname: name }) };
   };
@@ -72,17 +81,17 @@ test("lists a server with both an IPv4 and an IPv6 address once", () => {
     at("[fd00::4]:1", "n4", "silent", null),
   ];
   const peers = { contacts: { "10.0.0.4:1": "udp_only" } };
-  cluster.take(serversOf({ now: 2, self: overview({ hostname: "n1", peers }), servers }));
+  cluster.take(parseServersResponse({ now: 2, self: overview({ hostname: "n1", peers }), servers }));
   expect(cluster.servers.map(({ name }) => name)).toEqual(["n4", "n1", "n2", "n3"]);
-  expect(troublesOf(cluster.servers)).toMatchObject([
+  expect(groupProblems(cluster.servers)).toMatchObject([
     { about: "unreachable", what: expect.stringMatching(/^is reachable over UDP but not over TCP/) },
   ]);
 });
 
 const dayOf = (day: number): string => `2026-01-0${day}T00:00:00.000Z`;
 const version = (day: number) => ({ image: `v${day}`, timestamp: dayOf(day) });
-const shows = (day: number) => ({ paths: { [PATH]: version(day) } });
-const gets = (day: number, timestamp: string | null = dayOf(day)) => ({
+const serves = (day: number) => ({ paths: { [PATH]: version(day) } });
+const downloads = (day: number, timestamp: string | null = dayOf(day)) => ({
   running: [{ path: PATH, image_id: `v${day}`, timestamp }],
 });
 
@@ -91,91 +100,93 @@ const gets = (day: number, timestamp: string | null = dayOf(day)) => ({
  * response.
  */
 function clusterOf(self: object, ...others: readonly (object | string)[]) {
-  const cluster = createCluster();
+  const cluster = createClusterState();
   const servers = others.map((each, at) => {
-    const told =
+    const response =
       typeof each === "string"
         ? { state: each }
         : { state: "answers", page: overview({ run: `r${at}`, ...each }) };
-    return { address: `10.0.0.${at + 2}:1`, name: `n${at + 2}`, heard: at, ...told };
+    return { address: `10.0.0.${at + 2}:1`, name: `n${at + 2}`, heard: at, ...response };
   });
-  cluster.take(serversOf({ now: 100, self: overview({ hostname: "n1", ...self }), servers }));
+  cluster.take(parseServersResponse({ now: 100, self: overview({ hostname: "n1", ...self }), servers }));
   return cluster;
 }
 
 test.each([
   [
     "a server is stuck with a replaced version",
-    [shows(3), shows(3), { ...shows(1), ...gets(2) }],
+    [serves(3), serves(3), { ...serves(1), ...downloads(2) }],
     "v3 on 2 of 3",
   ],
-  ["the dashboard's own server is stuck", [{ ...shows(1), ...gets(2) }, shows(3)], "v3 on 1 of 2"],
+  ["the dashboard's own server is stuck", [{ ...serves(1), ...downloads(2) }, serves(3)], "v3 on 1 of 2"],
   [
     "a stuck server of an earlier release reports no timestamp",
-    [shows(3), { ...shows(1), ...gets(2, null) }],
+    [serves(3), { ...serves(1), ...downloads(2, null) }],
     "v3 on 1 of 2",
   ],
-  ["a new version is being downloaded", [shows(1), { ...shows(1), ...gets(2) }], "v2 on 0 of 2"],
+  ["a new version is being downloaded", [serves(1), { ...serves(1), ...downloads(2) }], "v2 on 0 of 2"],
   [
     "two versions are being downloaded",
     [
-      { ...shows(1), ...gets(2) },
-      { ...shows(1), ...gets(3) },
+      { ...serves(1), ...downloads(2) },
+      { ...serves(1), ...downloads(3) },
     ],
     "v3 on 0 of 2",
   ],
   [
     "a check hook rejected the version being downloaded",
     [
-      { ...shows(1), refused: { [PATH]: version(2) } },
-      { ...shows(1), ...gets(2) },
+      { ...serves(1), refused: { [PATH]: version(2) } },
+      { ...serves(1), ...downloads(2) },
     ],
     "v1 on 2 of 2",
   ],
   [
     "a rejected image was signed again",
     [
-      { ...shows(1), refused: { [PATH]: version(2) } },
-      { ...shows(1), ...gets(2, dayOf(3)) },
+      { ...serves(1), refused: { [PATH]: version(2) } },
+      { ...serves(1), ...downloads(2, dayOf(3)) },
     ],
     "v2 on 0 of 2",
   ],
   [
     "one server's check hook rejected a version that another serves",
-    [{ ...shows(1), refused: { [PATH]: version(2) } }, shows(2)],
+    [{ ...serves(1), refused: { [PATH]: version(2) } }, serves(2)],
     "v2 on 1 of 2",
   ],
-  ["some servers have not been polled for the path", [shows(1), {}, "unasked"], "v1 on 1, 2 not polled yet"],
+  ["some servers have not been polled for the path", [serves(1), {}, "unasked"], "v1 on 1, 2 not polled yet"],
   [
     "a 0.6.12 server does not report its version of the path",
-    [shows(1), { run: undefined }],
+    [serves(1), { run: undefined }],
     "v1 on 1 of 1, 1 unknown",
   ],
 ] as const)("treats the most recently signed version as the newest: %s", (_, [self, ...others], expected) => {
   const found = clusterOf(self, ...others).spreadOf(PATH);
-  expect(`${found.image} ${spreadWords(found)}`).toBe(expected);
+  expect(`${found.image} ${formatRolloutCount(found)}`).toBe(expected);
 });
 
 test("shows each version's own signing time, and reports a hook rejection until a newer version arrives", () => {
-  const refusing = { ...shows(1), refused: { [PATH]: version(2) } };
-  const before = clusterOf(refusing, shows(1)).spreadOf(PATH);
-  expect([before.signed, refusalWords(before)]).toEqual([
+  const rejecting = { ...serves(1), refused: { [PATH]: version(2) } };
+  const before = clusterOf(rejecting, serves(1)).spreadOf(PATH);
+  expect([before.signed, formatRejection(before)]).toEqual([
     Date.parse(dayOf(1)),
     "the check hook rejected v2 on n1",
   ]);
-  const after = clusterOf(refusing, { ...shows(1), ...gets(3) }).spreadOf(PATH);
-  expect([after.signed, refusalWords(after)]).toEqual([Date.parse(dayOf(3)), ""]);
+  const after = clusterOf(rejecting, { ...serves(1), ...downloads(3) }).spreadOf(PATH);
+  expect([after.signed, formatRejection(after)]).toEqual([Date.parse(dayOf(3)), ""]);
 });
 
-const has = (...abouts: readonly string[]) => ({ problems: abouts.map((about) => ({ about, what: "so" })) });
+const withProblems = (...subjects: readonly string[]) => ({
+  problems: subjects.map((about) => ({ about, what: "so" })),
+});
 const rowsOf = ({ servers }: ReturnType<typeof clusterOf>) =>
-  troublesOf(servers).map((each) => `${each.servers.map(({ name }) => name).join()} ${each.about}`);
+  groupProblems(servers).map((each) => `${each.servers.map(({ name }) => name).join()} ${each.about}`);
 
 test("lists causes before their consequences, and shows an isolated server as one problem row", () => {
   const cluster = clusterOf(
-    has("peer 10.0.0.2:1", "download /site/x", "space in /srv"),
-    has("peer 10.0.0.1:1", "peer 10.0.0.3:1", "network"),
-    has("peer 10.0.0.2:1", "peer 10.0.0.4:1"),
+    withProblems("peer 10.0.0.2:1", "download /site/x", "space in /srv"),
+    withProblems("peer 10.0.0.1:1", "peer 10.0.0.3:1", "network"),
+    withProblems("peer 10.0.0.2:1", "peer 10.0.0.4:1"),
     "silent",
   );
   expect(rowsOf(cluster)).toEqual([
@@ -184,15 +195,19 @@ test("lists causes before their consequences, and shows an isolated server as on
     "n1 space in /srv",
     "n1 download /site/x",
   ]);
-  const many = clusterOf(has("clock"), "silent", "silent", "silent", "silent");
+  const many = clusterOf(withProblems("clock"), "silent", "silent", "silent", "silent");
   expect(rowsOf(many)).toEqual(["n2,n3,n4,n5 unreachable", "n1 clock"]);
 });
 
 test("shows a server with a different cluster key as one row about the key, not as unreachable", () => {
-  const others = clusterOf(has("key of 10.0.0.3:1"), has("key of 10.0.0.3:1", "clock"), "silent");
+  const others = clusterOf(
+    withProblems("key of 10.0.0.3:1"),
+    withProblems("key of 10.0.0.3:1", "clock"),
+    "silent",
+  );
   expect(rowsOf(others)).toEqual(["n3 key of 10.0.0.3:1", "n2 clock"]);
-  expect(troublesOf(others.servers)[0]).toMatchObject({ tone: "bad", what: "so" });
-  const keys = has(...[2, 3, 4, 5].map((number) => `key of 10.0.0.${number}:1`));
+  expect(groupProblems(others.servers)[0]).toMatchObject({ tone: "bad", what: "so" });
+  const keys = withProblems(...[2, 3, 4, 5].map((number) => `key of 10.0.0.${number}:1`));
   expect(rowsOf(clusterOf(keys, "silent", "silent", "silent", "silent"))).toEqual([
     "n2,n3,n4,n5 key of 10.0.0.2:1",
   ]);
@@ -200,37 +215,37 @@ test("shows a server with a different cluster key as one row about the key, not 
 
 test.each([
   ["space in", "the image needs 9 MiB (no_space): make room"],
-  ["space in", wordsOfDisk({ code: "no_space", detail: "ENOSPC" })],
-  ["disk of", wordsOfDisk({ code: "read_only", detail: "" })],
+  ["space in", describeDiskError({ code: "no_space", detail: "ENOSPC" })],
+  ["disk of", describeDiskError({ code: "read_only", detail: "" })],
   ["frozen disk", "no data has arrived for several minutes: the disk of /a is not responding: thaw it"],
 ])("merges `%s` problems of one disk into one row, with the downloads that report: %s", (kind, what) => {
-  const { problems: own } = has(`${kind} /a`, `${kind} /b`, `${kind} /c`, "download /c/other");
+  const { problems: own } = withProblems(`${kind} /a`, `${kind} /b`, `${kind} /c`, "download /c/other");
   const waiting = ["/a/x", "/b/y"].map((path) => ({ about: `download ${path}`, what }));
-  expect(troublesOf(clusterOf({ problems: [...own, ...waiting] }).servers)).toMatchObject([
+  expect(groupProblems(clusterOf({ problems: [...own, ...waiting] }).servers)).toMatchObject([
     { about: `${kind} /a, /b, /c`, what: "so; this blocks /a/x, /b/y" },
     { about: "download /c/other" },
   ]);
 });
 
 test("distinguishes a rejected token from a server that does not respond", () => {
-  expect(lostWords("n1", "noon", 401)).toMatch(
+  expect(formatConnectionLost("n1", "noon", 401)).toMatch(
     /^Your token is no longer valid: n1 .* enter a valid token\.$/,
   );
-  expect(lostWords("n1", "noon", 502)).toBe("n1 has not responded since noon (HTTP status 502).");
+  expect(formatConnectionLost("n1", "noon", 502)).toBe("n1 has not responded since noon (HTTP status 502).");
 });
 
 test("dates a problem shared by several servers from its earliest occurrence", () => {
   const since = (day: number) => ({ problems: [{ about: "clock", what: "so", since: dayOf(day) }] });
-  expect(troublesOf(clusterOf(since(3), since(2), has("clock")).servers)).toMatchObject([
+  expect(groupProblems(clusterOf(since(3), since(2), withProblems("clock")).servers)).toMatchObject([
     { since: Date.parse(dayOf(2)) },
   ]);
 });
 
 test("does not advise starting a server whose gossip packets still arrive", () => {
   const cluster = clusterOf({}, "silent");
-  const adviceAt = (now: number, heard: number) => {
-    cluster.take(serversOf({ now, self: overview({}), heard: { "10.0.0.2:1": heard } }));
-    return troublesOf(cluster.servers)[0]?.what;
+  const adviceAt = (now: number, lastSeen: number) => {
+    cluster.take(parseServersResponse({ now, self: overview({}), heard: { "10.0.0.2:1": lastSeen } }));
+    return groupProblems(cluster.servers)[0]?.what;
   };
   expect(adviceAt(1_000, 50)).toContain("start it");
   expect(adviceAt(2_000, 1_900)).not.toContain("start it");
@@ -239,11 +254,11 @@ test("does not advise starting a server whose gossip packets still arrive", () =
 
 test("reports all servers as healthy only while the data is current", () => {
   const { servers } = clusterOf({});
-  expect([summaryOf([], false), summaryOf([], true)]).toEqual([
+  expect([formatClusterSummary([], false), formatClusterSummary([], true)]).toEqual([
     "waiting for the server",
     "waiting for the server",
   ]);
-  expect([summaryOf(servers, false), summaryOf(servers, true)]).toEqual([
+  expect([formatClusterSummary(servers, false), formatClusterSummary(servers, true)]).toEqual([
     "1 server \u00b7 all healthy",
     "1 server \u00b7 out of date",
   ]);
@@ -256,16 +271,16 @@ test.each([
   ["https://proxy/ciruela", "https://proxy/ciruela/servers/", null],
   ["https://proxy/", "https://proxy/servers/", null],
   ["http://localhost:24783/", "http://localhost:24783/servers/", null],
-])("the dashboard at %s requests %s, and links to a peer as %s", (place, asked, link) => {
-  expect([urlOf(new URL(place), "/servers/"), linkTo(new URL(place), "10.0.0.2:24783")]).toEqual([
-    asked,
-    link,
-  ]);
+])("the dashboard at %s requests %s, and links to a peer as %s", (dashboardUrl, requestUrl, link) => {
+  expect([
+    statusUrlOf(new URL(dashboardUrl), "/servers/"),
+    dashboardUrlOf(new URL(dashboardUrl), "10.0.0.2:24783"),
+  ]).toEqual([requestUrl, link]);
 });
 
 test("converts timestamps in problem messages to local time, but not those inside paths", () => {
   const text = withLocalTimes(`/backup/${dayOf(1)} (last seen ${dayOf(2)})`);
-  expect(text).toBe(`/backup/${dayOf(1)} (last seen ${fullTimeOf(Date.parse(dayOf(2)))})`);
+  expect(text).toBe(`/backup/${dayOf(1)} (last seen ${formatFullTime(Date.parse(dayOf(2)))})`);
 });
 
 test("counts the changes of a period per path, most recent first", () => {
@@ -276,15 +291,15 @@ test("counts the changes of a period per path, most recent first", () => {
     [6, "/a", "stored"],
     [4, "/c", "stored"],
   ];
-  const changes = changesOf({ changes: rows.map(([at, path, what]) => ({ at, path, what })) }, "");
-  expect(recentOf(classifyChanges(changes), 5)).toMatchObject({
+  const changes = parseChanges({ changes: rows.map(([at, path, what]) => ({ at, path, what })) }, "");
+  expect(summariseRecent(classifyChanges(changes), 5)).toMatchObject({
     words: "2 paths: 2 new versions, 1 removal, 1 aborted download",
     paths: [
       { last: { at: 9, path: "/a" }, words: "2 new versions, 1 aborted download" },
       { last: { at: 8, path: "/b" }, words: "1 removal" },
     ],
   });
-  expect(recentOf(classifyChanges(changes), 10)).toEqual({ words: "no changes", paths: [] });
+  expect(summariseRecent(classifyChanges(changes), 10)).toEqual({ words: "no changes", paths: [] });
 });
 
 test("counts the dashboard's own server once, even before it has polled its own address", () => {

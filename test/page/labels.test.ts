@@ -3,10 +3,10 @@
  * and inline code.
  */
 import { expect, test } from "vitest";
-import { changesOf, serversOf } from "../../adapters/page/browser/answers.ts";
-import { createCluster } from "../../adapters/page/browser/cluster.ts";
+import { parseChanges, parseServersResponse } from "../../adapters/page/browser/answers.ts";
+import { createClusterState } from "../../adapters/page/browser/cluster.ts";
 import { splitInlineCode } from "../../adapters/page/browser/inline-code.ts";
-import { recentOf } from "../../adapters/page/browser/recent.ts";
+import { summariseRecent } from "../../adapters/page/browser/recent.ts";
 import { encryptionWarning } from "../../adapters/page/browser/summary.ts";
 
 const SOURCE = { address: "", directories: null, lastChange: 0 };
@@ -19,13 +19,13 @@ function parseHistory(steps: readonly string[], path = "/site/current"): readonl
   });
 }
 
-function numbered(entries: readonly object[]): ReturnType<typeof changesOf> {
+function numbered(entries: readonly object[]): ReturnType<typeof parseChanges> {
   const changes = entries.map((entry, index) => ({ ...entry, number: index + 1, at: index + 1 }));
-  return changesOf({ changes }, "");
+  return parseChanges({ changes }, "");
 }
 
 function outcomesOf(entries: readonly object[]): readonly string[] {
-  const cluster = createCluster();
+  const cluster = createClusterState();
   cluster.takeChanges(SOURCE, numbered(entries));
   return cluster.changes.map(({ outcome }) => outcome).toReversed();
 }
@@ -51,10 +51,12 @@ test("does not call a version a rollback because another path had it earlier", (
 
 test("recognises a rollback when the older changes are loaded after it", () => {
   const changes = numbered(parseHistory(["stored A", "stored B", "given_up C check_refused", "stored A"]));
-  const cluster = createCluster();
+  const cluster = createClusterState();
   cluster.takeChanges(SOURCE, changes.slice(-1));
   cluster.takeChanges(SOURCE, changes);
-  expect(recentOf(cluster.changes, 0).words).toBe("1 path: 2 new versions, 1 rollback, 1 rejected version");
+  expect(summariseRecent(cluster.changes, 0).words).toBe(
+    "1 path: 2 new versions, 1 rollback, 1 rejected version",
+  );
 });
 
 test.each([
@@ -69,8 +71,8 @@ test.each([
     mode,
   }));
   const servers = others.map((page) => ({ address: `${page.hostname}:1`, state: "answers", page }));
-  const cluster = createCluster();
-  cluster.take(serversOf({ self, servers }));
+  const cluster = createClusterState();
+  cluster.take(parseServersResponse({ self, servers }));
   expect(encryptionWarning(cluster.servers)).toBe(warning);
 });
 

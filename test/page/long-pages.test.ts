@@ -1,19 +1,19 @@
 /** Tests the cache through which the dashboard fetches large status pages from peers. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { createLongPages, type LongPages } from "../../adapters/page/long-pages.ts";
+import { createPeerListingCache, type PeerListingCache } from "../../adapters/page/long-pages.ts";
 
-let pages: LongPages;
-let asked: string[];
+let pages: PeerListingCache;
+let requests: string[];
 
 beforeEach(() => {
   vi.useFakeTimers();
-  asked = [];
-  pages = createLongPages({
+  requests = [];
+  pages = createPeerListingCache({
     pages: {
       get(address, path, done) {
-        asked.push(`${address}${path}`);
+        requests.push(`${address}${path}`);
         setTimeout(
-          () => done(address === "down:1" ? null : Buffer.from(JSON.stringify({ asked: asked.length }))),
+          () => done(address === "down:1" ? null : Buffer.from(JSON.stringify({ asked: requests.length }))),
           100,
         );
       },
@@ -26,21 +26,21 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-const later = { later: true };
+const PENDING = { later: true };
 
 test("fetches a peer's page once, and serves it to all callers until it expires", () => {
-  expect([pages.get("a:1", "/paths/"), pages.get("a:1", "/paths/")]).toEqual([later, later]);
+  expect([pages.get("a:1", "/paths/"), pages.get("a:1", "/paths/")]).toEqual([PENDING, PENDING]);
   vi.advanceTimersByTime(100);
   expect([pages.get("a:1", "/paths/"), pages.get("a:1", "/paths/")]).toEqual([{ asked: 1 }, { asked: 1 }]);
   vi.advanceTimersByTime(6_000);
-  expect(pages.get("a:1", "/paths/")).toEqual(later);
+  expect(pages.get("a:1", "/paths/")).toEqual(PENDING);
   vi.advanceTimersByTime(100);
   expect(pages.get("a:1", "/paths/")).toEqual({ asked: 2 });
 });
 
 test("never contacts an address outside the peer list", () => {
   expect(pages.get("stranger:1", "/paths/")).toBeNull();
-  expect(asked).toEqual([]);
+  expect(requests).toEqual([]);
 });
 
 test("returns null for a peer that is down", () => {
@@ -50,9 +50,9 @@ test("returns null for a peer that is down", () => {
 });
 
 test("holds at most four pages, and expires them automatically", () => {
-  for (let at = 0; at < 10; at++) expect(pages.get("a:1", `/changes/?after=${at}`)).toEqual(later);
-  expect(asked.length).toBe(4);
+  for (let at = 0; at < 10; at++) expect(pages.get("a:1", `/changes/?after=${at}`)).toEqual(PENDING);
+  expect(requests.length).toBe(4);
   vi.advanceTimersByTime(31_000);
   pages.get("a:1", "/changes/?after=9");
-  expect(asked.length).toBe(5);
+  expect(requests.length).toBe(5);
 });

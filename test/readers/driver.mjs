@@ -7,37 +7,37 @@ import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { readVersion, watchVersions } from "../../readers/ciruela-reader.js";
 
-const [, , what, path] = process.argv;
+const [, , mode, path] = process.argv;
 const lines = createInterface(process.stdin)[Symbol.asyncIterator]();
-const say = (text) => process.stdout.write(`${text}\n`);
-const next = async () => {
+const reply = (text) => process.stdout.write(`${text}\n`);
+const readLine = async () => {
   const { value, done } = await lines.next();
   if (done) process.exit();
   return value;
 };
 
 async function request(version) {
-  say("opened");
-  for (let line = await next(); line !== "close"; line = await next())
-    say(readFileSync(`${version.path}/${line}`, "utf8"));
+  reply("opened");
+  for (let line = await readLine(); line !== "close"; line = await readLine())
+    reply(readFileSync(`${version.path}/${line}`, "utf8"));
   return "closed";
 }
 
-if (what === "watch")
+if (mode === "watch")
   watchVersions(path, async (version) => {
-    say(readFileSync(`${version.path}/a`, "utf8"));
-    await next();
+    reply(readFileSync(`${version.path}/a`, "utf8"));
+    await readLine();
   });
-else if (what === "load")
-  watchVersions(path, (version) => say(JSON.parse(readFileSync(`${version.path}/a`, "utf8"))), {
-    onError: () => say("error"),
+else if (mode === "load")
+  watchVersions(path, (version) => reply(JSON.parse(readFileSync(`${version.path}/a`, "utf8"))), {
+    onError: () => reply("error"),
   });
 else
   for (;;) {
-    await next(); // Wait for the "open" command.
+    await readLine(); // Wait for the "open" command.
     try {
-      say(await readVersion(path, request));
+      reply(await readVersion(path, request));
     } catch (error) {
-      say(error.code === "ERR_VERSION_GONE" ? "gone" : error.code);
+      reply(error.code === "ERR_VERSION_GONE" ? "gone" : error.code);
     }
   }

@@ -4,10 +4,10 @@ import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { readVersion, watchVersions } from "../../readers/ciruela-reader.js";
 
-const A_SECOND = 1_000;
-const AT_ONCE_MAX = 50;
+const REQUESTS_PER_SECOND = 1_000;
+const CONCURRENCY_MAX = 50;
 const [, , path] = process.argv;
-const seen = { requests: 0, versions: new Set(), mixed: 0, failed: [] };
+const stats = { requests: 0, versions: new Set(), mixed: 0, failed: [] };
 let running = 0;
 
 watchVersions(path, (version) => {
@@ -15,25 +15,25 @@ watchVersions(path, (version) => {
 });
 
 /** Reads three files with a pause after the first, during which the version may be replaced. */
-async function request(turn) {
+async function request(sequence) {
   running += 1;
   try {
     await readVersion(path, async (version) => {
       const text = (name) => readFileSync(`${version.path}/${name}`, "utf8");
       const first = text("version");
-      await setTimeout(turn % 10);
-      const others = [text(`only-in-${first}`), text(`pages/${turn % 10}`)];
-      if (others.some((each) => each !== first)) seen.mixed += 1;
-      seen.versions.add(first);
+      await setTimeout(sequence % 10);
+      const others = [text(`only-in-${first}`), text(`pages/${sequence % 10}`)];
+      if (others.some((each) => each !== first)) stats.mixed += 1;
+      stats.versions.add(first);
     });
   } catch (error) {
-    seen.failed.push(String(error));
+    stats.failed.push(String(error));
   }
   running -= 1;
 }
 
 process.once("SIGTERM", () => {
-  const { versions, failed, ...counts } = seen;
+  const { versions, failed, ...counts } = stats;
   const seconds = Math.round((performance.now() - startedAt) / 1_000);
   const all = {
     ...counts,
@@ -47,7 +47,7 @@ process.once("SIGTERM", () => {
 
 const startedAt = performance.now();
 for (;;) {
-  const due = ((performance.now() - startedAt) / 1_000) * A_SECOND;
-  while (seen.requests < due && running < AT_ONCE_MAX) void request(seen.requests++);
+  const due = ((performance.now() - startedAt) / 1_000) * REQUESTS_PER_SECOND;
+  while (stats.requests < due && running < CONCURRENCY_MAX) void request(stats.requests++);
   await setTimeout(1);
 }

@@ -14,21 +14,28 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { expect, test } from "vitest";
-import { placeAt, plant, realWorld, seal, upload, type World } from "../storage/world.ts";
-import { exampleIn } from "./examples.ts";
+import {
+  locationAt,
+  populateTree,
+  createRealWorld,
+  sealSource,
+  runUpload,
+  type StorageWorld,
+} from "../storage/world.ts";
+import { readDocExample } from "./examples.ts";
 
 const LANGUAGES = [
   ["Node", [process.execPath, join(import.meta.dirname, "driver.mjs")]],
   ["Python", ["python3", join(import.meta.dirname, "driver.py")]],
 ] as const;
 
-type Application = {
+type DriverProcess = {
   /** Sends each line to the driver process, and returns its reply to each. */
   readonly exchange: (...lines: readonly string[]) => Promise<readonly string[]>;
   readonly next: () => Promise<string>;
   readonly send: (line: string) => void;
 };
-type Place = {
+type WatchedDirectory = {
   /** The path of the directory that the application reads. */
   readonly path: string;
   /** Uploads a new version in which the files `a` and `b` both contain this text. */
@@ -39,22 +46,22 @@ type Place = {
 async function withApplication(
   command: readonly string[],
   mode: "read" | "watch" | "load",
-  use: (application: Application, place: Place) => Promise<void>,
+  use: (application: DriverProcess, place: WatchedDirectory) => Promise<void>,
 ): Promise<void> {
-  const world = await realWorld();
+  const world = await createRealWorld();
   const path = join(world.roots.images, "group/app");
   mkdirSync(dirname(path), { recursive: true });
-  const [program = "", ...words] = command;
-  const child = spawn(program, [...words, mode, path], { stdio: ["pipe", "pipe", "inherit"] });
+  const [program = "", ...args] = command;
+  const child = spawn(program, [...args, mode, path], { stdio: ["pipe", "pipe", "inherit"] });
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
-  const application: Application = {
+  const application: DriverProcess = {
     async exchange(...all) {
-      const answers: string[] = [];
+      const replies: string[] = [];
       for (const line of all) {
         application.send(line);
-        answers.push(await application.next());
+        replies.push(await application.next());
       }
-      return answers;
+      return replies;
     },
     async next() {
       const { value, done } = await lines.next();
@@ -71,86 +78,92 @@ async function withApplication(
 }
 
 let uploads = 0;
-function put(world: World, version: string): void {
-  plant(world, world.roots.source, { a: version, b: version });
+function put(world: StorageWorld, version: string): void {
+  populateTree(world, world.roots.source, { a: version, b: version });
   uploads += 1;
   const stage = `s${uploads}`;
-  upload(world, { place: placeAt(world), sealed: seal(world), stage, mode: "replace", timestamp: uploads });
+  runUpload(world, {
+    place: locationAt(world),
+    sealed: sealSource(world),
+    stage,
+    mode: "replace",
+    timestamp: uploads,
+  });
 }
 
 /** Deletes the replaced version, as the server does after the `--keep-replaced` delay. */
 function deleteReplaced(path: string): void {
-  const folder = dirname(path);
-  const old = readdirSync(folder).filter((name) => name.startsWith(".tmp."));
+  const parent = dirname(path);
+  const old = readdirSync(parent).filter((name) => name.startsWith(".tmp."));
   expect(old).toHaveLength(1);
-  for (const name of old) rmSync(join(folder, name), { recursive: true });
+  for (const name of old) rmSync(join(parent, name), { recursive: true });
 }
 
 /** Removes an image as the server does: an atomic rename to a hidden name, then deletion. */
 function remove(path: string): void {
-  const aside = join(dirname(path), ".tmp.removed");
-  renameSync(path, aside);
-  rmSync(aside, { recursive: true });
+  const hidden = join(dirname(path), ".tmp.removed");
+  renameSync(path, hidden);
+  rmSync(hidden, { recursive: true });
 }
 
 test.each(LANGUAGES)(
   "%s reads all files of a request from the version that it opened, even after a replace",
   (_, command) =>
-    withApplication(command, "read", async ({ exchange: ask }, { put }) => {
+    withApplication(command, "read", async ({ exchange }, { put }) => {
       put("1");
-      expect(await ask("open", "a")).toEqual(["opened", "1"]);
+      expect(await exchange("open", "a")).toEqual(["opened", "1"]);
       put("2");
-      expect(await ask("b", "close")).toEqual(["1", "closed"]);
-      expect(await ask("open", "b", "a", "close")).toEqual(["opened", "2", "2", "closed"]);
+      expect(await exchange("b", "close")).toEqual(["1", "closed"]);
+      expect(await exchange("open", "b", "a", "close")).toEqual(["opened", "2", "2", "closed"]);
     }),
 );
 
 test.each(LANGUAGES)("%s gets ENOENT while the directory does not exist", (_, command) =>
-  withApplication(command, "read", async ({ exchange: ask }, { path, put }) => {
-    expect(await ask("open")).toEqual(["ENOENT"]);
+  withApplication(command, "read", async ({ exchange }, { path, put }) => {
+    expect(await exchange("open")).toEqual(["ENOENT"]);
     put("1");
-    expect(await ask("open", "a", "close")).toEqual(["opened", "1", "closed"]);
+    expect(await exchange("open", "a", "close")).toEqual(["opened", "1", "closed"]);
     remove(path);
-    expect(await ask("open")).toEqual(["ENOENT"]);
+    expect(await exchange("open")).toEqual(["ENOENT"]);
   }),
 );
 
 test.each(LANGUAGES)(
   "%s gets a version-gone error when its open version is deleted, and can then open the new version",
   (_, command) =>
-    withApplication(command, "read", async ({ exchange: ask }, { path, put }) => {
+    withApplication(command, "read", async ({ exchange }, { path, put }) => {
       put("1");
-      expect(await ask("open", "a")).toEqual(["opened", "1"]);
+      expect(await exchange("open", "a")).toEqual(["opened", "1"]);
       put("2");
       deleteReplaced(path);
-      expect(await ask("b")).toEqual(["gone"]);
-      expect(await ask("open", "b", "close")).toEqual(["opened", "2", "closed"]);
+      expect(await exchange("b")).toEqual(["gone"]);
+      expect(await exchange("open", "b", "close")).toEqual(["opened", "2", "closed"]);
     }),
 );
 
 test.each(LANGUAGES)(
   "%s gets a plain ENOENT for a file that is missing from the current version",
   (_, command) =>
-    withApplication(command, "read", async ({ exchange: ask }, { put }) => {
+    withApplication(command, "read", async ({ exchange }, { put }) => {
       put("1");
-      expect(await ask("open", "c")).toEqual(["opened", "ENOENT"]);
+      expect(await exchange("open", "c")).toEqual(["opened", "ENOENT"]);
     }),
 );
 
 test.each(LANGUAGES)(
   "%s is notified of each new version, but only of the latest if several arrive while its callback is busy",
   (_, command) =>
-    withApplication(command, "watch", async ({ next, send: tell }, { path, put }) => {
+    withApplication(command, "watch", async ({ next, send }, { path, put }) => {
       put("1");
       expect(await next()).toBe("1");
-      tell("go on");
+      send("go on");
       put("2");
       expect(await next()).toBe("2");
       put("3");
       put("4"); // The callback is still busy with version 2.
-      tell("go on");
+      send("go on");
       expect(await next()).toBe("4");
-      tell("go on");
+      send("go on");
       remove(path);
       put("5");
       expect(await next()).toBe("5");
@@ -158,16 +171,16 @@ test.each(LANGUAGES)(
 );
 
 test.each(LANGUAGES)("%s keeps watching after the parent directory is replaced", (_, command) =>
-  withApplication(command, "watch", async ({ next, send: tell }, { path, put }) => {
+  withApplication(command, "watch", async ({ next, send }, { path, put }) => {
     put("1");
     expect(await next()).toBe("1");
-    tell("go on");
-    const folder = dirname(path);
-    renameSync(folder, `${folder}.old`);
-    mkdirSync(folder);
+    send("go on");
+    const parent = dirname(path);
+    renameSync(parent, `${parent}.old`);
+    mkdirSync(parent);
     put("2");
     expect(await next()).toBe("2");
-    tell("go on");
+    send("go on");
     put("3");
     expect(await next()).toBe("3");
   }),
@@ -190,22 +203,26 @@ test.each(LANGUAGES)(
  * Runs a script against a directory `current`. The script may rename its siblings `wrong` (invalid JSON) and `mended`
  * (valid JSON) into its place.
  */
-async function runBeside(prices: string | null, language: "js" | "python", text: (site: string) => string) {
-  const world = await realWorld();
+async function runScriptOnSite(
+  prices: string | null,
+  language: "js" | "python",
+  text: (site: string) => string,
+) {
+  const world = await createRealWorld();
   try {
     const { source } = world.roots;
     const site = join(source, "current");
-    plant(world, source, {
+    populateTree(world, source, {
       ...(prices === null
         ? {}
         : { "current/index.html": "page", "current/style.css": "style", "current/prices.json": prices }),
       "wrong/prices.json": "[2,]",
       "mended/prices.json": "[3]",
     });
-    const [program, ...words] =
+    const [program, ...args] =
       language === "js" ? [process.execPath, "--input-type=module", "-e"] : ["python3", "-c"];
     const env = { ...process.env, PYTHONPATH: "readers", PYTHONDONTWRITEBYTECODE: "1" };
-    return spawnSync(program ?? "", [...words, text(site)], { encoding: "utf8", env, timeout: 30_000 });
+    return spawnSync(program ?? "", [...args, text(site)], { encoding: "utf8", env, timeout: 30_000 });
   } finally {
     world.end();
   }
@@ -230,45 +247,45 @@ console.log(prices);
 process.exit();`;
 
 test("the manual's Node example keeps its last good data when a version is invalid, and loads the next version", async () => {
-  const text = (site: string) => `${exampleIn("js", site)}console.log(page + style);${NODE_STEPS}`;
-  const ended = await runBeside("[1]", "js", text);
-  expect(ended).toMatchObject({ status: 0, stdout: "pagestyle\n[ 1 ]\n[ 3 ]\n" });
-  expect(ended.stderr).toMatch(/\/current: this version was not loaded.*SyntaxError/);
+  const text = (site: string) => `${readDocExample("js", site)}console.log(page + style);${NODE_STEPS}`;
+  const result = await runScriptOnSite("[1]", "js", text);
+  expect(result).toMatchObject({ status: 0, stdout: "pagestyle\n[ 1 ]\n[ 3 ]\n" });
+  expect(result.stderr).toMatch(/\/current: this version was not loaded.*SyntaxError/);
 });
 
 /**
  * Returns a function that builds a Node script which watches the site directory.
- * @param tell JavaScript source of the version callback, which may call `load`.
+ * @param callback JavaScript source of the version callback, which may call `load`.
  */
-function watching(tell: string): (site: string) => string {
+function watcherScript(callback: string): (site: string) => string {
   return (site) => `
 import { readFileSync } from "node:fs";
 import { watchVersions } from "ciruela/reader";
 const site = ${JSON.stringify(site)};
 let prices;
 const load = ({ path }) => (prices = JSON.parse(readFileSync(path + "/prices.json", "utf8")));
-watchVersions(site, ${tell});${NODE_STEPS}`;
+watchVersions(site, ${callback});${NODE_STEPS}`;
 }
 
 test.each([
   ["a rejected promise", "[1]", "async (version) => load(version)", "[ 1 ]"],
   ["a thrown null", "[1]", "(version) => { try { load(version); } catch { throw null; } }", "[ 1 ]"],
   ["starting before the first version exists", null, "load", "undefined"],
-])("the Node version watcher keeps running after %s", async (_, prices, tell, kept) => {
-  expect(await runBeside(prices, "js", watching(tell))).toMatchObject({
+])("the Node version watcher keeps running after %s", async (_, prices, tell, lastGood) => {
+  expect(await runScriptOnSite(prices, "js", watcherScript(tell))).toMatchObject({
     status: 0,
-    stdout: `${kept}\n[ 3 ]\n`,
+    stdout: `${lastGood}\n[ 3 ]\n`,
   });
 });
 
 test.each([
-  ["Node", "js", (site: string) => exampleIn("js", site), "SyntaxError"],
-  ["Node with a promise", "js", watching("async (version) => load(version)"), "SyntaxError"],
-  ["Python", "python", (site: string) => exampleIn("python", site), "JSONDecodeError"],
+  ["Node", "js", (site: string) => readDocExample("js", site), "SyntaxError"],
+  ["Node with a promise", "js", watcherScript("async (version) => load(version)"), "SyntaxError"],
+  ["Python", "python", (site: string) => readDocExample("python", site), "JSONDecodeError"],
 ] as const)(
   "%s exits with an error if the first version is invalid, because it has no previous data",
   async (_, language, text, error) => {
-    expect(await runBeside("[1,]", language, text)).toMatchObject({
+    expect(await runScriptOnSite("[1,]", language, text)).toMatchObject({
       status: 1,
       stdout: "",
       stderr: expect.stringContaining(error),
@@ -288,10 +305,14 @@ for name in "wrong", "mended":
     print(prices(), prices())`;
 
 test("the manual's Python example keeps its last good data after an invalid version or a removal, even in a forked child", async () => {
-  const ended = await runBeside("[1]", "python", (site) => `${exampleIn("python", site)}${PYTHON_STEPS}`);
-  expect(ended).toMatchObject({ status: 0, stdout: "pagestyle [1]\n[1] [1] [1]\n[1] [3] [3]\n" });
-  expect(ended.stderr.match(/\/current: this version was not loaded/g)).toHaveLength(1);
-  expect(ended.stderr).toContain("JSONDecodeError");
+  const result = await runScriptOnSite(
+    "[1]",
+    "python",
+    (site) => `${readDocExample("python", site)}${PYTHON_STEPS}`,
+  );
+  expect(result).toMatchObject({ status: 0, stdout: "pagestyle [1]\n[1] [1] [1]\n[1] [3] [3]\n" });
+  expect(result.stderr.match(/\/current: this version was not loaded/g)).toHaveLength(1);
+  expect(result.stderr).toContain("JSONDecodeError");
 });
 
 test("the Node reader works in a CommonJS project when copied under the file name that the manual gives", () => {

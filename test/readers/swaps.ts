@@ -1,11 +1,11 @@
 /** Runs the Node and Python load generators while a real server repeatedly replaces the directory that they read. */
 import { join } from "node:path";
-import { upload } from "../../adapters/cli/steps/upload.ts";
+import { runUpload } from "../../adapters/cli/steps/upload.ts";
 import { findPrivateKeys } from "../../adapters/keys/private.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
-import { type Running, start, until } from "../rig/process.ts";
-import { plant, type Rig } from "../rig/rig.ts";
+import { type RunningProcess, spawnProcess, until } from "../rig/process.ts";
+import { writeFileTree, type ClusterRig } from "../rig/rig.ts";
 
 const APPLICATIONS = {
   node: [process.execPath, join(import.meta.dirname, "load.mjs")],
@@ -13,10 +13,10 @@ const APPLICATIONS = {
 } as const;
 const PATH = "/site/current" as VPath;
 const PAGES = 10;
-const TOLD_MS_MAX = 30_000; // Generous, because the machine may be heavily loaded.
+const NOTIFICATION_TIMEOUT_MS = 30_000; // Generous, because the machine may be heavily loaded.
 
 /** The statistics that a load generator reports. */
-export type Seen = {
+export type ReaderLoadStats = {
   /** The versions that the application was notified of, in order. */
   readonly told: readonly number[];
   readonly requests: number;
@@ -31,45 +31,53 @@ export type Seen = {
 };
 
 /** Uploads versions 1 to `count`, waiting after each until both applications have been notified of it. */
-export async function readThroughSwaps(
-  rig: Rig,
+export async function replaceUnderLoad(
+  rig: ClusterRig,
   count: number,
-): Promise<Readonly<Record<keyof typeof APPLICATIONS, Seen>>> {
-  await put(rig, 1);
+): Promise<Readonly<Record<keyof typeof APPLICATIONS, ReaderLoadStats>>> {
+  await uploadVersion(rig, 1);
   const target = join(rig.rootOf(1), "current");
-  const [node, python] = [APPLICATIONS.node, APPLICATIONS.python].map((words) => start([...words, target]));
+  const [node, python] = [APPLICATIONS.node, APPLICATIONS.python].map((words) =>
+    spawnProcess([...words, target]),
+  );
   if (node === undefined || python === undefined) throw new Error("both applications must have started");
   try {
     for (let version = 1; version <= count; version++) {
-      if (version > 1) await put(rig, version);
-      const isTold = (each: Running): boolean =>
+      if (version > 1) await uploadVersion(rig, version);
+      const isNotified = (each: RunningProcess): boolean =>
         each.end() !== null || each.log().includes(`told ${version}\n`);
       await until(
         `both applications are notified of version ${version}`,
-        () => isTold(node) && isTold(python),
-        TOLD_MS_MAX,
+        () => isNotified(node) && isNotified(python),
+        NOTIFICATION_TIMEOUT_MS,
       );
     }
   } finally {
     await Promise.all([node, python].map((each) => each.stop("SIGTERM")));
   }
-  return { node: seenBy(node), python: seenBy(python) };
+  return { node: parseStats(node), python: parseStats(python) };
 }
 
-async function put(rig: Rig, version: number): Promise<void> {
+async function uploadVersion(rig: ClusterRig, version: number): Promise<void> {
   const text = String(version);
   const pages = Array.from({ length: PAGES }, (_, at) => [`pages/${at}`, text]);
   const files = { version: text, [`only-in-${text}`]: text, ...Object.fromEntries(pages) };
-  const source = plant(rig.path(`version-${version}`), files) as RootName;
+  const source = writeFileTree(rig.path(`version-${version}`), files) as RootName;
   // Run the uploader in this process, because starting Node for each version would dominate the test's time.
   const { keys } = findPrivateKeys({ files: [rig.keyFile], variables: [] }, {});
   const clusters = [{ name: "one", entryPoints: [rig.addressOf(1)] }];
   const job = { source, path: PATH, mode: "replace", oldImage: null } as const;
-  const { succeeded } = await upload([job], { ...OPTIONS, port: rig.port, clusters }, 1_000, keys, () => {});
+  const { succeeded } = await runUpload(
+    [job],
+    { ...UPLOAD_OPTIONS, port: rig.port, clusters },
+    1_000,
+    keys,
+    () => {},
+  );
   if (!succeeded) throw new Error(`version ${version} was not uploaded: ${rig.logOf(1)}`);
 }
 
-const OPTIONS = {
+const UPLOAD_OPTIONS = {
   diskThreads: 1,
   cache: false,
   features: [],
@@ -86,8 +94,8 @@ const OPTIONS = {
   json: false,
 };
 
-function seenBy(application: Running): Seen {
+function parseStats(application: RunningProcess): ReaderLoadStats {
   const lines = application.log().trimEnd().split("\n");
   const told = lines.flatMap((line) => (line.startsWith("told ") ? [Number(line.slice(5))] : []));
-  return { ...(JSON.parse(lines.at(-1) ?? "") as Omit<Seen, "told">), told };
+  return { ...(JSON.parse(lines.at(-1) ?? "") as Omit<ReaderLoadStats, "told">), told };
 }

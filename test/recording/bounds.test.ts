@@ -4,7 +4,7 @@ import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { createRecorder, type Recorder } from "../../adapters/recording/recorder.ts";
 import type { ConnId, MonoMs } from "../../kernel/ids.ts";
-import { addressOf, createRig, found, imageOf, pathOf, stateOf, WALL } from "../kernel/rig.ts";
+import { addressOf, createRig, foundImage, imageOf, pathOf, stateOf, START_WALL_MS } from "../kernel/rig.ts";
 
 const MIB = 1024 * 1024;
 const PACKET_BYTES = 1_400;
@@ -14,7 +14,11 @@ function recorderWith(images: number): {
   readonly receivePackets: (packets: number) => void;
 } {
   const rig = createRig();
-  rig.start(Array.from({ length: images }, (_, at) => found(pathOf(`i${at}`), stateOf(imageOf(at), WALL))));
+  rig.start(
+    Array.from({ length: images }, (_, at) =>
+      foundImage(pathOf(`i${at}`), stateOf(imageOf(at), START_WALL_MS)),
+    ),
+  );
   expect(rig.node.catalog.images).toBe(images);
   const machine = { step: () => [], wakeAt: () => 0 as MonoMs };
   const recorder = createRecorder({ machine, node: rig.node, sink: null });
@@ -34,21 +38,21 @@ const sizeOf = (recorder: Recorder): number =>
   recorder.parts(null).reduce((sum, { length }) => sum + length, 0);
 
 test("the recorder stays below 32 MiB with 10,000 images, however many events arrive", async () => {
-  const { recorder, receivePackets: hear } = recorderWith(10_000);
-  let most = 0;
-  for (let heard = 0; heard < 24 * MIB; heard += 2_000 * PACKET_BYTES) {
-    hear(2_000);
+  const { recorder, receivePackets } = recorderWith(10_000);
+  let peakBytes = 0;
+  for (let receivedBytes = 0; receivedBytes < 24 * MIB; receivedBytes += 2_000 * PACKET_BYTES) {
+    receivePackets(2_000);
     await setImmediate();
-    if (heard % (6 * MIB) < 2_000 * PACKET_BYTES) most = Math.max(most, sizeOf(recorder));
+    if (receivedBytes % (6 * MIB) < 2_000 * PACKET_BYTES) peakBytes = Math.max(peakBytes, sizeOf(recorder));
   }
   expect(recorder.failure()).toBeNull();
-  expect(most).toBeGreaterThan(5 * MIB);
-  expect(most).toBeLessThan(32 * MIB);
+  expect(peakBytes).toBeGreaterThan(5 * MIB);
+  expect(peakBytes).toBeLessThan(32 * MIB);
 }, 60_000);
 
 test("the recorder stops and reports the reason when the server has more than 10,000 images", () => {
-  const { recorder, receivePackets: hear } = recorderWith(10_001);
-  hear(2_000);
+  const { recorder, receivePackets } = recorderWith(10_001);
+  receivePackets(2_000);
   expect(recorder.failure()).toBe("the server has 10001 paths, but a recording can hold only 10000");
   expect(sizeOf(recorder)).toBeLessThan(100);
 });

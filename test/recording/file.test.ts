@@ -6,17 +6,22 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { afterAll, expect, test, vi } from "vitest";
 import { writeRecording } from "../../adapters/recording/files.ts";
-import type { About } from "../../adapters/recording/format.ts";
+import type { RecordingHeader } from "../../adapters/recording/format.ts";
 import { createRecorder } from "../../adapters/recording/recorder.ts";
 import { step, wakeAt } from "../../kernel/node.ts";
-import { keepRecorded, parseRecording, replayRecorded } from "../../sim/cli/recorded.ts";
+import { saveRegressionRecording, parseRecording, replayRecordingFile } from "../../sim/cli/recorded.ts";
 import { addressOf, createRig } from "../kernel/rig.ts";
 
-const ABOUT: About = { version: "1.2.3", node: "v20", written: "2026-01-02T03:04:05.006Z", why: "signal" };
-const folder = mkdtempSync(join(tmpdir(), "ciruela-recording-"));
-afterAll(() => rmSync(folder, { recursive: true }));
+const ABOUT: RecordingHeader = {
+  version: "1.2.3",
+  node: "v20",
+  written: "2026-01-02T03:04:05.006Z",
+  why: "signal",
+};
+const directory = mkdtempSync(join(tmpdir(), "ciruela-recording-"));
+afterAll(() => rmSync(directory, { recursive: true }));
 
-function recorded(more: Partial<About> = {}): Buffer {
+function makeRecording(more: Partial<RecordingHeader> = {}): Buffer {
   const { node, now } = createRig();
   const machine = { step: step.bind(null, node), wakeAt: () => wakeAt(node) };
   const recorder = createRecorder({ machine, node, sink: null });
@@ -24,12 +29,12 @@ function recorded(more: Partial<About> = {}): Buffer {
   const bytes = new Uint8Array(200);
   for (let count = 0; count < 50; count++)
     recorder.machine.step({ kind: "datagram", from: addressOf(1), bytes }, now());
-  return readFileSync(writeRecording(folder, { ...ABOUT, ...more }, recorder.parts(null)));
+  return readFileSync(writeRecording(directory, { ...ABOUT, ...more }, recorder.parts(null)));
 }
 
 /** Runs the `replay` command on a file with these bytes, and returns its exit status and output. */
 async function replay(bytes: Buffer): Promise<{ readonly status: number; readonly text: string }> {
-  const file = join(folder, "given");
+  const file = join(directory, "given");
   writeFileSync(file, bytes);
   let text = "";
   const write = vi.spyOn(process.stdout, "write").mockImplementation((each) => {
@@ -37,20 +42,20 @@ async function replay(bytes: Buffer): Promise<{ readonly status: number; readonl
     return true;
   });
   try {
-    return { status: await replayRecorded({ file, mutant: null, html: null }), text };
+    return { status: await replayRecordingFile({ file, mutant: null, html: null }), text };
   } finally {
     write.mockRestore();
   }
 }
 
 test("replays a complete recording, and replays a truncated one with a warning", async () => {
-  const whole = recorded();
+  const whole = makeRecording();
   expect(await replay(whole)).toMatchObject({ status: 0, text: expect.stringContaining("51 events") });
   expect((await replay(whole)).text).toMatch(
     /recorded by a server of version 1\.2\.3 at .*\nThis checkout is version /,
   );
-  const cut = await replay(whole.subarray(0, -9));
-  expect(cut.text).toContain("The file is truncated: its last events are missing.");
+  const truncated = await replay(whole.subarray(0, -9));
+  expect(truncated.text).toContain("The file is truncated: its last events are missing.");
   expect(parseRecording(whole.subarray(0, -9)).isTruncated).toBe(true);
 });
 
@@ -66,7 +71,7 @@ test("drops the oldest events of a long recording, and replays from a later snap
       recorder.machine.step({ kind: "datagram", from: addressOf(1), bytes: randomBytes(1_400) }, now());
     await setImmediate();
   }
-  const { status, text } = await replay(readFileSync(writeRecording(folder, ABOUT, recorder.parts(null))));
+  const { status, text } = await replay(readFileSync(writeRecording(directory, ABOUT, recorder.parts(null))));
   const events = Number(/^(\d+) events/m.exec(text)?.[1]);
   expect(status).toBe(0);
   expect(events).toBeGreaterThan(2 * packets);
@@ -74,13 +79,13 @@ test("drops the oldest events of a long recording, and replays from a later snap
 }, 60_000);
 
 test("keeps the first recording of a crash when the server crashes repeatedly on the same bug", () => {
-  const kept = mkdtempSync(join(tmpdir(), "ciruela-kept-"));
+  const crashDirectory = mkdtempSync(join(tmpdir(), "ciruela-kept-"));
   try {
-    const write = (minute: number, more: Partial<About>): void => {
+    const write = (minute: number, more: Partial<RecordingHeader>): void => {
       const written = `2026-01-02T03:${String(minute).padStart(2, "0")}:05.006Z`;
-      writeRecording(kept, { ...ABOUT, why: "crashed", ...more, written }, []);
+      writeRecording(crashDirectory, { ...ABOUT, why: "crashed", ...more, written }, []);
     };
-    const minutes = () => readdirSync(kept).map((name) => Number(name.slice(14, 16)));
+    const minutes = () => readdirSync(crashDirectory).map((name) => Number(name.slice(14, 16)));
     write(1, { why: "signal" });
     for (let minute = 10; minute < 20; minute++) write(minute, { failure: "the index is gone (fetch.ts:3)" });
     expect(minutes()).toEqual([1, 10, 19]);
@@ -93,36 +98,38 @@ test("keeps the first recording of a crash when the server crashes repeatedly on
     write(31, { failure: "the index is gone (fetch.ts:3)", version: "1.2.4" });
     expect(minutes()).toEqual([20, 30, 31]);
   } finally {
-    rmSync(kept, { recursive: true });
+    rmSync(crashDirectory, { recursive: true });
   }
 });
 
 test("detects a corrupted byte anywhere in a recording", () => {
-  const whole = recorded();
+  const whole = makeRecording();
   const begin = whole.indexOf("}\n") + 2;
   for (let at = begin + 8; at < whole.length - 8; at += 97) {
     const changed = Buffer.from(whole);
     changed[at] = (changed[at] ?? 0) ^ 0x10;
     expect(() => {
-      const { isTruncated: isCut } = parseRecording(changed);
-      if (isCut) throw new Error("cut: a length was changed");
+      const { isTruncated } = parseRecording(changed);
+      if (isTruncated) throw new Error("cut: a length was changed");
     }).toThrow(/damaged at byte|cut/);
   }
 });
 
 test("rejects a recording in another format, and reports both format versions", async () => {
-  const other = Buffer.concat([Buffer.from("ciruela recording 9\n"), recorded().subarray(20)]);
+  const other = Buffer.concat([Buffer.from("ciruela recording 9\n"), makeRecording().subarray(20)]);
   await expect(replay(other)).rejects.toThrow("the recording has format 9, but this version reads format 4");
 });
 
 test("refuses to save a recording as a regression test if the server did not crash", async () => {
-  const file = join(folder, "went-on");
-  writeFileSync(file, recorded());
-  await expect(keepRecorded(file, join(folder, "kept"), null)).rejects.toThrow("did not crash in its kernel");
+  const file = join(directory, "went-on");
+  writeFileSync(file, makeRecording());
+  await expect(saveRegressionRecording(file, join(directory, "kept"), null)).rejects.toThrow(
+    "did not crash in its kernel",
+  );
 });
 
 test("reports why an incomplete recording cannot be replayed", async () => {
-  const incomplete = recorded({
+  const incomplete = makeRecording({
     incomplete: "the server has 10001 paths, but a recording can hold only 10000",
   });
   await expect(replay(incomplete)).rejects.toThrow("cannot be replayed: the server has 10001 paths");

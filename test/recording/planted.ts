@@ -12,10 +12,10 @@ import { mutate, readMutant } from "../../sim/cli/mutant.ts";
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 
 /** Builds the server with the named mutant into `folder`, and returns the path of its entry point. */
-export async function plantedServer(folder: string, name: string): Promise<string> {
+export async function buildMutantServer(directory: string, name: string): Promise<string> {
   const mutant = readMutant(name);
-  cpSync(join(ROOT, "dist"), folder, { recursive: true });
-  symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"), "dir");
+  cpSync(join(ROOT, "dist"), directory, { recursive: true });
+  symlinkSync(join(ROOT, "node_modules"), join(directory, "node_modules"), "dir");
   await build({
     bundle: true,
     format: "cjs",
@@ -24,7 +24,7 @@ export async function plantedServer(folder: string, name: string): Promise<strin
     supported: { "dynamic-import": false },
     tsconfigRaw: "{}",
     entryPoints: [join(ROOT, "adapters/daemon/main.ts")],
-    outfile: join(folder, "code/server.js"),
+    outfile: join(directory, "code/server.js"),
     allowOverwrite: true,
     external: ["koffi"],
     alias: {
@@ -37,17 +37,20 @@ export async function plantedServer(folder: string, name: string): Promise<strin
     plugins: [
       {
         name: "planted",
-        setup(plan) {
-          plan.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
-            const place = relative(ROOT, path);
+        setup(builder) {
+          builder.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
+            const relativePath = relative(ROOT, path);
             const text = await readFile(path, "utf8");
-            const own = JSON.stringify(place.replace(/\.ts$/, ".js"));
-            const planted = place === mutant.file ? mutate(text, mutant) : text;
-            return { contents: planted.replace(/\bimport\.meta\.url\b/g, `(DIST + ${own})`), loader: "ts" };
+            const modulePath = JSON.stringify(relativePath.replace(/\.ts$/, ".js"));
+            const source = relativePath === mutant.file ? mutate(text, mutant) : text;
+            return {
+              contents: source.replace(/\bimport\.meta\.url\b/g, `(DIST + ${modulePath})`),
+              loader: "ts",
+            };
           });
         },
       },
     ],
   });
-  return join(folder, "adapters/daemon/main.js");
+  return join(directory, "adapters/daemon/main.js");
 }

@@ -5,18 +5,23 @@ import { expect, test } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import { step, type NodeState } from "../../kernel/node.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
-import { createItemWriter, nothingBefore, readItems, sumOfEffects } from "../../kernel/recording.ts";
-import { contentsOf } from "../../kernel/recording/contents.ts";
+import {
+  createItemWriter,
+  createRecordingReadState,
+  readItems,
+  hashEffects,
+} from "../../kernel/recording.ts";
+import { payloadBuffersOf } from "../../kernel/recording/contents.ts";
 import { kernelCast } from "../../sim/run/cast.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
-import { planScript } from "../../sim/plan/plan.ts";
+import { generateScript } from "../../sim/plan/plan.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
-import { knownBy } from "../../sim/recorded/recorded-server.ts";
+import { comparableStateDigest } from "../../sim/recorded/recorded-server.ts";
 import { runScript } from "../../sim/run/run.ts";
-import type { Cast } from "../../sim/run/participants.ts";
+import type { ProtocolUnderTest } from "../../sim/run/participants.ts";
 
 const SEEDS = [1, 4, 6];
-const EVENTS_EACH = 90; // Number of events between snapshots.
+const EVENTS_PER_SNAPSHOT = 90; // Number of events between snapshots.
 
 const crypto = createCrypto(await createFastCrypto());
 
@@ -25,7 +30,7 @@ const crypto = createCrypto(await createFastCrypto());
  * number of buffers checked.
  */
 function expectNoContents(state: NodeState, bytes: Uint8Array): number {
-  const long = [...contentsOf(state)]
+  const long = [...payloadBuffersOf(state)]
     .map((each) => Buffer.from(each as Uint8Array))
     .filter(({ length }) => length > 64);
   for (const content of long) expect(Buffer.from(bytes).includes(content.subarray(0, 64))).toBe(false);
@@ -42,7 +47,7 @@ test.each(SEEDS)(
       readonly digest: string;
       readonly bags: ReadonlySet<string>;
     }[] = [];
-    const cast: Cast = {
+    const cast: ProtocolUnderTest = {
       ...kernelCast,
       node(spec, start) {
         const process = kernelCast.node(spec, start);
@@ -55,8 +60,9 @@ test.each(SEEDS)(
           machine: {
             ...process.machine,
             step(event, now) {
-              if (events % EVENTS_EACH === 0) {
-                if (events > 0) parts.push({ bytes: writer.take(), digest: knownBy(state, bags), bags });
+              if (events % EVENTS_PER_SNAPSHOT === 0) {
+                if (events > 0)
+                  parts.push({ bytes: writer.take(), digest: comparableStateDigest(state, bags), bags });
                 writer.snapshot(state, now, 1e9);
                 contents += expectNoContents(state, writer.take());
                 writer.snapshot(state, now, 1e9);
@@ -71,24 +77,24 @@ test.each(SEEDS)(
         };
       },
     };
-    runScript(planScript(seed, null), cast, { crypto: crypto });
+    runScript(generateScript(seed, null), cast, { crypto: crypto });
     expect(contents).toBeGreaterThan(0);
     expect(parts.length).toBeGreaterThan(1);
     for (const { bytes, digest, bags } of parts) {
       let node: NodeState | null = null;
       let effects: readonly Effect[] = [];
       let count = 0;
-      for (const item of readItems(bytes, { ...nothingBefore(), indexes })) {
+      for (const item of readItems(bytes, { ...createRecordingReadState(), indexes })) {
         if (item.kind === "snapshot") node = item.node;
         else if (item.kind === "event" && node !== null) {
           effects = step(node, item.event, item.now);
           count += 1;
-        } else if (item.kind === "outcome" && sumOfEffects(effects) !== item.sum) {
+        } else if (item.kind === "outcome" && hashEffects(effects) !== item.sum) {
           throw new Error(`event ${count} has other effects: ${effects.map(({ kind }) => kind).join(", ")}`);
         }
       }
-      expect(count).toBe(EVENTS_EACH);
-      if (node !== null) expect(knownBy(node, bags)).toBe(digest);
+      expect(count).toBe(EVENTS_PER_SNAPSHOT);
+      if (node !== null) expect(comparableStateDigest(node, bags)).toBe(digest);
     }
   },
 );

@@ -3,22 +3,22 @@
  */
 import { expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
-import { type Images, meaningOf, parseKeepList } from "../../kernel/keep-list.ts";
+import { type ImageLookup, resolveKeepList, parseKeepList } from "../../kernel/keep-list.ts";
 
 const ROOTS = ["/srv/ciruela/releases", "/mnt/disk1/releases"];
 
 /**
- * Returns the images that a keep list protects and the numbers of its unparsable lines. `here` lists the stored images,
+ * Returns the images that a keep list protects and the numbers of its unparsable lines. `storedNames` lists the stored images,
  * relative to `/rel`.
  */
-function meant(text: string, here: readonly string[] = ["v1", "v2"], numLevels = 1) {
-  const all = here.map((name) => `/rel/${name}` as VPath);
-  const images: Images = {
+function interpret(text: string, storedNames: readonly string[] = ["v1", "v2"], numLevels = 1) {
+  const all = storedNames.map((name) => `/rel/${name}` as VPath);
+  const images: ImageLookup = {
     has: (path) => all.includes(path),
     in: (base) => all.filter((path) => path.startsWith(`${base}/`)),
   };
   const forms = ["NFC", "NFD"].map((form) => text.normalize(form));
-  const { paths, unread } = meaningOf(
+  const { paths, unread } = resolveKeepList(
     parseKeepList({ kind: "text", text, forms }, { key: "rel", numLevels, roots: ROOTS }),
     images,
   );
@@ -53,7 +53,7 @@ test.each([
   ["\u200bv1\u00a0"],
 ])("reads the line %j as the image v1", (line) => {
   for (const text of [line, `${line}\n`, `\ufeff# kept\r\n\r\n${line}\r\n`, `# kept\r${line}\r`])
-    expect(meant(text)).toEqual({ kept: ["v1"], unread: [] });
+    expect(interpret(text)).toEqual({ kept: ["v1"], unread: [] });
 });
 
 test.each([
@@ -79,14 +79,14 @@ test.each([
   ["\u001b[01;34mv1\u001b[0m  \u001b[01;34mv2\u001b[0m"],
   [`v1 ${"#".repeat(5_000)}`],
 ])("reports the line %j as unparsable", (line) => {
-  expect(meant(`v2\n${line}\n`)).toEqual({ kept: ["v2"], unread: [2] });
+  expect(interpret(`v2\n${line}\n`)).toEqual({ kept: ["v2"], unread: [2] });
 });
 
 test.each(["- v1", '"v1"', "v1 # old", "v1 v2", "v1=shop", "v1,", "/srv", "2026-12-20T18:00"])(
   "prefers an image that is literally named %j",
   (name) => {
-    const here = ["v1", "v2", name.replace(/^\//, "")];
-    expect(meant(`${name}\n`, here)).toEqual({ kept: here.slice(2), unread: [] });
+    const storedNames = ["v1", "v2", name.replace(/^\//, "")];
+    expect(interpret(`${name}\n`, storedNames)).toEqual({ kept: storedNames.slice(2), unread: [] });
   },
 );
 
@@ -100,12 +100,12 @@ test.each([
   "[",
   "none",
 ])("ignores the line %j, which names no stored image, without an error", (line) => {
-  expect(meant(`${line}\nv1\n`)).toEqual({ kept: ["v1"], unread: [] });
+  expect(interpret(`${line}\nv1\n`)).toEqual({ kept: ["v1"], unread: [] });
 });
 
 test("requires both components of a two-level name, with an optional key or root prefix", () => {
-  const here = ["eu/v1", "us/v1", "rel/v1"];
-  const of = (line: string) => meant(`${line}\n`, here, 2);
+  const storedNames = ["eu/v1", "us/v1", "rel/v1"];
+  const of = (line: string) => interpret(`${line}\n`, storedNames, 2);
   for (const line of ["eu/v1", "/eu//v1/", "/rel/eu/v1", "releases/eu/v1", "/srv/ciruela/releases/eu/v1 # x"])
     expect(of(line)).toEqual({ kept: ["eu/v1"], unread: [] });
   expect(of("/rel/v1")).toEqual({ kept: ["rel/v1"], unread: [] });
@@ -114,6 +114,6 @@ test("requires both components of a two-level name, with an optional key or root
 });
 
 test("matches a name whichever Unicode normalisation form the disk uses", () => {
-  expect(meant("\u00e9t\u00e9\n", ["e\u0301te\u0301"]).kept).toEqual(["e\u0301te\u0301"]);
-  expect(meant("e\u0301te\u0301\n", ["\u00e9t\u00e9"]).kept).toEqual(["\u00e9t\u00e9"]);
+  expect(interpret("\u00e9t\u00e9\n", ["e\u0301te\u0301"]).kept).toEqual(["e\u0301te\u0301"]);
+  expect(interpret("e\u0301te\u0301\n", ["\u00e9t\u00e9"]).kept).toEqual(["\u00e9t\u00e9"]);
 });

@@ -2,10 +2,10 @@
 import { readFileSync } from "node:fs";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { type Aged, selectKept } from "../../kernel/retention/keep.ts";
+import { type ImageAge, selectImagesToKeep } from "../../kernel/retention/keep.ts";
 import { compareText } from "../../kernel/text.ts";
 
-type Case = {
+type RetentionVector = {
   readonly note: string;
   readonly config: {
     readonly keep_min_directories: number;
@@ -20,7 +20,7 @@ type Case = {
 
 const NOW = 1_700_000_000_000;
 const { cases } = JSON.parse(readFileSync(new URL("../vectors/cleanup.json", import.meta.url), "utf8")) as {
-  readonly cases: readonly Case[];
+  readonly cases: readonly RetentionVector[];
 };
 
 describe("retention vectors from cleanup.json", () => {
@@ -36,19 +36,19 @@ describe("retention vectors from cleanup.json", () => {
         keepMax: each.config.keep_max_directories,
         keepRecentMs: each.config.keep_recent_s * 1000,
       };
-      const kept = selectKept(images, (name) => each.keep_list.includes(name), rules, NOW);
-      expect([...kept].toSorted()).toEqual(each.used.toSorted());
+      const retained = selectImagesToKeep(images, (name) => each.keep_list.includes(name), rules, NOW);
+      expect([...retained].toSorted()).toEqual(each.used.toSorted());
       expect(
         images
           .map(({ name }) => name)
-          .filter((name) => !kept.has(name))
+          .filter((name) => !retained.has(name))
           .toSorted(),
       ).toEqual(each.unused.toSorted());
     },
   );
 });
 
-const arbitraryImages: fc.Arbitrary<readonly Aged[]> = fc.uniqueArray(
+const arbitraryImages: fc.Arbitrary<readonly ImageAge[]> = fc.uniqueArray(
   fc.record({
     name: fc.string({ minLength: 1, maxLength: 3 }),
     since: fc.integer({ min: NOW - 50, max: NOW + 5 }),
@@ -65,16 +65,16 @@ test("keeps the newest and all listed images within the limits, regardless of in
   const given = fc.tuple(arbitraryImages, fc.func(fc.boolean()), arbitraryRules);
   fc.assert(
     fc.property(given, ([images, listed, rules]) => {
-      const kept = selectKept(images, listed, rules, NOW);
-      expect([...selectKept(images.toReversed(), listed, rules, NOW)].toSorted()).toEqual(
-        [...kept].toSorted(),
+      const retained = selectImagesToKeep(images, listed, rules, NOW);
+      expect([...selectImagesToKeep(images.toReversed(), listed, rules, NOW)].toSorted()).toEqual(
+        [...retained].toSorted(),
       );
-      expect(kept.size).toBeGreaterThanOrEqual(Math.min(images.length, rules.keepMin));
+      expect(retained.size).toBeGreaterThanOrEqual(Math.min(images.length, rules.keepMin));
       const [newest] = images.toSorted((a, b) => b.since - a.since || compareText(a.name, b.name));
       if (newest !== undefined && rules.keepMin > 0 && !images.some(({ name }) => listed(name)))
-        expect(kept.has(newest.name)).toBe(true);
-      for (const { name } of images) if (listed(name)) expect(kept.has(name)).toBe(true);
-      const unlisted = [...kept].filter((name) => !listed(name)).length;
+        expect(retained.has(newest.name)).toBe(true);
+      for (const { name } of images) if (listed(name)) expect(retained.has(name)).toBe(true);
+      const unlisted = [...retained].filter((name) => !listed(name)).length;
       expect(unlisted <= Math.max(rules.keepMin, rules.keepMax) || images.length <= rules.keepMin).toBe(true);
     }),
   );
@@ -82,10 +82,12 @@ test("keeps the newest and all listed images within the limits, regardless of in
 
 test("breaks ties between images of the same age identically on every server", () => {
   const images = ["c", "a", "e", "b", "d"].map((name) => ({ name, since: NOW - 1_000 }));
-  const kept = (some: readonly Aged[]) =>
-    [...selectKept(some, () => false, { keepMin: 2, keepMax: 2, keepRecentMs: 2_000 }, NOW)].toSorted();
-  for (let turn = 0; turn < images.length; turn++) {
-    const turned = [...images.slice(turn), ...images.slice(0, turn)];
-    expect([kept(turned), kept(turned.toReversed())]).toEqual([kept(images), kept(images)]);
+  const retained = (some: readonly ImageAge[]) =>
+    [
+      ...selectImagesToKeep(some, () => false, { keepMin: 2, keepMax: 2, keepRecentMs: 2_000 }, NOW),
+    ].toSorted();
+  for (let shift = 0; shift < images.length; shift++) {
+    const rotated = [...images.slice(shift), ...images.slice(0, shift)];
+    expect([retained(rotated), retained(rotated.toReversed())]).toEqual([retained(images), retained(images)]);
   }
 });

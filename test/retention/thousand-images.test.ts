@@ -4,9 +4,18 @@
  * moment on each server.
  */
 import { expect, test } from "vitest";
-import { createRig, found, imageOf, keepList, pathOf, type Rig, stateOf, WALL } from "../kernel/rig.ts";
+import {
+  createRig,
+  foundImage,
+  imageOf,
+  keepList,
+  pathOf,
+  type Rig,
+  stateOf,
+  START_WALL_MS,
+} from "../kernel/rig.ts";
 
-const [IMAGES, KEEP_MAX, DAY_MS] = [1_000, 100, 86_400_000];
+const [IMAGE_COUNT, KEEP_MAX, DAY_MS] = [1_000, 100, 86_400_000];
 const SETTINGS = {
   autoClean: true,
   keepMin: 2,
@@ -14,18 +23,18 @@ const SETTINGS = {
   keepRecentMs: DAY_MS,
   keepListFile: "/keep",
 };
-const SOON_MS = 90_000; // An image within this margin of a day old expires during the test on every server.
-const CLOCKS = [-30_000, 0, 30_000];
+const EXPIRY_MARGIN_MS = 90_000; // An image within this margin of a day old expires during the test on every server.
+const CLOCK_OFFSETS_MS = [-30_000, 0, 30_000];
 
-type Image = { readonly name: string; readonly age: number; readonly listed: boolean };
+type AgedImage = { readonly name: string; readonly age: number; readonly listed: boolean };
 
 /**
  * Generates images whose ages are unrelated to their names: `recent` that stay recent, ten that expire during the test,
  * and the rest already expired.
  */
-function images(recent: number): readonly Image[] {
-  return Array.from({ length: IMAGES }, (_, at) => {
-    const rank = (at * 377) % IMAGES;
+function images(recent: number): readonly AgedImage[] {
+  return Array.from({ length: IMAGE_COUNT }, (_, at) => {
+    const rank = (at * 377) % IMAGE_COUNT;
     const soon = rank - recent;
     const age =
       rank < recent ? rank * 60_000 : soon < 10 ? DAY_MS - soon * 5_000 : DAY_MS + 60_000 + rank * 60_000;
@@ -61,23 +70,25 @@ test.each([
   "removes the same unlisted images on every server, and none until the keep list is read, with %s",
   (_, recent) => {
     const all = images(recent);
-    const here = all.map(({ name, age }, at) => found(pathOf(name), stateOf(imageOf(at), WALL - age)));
+    const stored = all.map(({ name, age }, at) =>
+      foundImage(pathOf(name), stateOf(imageOf(at), START_WALL_MS - age)),
+    );
 
     const listed = all.filter((each) => each.listed).map(({ name }) => pathOf(name));
     // Compute the expected set independently: the listed images, plus the newest of those younger than a day.
-    const stays = ({ age, listed: named }: Image) =>
-      named || (age < DAY_MS - SOON_MS && all.filter((other) => other.age < age).length < KEEP_MAX);
-    const gone = all.filter((each) => !stays(each)).map(({ name }) => pathOf(name));
-    for (const clock of CLOCKS) {
+    const isRetained = ({ age, listed: named }: AgedImage) =>
+      named || (age < DAY_MS - EXPIRY_MARGIN_MS && all.filter((other) => other.age < age).length < KEEP_MAX);
+    const expectedRemovals = all.filter((each) => !isRetained(each)).map(({ name }) => pathOf(name));
+    for (const clock of CLOCK_OFFSETS_MS) {
       const rig = createRig({ settings: SETTINGS, peers: 0, limits: { oldTreeGraceMs: 0 } });
       rig.setClock(clock);
-      rig.start(here);
+      rig.start(stored);
       expect(removedBy(rig, 35)).toEqual([]); // The keep list has not been read yet.
       rig.feed(keepList(null));
       expect(removedBy(rig, 35)).toEqual([]);
       expect([...rig.node.problems.list.keys()]).toEqual(["keep list of site"]);
       rig.feed(keepList(listed));
-      expect(removedBy(rig, SOON_MS / 1_000 + 60).toSorted()).toEqual(gone.toSorted());
+      expect(removedBy(rig, EXPIRY_MARGIN_MS / 1_000 + 60).toSorted()).toEqual(expectedRemovals.toSorted());
       expect([...rig.node.problems.list.keys()]).toEqual([]);
     }
   },

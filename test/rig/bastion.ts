@@ -2,28 +2,28 @@
 import { writeFileSync } from "node:fs";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import type { Environment } from "./process.ts";
-import type { Rig } from "./rig.ts";
+import type { ClusterRig } from "./rig.ts";
 
-export type Proxy = { readonly address: string; close(): void };
+export type TcpProxy = { readonly address: string; close(): void };
 
 /**
  * Starts a TCP proxy that forwards connections to `servers` in round-robin order. With no servers, it accepts
  * connections and never responds.
  */
-export async function startProxy(rig: Rig, servers: readonly number[]): Promise<Proxy> {
+export async function startProxy(rig: ClusterRig, servers: readonly number[]): Promise<TcpProxy> {
   const sockets = new Set<Socket>();
-  let turn = 0;
-  const listener = createServer((near) => {
-    const server = servers[turn++ % servers.length];
-    const far = server === undefined ? null : connect(rig.port, rig.addressOf(server));
-    for (const socket of far === null ? [near] : [near, far]) {
+  let nextServer = 0;
+  const listener = createServer((client) => {
+    const server = servers[nextServer++ % servers.length];
+    const upstream = server === undefined ? null : connect(rig.port, rig.addressOf(server));
+    for (const socket of upstream === null ? [client] : [client, upstream]) {
       sockets.add(socket);
       socket.on("error", () => {
-        near.destroy();
-        far?.destroy();
+        client.destroy();
+        upstream?.destroy();
       });
     }
-    if (far !== null) near.pipe(far).pipe(near);
+    if (upstream !== null) client.pipe(upstream).pipe(client);
   });
   const host = rig.addressOf(100);
   await new Promise<void>((listening) => listener.listen(0, host, listening));
@@ -41,7 +41,7 @@ export async function startProxy(rig: Rig, servers: readonly number[]): Promise<
  * nothing listens there, so they are refused.
  */
 export function divertDirectConnections(
-  rig: Rig,
+  rig: ClusterRig,
   address = `${rig.addressOf(101)}:${rig.port}`,
 ): Environment {
   const [host, port] = address.split(":");

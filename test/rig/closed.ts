@@ -2,27 +2,36 @@
 import { writeFileSync } from "node:fs";
 import { request } from "node:https";
 import { join } from "node:path";
-import { type ClusterKey, clusterKeyOf, printClusterKey } from "../../adapters/trust/cluster-key.ts";
-import { pageToken } from "../../adapters/trust/page-token.ts";
+import { type ClusterKey, clusterKeyOf, formatClusterKey } from "../../adapters/trust/cluster-key.ts";
+import { derivePageToken } from "../../adapters/trust/page-token.ts";
 
-export type Answer = { readonly status: number; readonly body: string; readonly type: string };
+export type PageResponse = { readonly status: number; readonly body: string; readonly type: string };
 
-export const CLUSTER = clusterKeyOf(Buffer.alloc(32, 33));
+export const TEST_CLUSTER_KEY = clusterKeyOf(Buffer.alloc(32, 33));
 
 /**
  * Writes `cluster.key` and `server.yaml` to put a server into closed mode (or `mode`). Other configuration files are
  * left alone.
  */
-export function closeServer(config: string, keys: readonly ClusterKey[] = [CLUSTER], mode = "closed"): void {
-  const lines = keys.map(({ secret }) => printClusterKey(secret));
+export function configureClosedMode(
+  config: string,
+  keys: readonly ClusterKey[] = [TEST_CLUSTER_KEY],
+  mode = "closed",
+): void {
+  const lines = keys.map(({ secret }) => formatClusterKey(secret));
   writeFileSync(join(config, "cluster.key"), lines.join(""), { mode: 0o600 });
   writeFileSync(join(config, "server.yaml"), `mode: ${mode}\n`);
 }
 
 /** Fetches a status page over TLS, authenticated with the token derived from the cluster key. */
-export function securePage(host: string, port: number, path: string, key = CLUSTER): Promise<Answer> {
+export function fetchSecurePage(
+  host: string,
+  port: number,
+  path: string,
+  key = TEST_CLUSTER_KEY,
+): Promise<PageResponse> {
   return new Promise((done, failed) => {
-    const headers = { authorization: `Bearer ${pageToken(key)}` };
+    const headers = { authorization: `Bearer ${derivePageToken(key)}` };
     request({ host, port, path, headers, rejectUnauthorized: false, agent: false }, (response) => {
       let body = "";
       response.on("data", (part: Buffer) => (body += part.toString()));

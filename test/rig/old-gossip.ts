@@ -5,16 +5,16 @@ import type { Digest, ImageId, MachineId, VPath } from "../../kernel/ids.ts";
 import { type BaseDirs, decodePacket, encodePacket, type GossipMessage } from "../../kernel/wire/packet.ts";
 import { digestOfConfigList } from "../../kernel/wire/state-file.ts";
 
-export const BASE = "/site" as VPath;
-const ROUND_MS = 200;
+export const LEGACY_BASE_DIRECTORY = "/site" as VPath;
+const GOSSIP_INTERVAL_MS = 200;
 
-type Host = {
+type GossipHost = {
   readonly machine: MachineId;
   report(): BaseDirs;
   digestReceived(peer: string, digest: Digest): void;
 };
 
-export class OldGossip {
+export class LegacyGossip {
   /** Peer addresses by machine id. */
   readonly machines = new Map<MachineId, string>();
   /** The latest report of each peer. 0.6.12 never expires one. */
@@ -22,10 +22,10 @@ export class OldGossip {
   readonly #socket = createSocket("udp4");
   readonly #port: number;
   readonly #peers: readonly string[];
-  readonly #host: Host;
+  readonly #host: GossipHost;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(port: number, peers: readonly string[], host: Host) {
+  constructor(port: number, peers: readonly string[], host: GossipHost) {
     this.#port = port;
     this.#peers = peers;
     this.#host = host;
@@ -34,7 +34,7 @@ export class OldGossip {
 
   async listen(address: string): Promise<void> {
     await once(this.#socket.bind(this.#port, address), "listening");
-    this.#timer = setInterval(() => this.broadcast(this.#host.report()), ROUND_MS);
+    this.#timer = setInterval(() => this.broadcast(this.#host.report()), GOSSIP_INTERVAL_MS);
   }
 
   close(): void {
@@ -64,7 +64,8 @@ export class OldGossip {
     if (!packet.ok) throw new Error(`0.6.12 cannot read this packet: ${packet.code}`);
     const { machine, yourConfig, message } = packet.value;
     this.machines.set(machine, peer);
-    if (yourConfig !== digestOfConfigList([BASE])) this.#send(peer, { type: "ConfigSync", paths: [BASE] });
+    if (yourConfig !== digestOfConfigList([LEGACY_BASE_DIRECTORY]))
+      this.#send(peer, { type: "ConfigSync", paths: [LEGACY_BASE_DIRECTORY] });
     if (message.type === "Reconcile") this.#host.digestReceived(peer, message.digest);
     if (message.type !== "BaseDirs") return;
     this.#reports.set(peer, message);
@@ -72,7 +73,11 @@ export class OldGossip {
   }
 
   #send(peer: string, message: GossipMessage): void {
-    const packet = { machine: this.#host.machine, yourConfig: digestOfConfigList([BASE]), message };
+    const packet = {
+      machine: this.#host.machine,
+      yourConfig: digestOfConfigList([LEGACY_BASE_DIRECTORY]),
+      message,
+    };
     this.#socket.send(encodePacket(packet), this.#port, peer);
   }
 }

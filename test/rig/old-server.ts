@@ -10,10 +10,10 @@
 import { createServer } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WebSocket, WebSocketServer } from "ws";
-import { indexOfText } from "../../adapters/cli/steps/local-index.ts";
+import { parseTrustedIndex } from "../../adapters/cli/steps/local-index.ts";
 import { type Digest, type ImageId, type MachineId, nameOf, type VPath } from "../../kernel/ids.ts";
 import { BLOCK_BYTES, KIND_EXECUTABLE, type PackedIndex } from "../../kernel/index/packed.ts";
-import { requestedOf } from "../../kernel/index/requested.ts";
+import { legacyRequestsOf } from "../../kernel/index/requested.ts";
 import { findFile, firstBlockOf, hashOfBlock, kindOf, pathOf, sizeOf } from "../../kernel/index/view.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../../kernel/text.ts";
 import { decodeFrame, encodeFrame } from "../../kernel/wire/frame.ts";
@@ -21,36 +21,41 @@ import type { Message, Request, Response } from "../../kernel/wire/message.ts";
 import { type BaseDirs, MASK_INDEX } from "../../kernel/wire/packet.ts";
 import type { Listing, Signature } from "../../kernel/wire/signed-state.ts";
 import { digestOfListing } from "../../kernel/wire/state-file.ts";
-import { BASE, OldGossip } from "./old-gossip.ts";
-import { oldPage, oldStatus } from "./old-pages.ts";
+import { LEGACY_BASE_DIRECTORY, LegacyGossip } from "./old-gossip.ts";
+import { legacyPage, legacyStatus } from "./old-pages.ts";
 
 type Upload = Extract<Request, { type: "AppendDir" | "ReplaceDir" }>;
 /** File contents, keyed by their path within the image. */
 type Files = Map<ByteString, Uint8Array>;
 /** A version of an image. Its signatures are sorted by timestamp. */
 type Version = { readonly image: ImageId; readonly signatures: Signature[]; readonly files: Files };
-type Stored = Version & { readonly index: PackedIndex; readonly text: Uint8Array };
-type Download = Version & { readonly path: VPath; client: Ask | null; stalled: boolean; lastBlockAt: number };
-type Ask = (request: Request) => Promise<Response>;
-type Step = "blocks" | "commit";
+type StoredVersion = Version & { readonly index: PackedIndex; readonly text: Uint8Array };
+type Download = Version & {
+  readonly path: VPath;
+  client: SendRequest | null;
+  stalled: boolean;
+  lastBlockAt: number;
+};
+type SendRequest = (request: Request) => Promise<Response>;
+type DownloadStep = "blocks" | "commit";
 
 /** `stallTimeoutMs` is how long a download must go without a block before it may be aborted. The real 0.6.12 uses 120 s. */
-export type OldCluster = { readonly peers: readonly string[]; readonly stallTimeoutMs: number };
+export type LegacyClusterOptions = { readonly peers: readonly string[]; readonly stallTimeoutMs: number };
 
-const MACHINE = oldStatus()["machine_id"] as MachineId;
+const MACHINE = legacyStatus()["machine_id"] as MachineId;
 const RETRY_MS = 100;
 const CLOSED: Response = { type: "Error", text: "connection closed" };
 
-export class OldServer {
+export class FakeLegacyServer {
   /** Set when a download needed a block of a file whose name is not UTF-8, which crashes the real 0.6.12. */
   hasCrashed = false;
   /** The reason codes of all rejected uploads, including those started by its own reconciliation. */
   readonly rejections: string[] = [];
   /** The step at which downloads wait until a test clears this field. */
-  holdAt: Step | null = null;
+  holdAt: DownloadStep | null = null;
   /** True while a download is waiting at the `holdAt` step. */
   isHeld = false;
-  readonly #stored = new Map<VPath, Stored>();
+  readonly #stored = new Map<VPath, StoredVersion>();
   readonly #downloads = new Map<VPath, Download>();
   readonly #aborted = new Map<VPath, ImageId>();
   /**
@@ -59,10 +64,10 @@ export class OldServer {
    */
   readonly #reconciled = new Set<Digest>();
   readonly #watchers = new Map<WebSocket, Set<VPath>>();
-  readonly #dialled = new Map<string, { readonly socket: WebSocket; readonly ask: Ask }>();
+  readonly #dialled = new Map<string, { readonly socket: WebSocket; readonly ask: SendRequest }>();
   readonly #port: number;
-  readonly #cluster: OldCluster;
-  #gossip: OldGossip | null = null;
+  readonly #cluster: LegacyClusterOptions;
+  #gossip: LegacyGossip | null = null;
   #isClosed = false;
   readonly #http = createServer(({ url = "" }, response) => {
     const page = this.#page(url);
@@ -70,7 +75,7 @@ export class OldServer {
   });
   readonly #sockets = new WebSocketServer({ server: this.#http });
 
-  private constructor(port: number, cluster: OldCluster) {
+  private constructor(port: number, cluster: LegacyClusterOptions) {
     this.#port = port;
     this.#cluster = cluster;
   }
@@ -78,13 +83,13 @@ export class OldServer {
   static async listen(
     address: string,
     port: number,
-    cluster: OldCluster = { peers: [], stallTimeoutMs: Infinity },
-  ): Promise<OldServer> {
-    const server = new OldServer(port, cluster);
+    cluster: LegacyClusterOptions = { peers: [], stallTimeoutMs: Infinity },
+  ): Promise<FakeLegacyServer> {
+    const server = new FakeLegacyServer(port, cluster);
     server.#sockets.on("connection", (socket) => server.#serve(socket));
     await new Promise<void>((done) => server.#http.listen(port, address, done));
     if (cluster.peers.length === 0) return server;
-    server.#gossip = new OldGossip(port, cluster.peers, {
+    server.#gossip = new LegacyGossip(port, cluster.peers, {
       machine: MACHINE,
       report: () => server.#report(),
       digestReceived: (peer, digest) => void server.#reconcile(peer, digest),
@@ -105,8 +110,8 @@ export class OldServer {
     const { index, files } = this.#stored.get(path as VPath) ?? { index: null, files: new Map() as Files };
     return Object.fromEntries(
       [...files].map(([file, bytes]) => {
-        const isProgram = index !== null && kindOf(index, findFile(index, file)) === KIND_EXECUTABLE;
-        return [`${file}${isProgram ? "*" : ""}`, Buffer.from(bytes).toString()];
+        const isExecutable = index !== null && kindOf(index, findFile(index, file)) === KIND_EXECUTABLE;
+        return [`${file}${isExecutable ? "*" : ""}`, Buffer.from(bytes).toString()];
       }),
     );
   }
@@ -130,7 +135,7 @@ export class OldServer {
       inProgress: new Map(progress),
       watching: [...this.#watchers.values()].flatMap((paths) => [...paths]),
       deleted: [...this.#aborted],
-      baseDirs: new Map([[BASE, digest]]),
+      baseDirs: new Map([[LEGACY_BASE_DIRECTORY, digest]]),
       complete: new Map(),
     };
   }
@@ -153,17 +158,17 @@ export class OldServer {
           { image_id: image, ...rest },
         ]),
       );
-    return url === "/peers/" || url.startsWith("/cluster/") ? {} : oldPage(url);
+    return url === "/peers/" || url.startsWith("/cluster/") ? {} : legacyPage(url);
   }
 
   /** Serves requests on a connection, and returns a function that sends requests over it. */
-  #serve(socket: WebSocket): Ask {
+  #serve(socket: WebSocket): SendRequest {
     const pending = new Map<number, (response: Response) => void>();
     const opened = new Promise((done) => {
       if (socket.readyState === socket.OPEN) done(null);
       socket.once("open", done).once("close", done);
     });
-    const ask: Ask = async (request) => {
+    const sendRequest: SendRequest = async (request) => {
       await opened;
       if (socket.readyState !== socket.OPEN) return CLOSED;
       return new Promise((done) => {
@@ -178,7 +183,8 @@ export class OldServer {
     socket.on("error", () => undefined);
     socket.on("close", () => {
       this.#watchers.delete(socket);
-      for (const download of this.#downloads.values()) if (download.client === ask) download.client = null;
+      for (const download of this.#downloads.values())
+        if (download.client === sendRequest) download.client = null;
       for (const done of pending.values()) done(CLOSED);
     });
     socket.on("message", (data) => {
@@ -192,7 +198,7 @@ export class OldServer {
       if (request.type !== "AppendDir" && request.type !== "ReplaceDir")
         return send(socket, { kind: "response", id, response: this.#respond(request) });
       watched.add(request.path);
-      const reason = this.#upload(request, hasPublished ? ask : null);
+      const reason = this.#upload(request, hasPublished ? sendRequest : null);
       const hosts = new Map(this.#gossip?.machines);
       send(socket, {
         kind: "response",
@@ -200,7 +206,7 @@ export class OldServer {
         response: { type: request.type, accepted: reason === null, reason, hosts },
       });
     });
-    return ask;
+    return sendRequest;
   }
 
   #requestFromPeer(peer: string, request: Request): Promise<Response> {
@@ -234,17 +240,17 @@ export class OldServer {
   async #reconcile(peer: string, digest: Digest): Promise<void> {
     if (this.#reconciled.has(digest)) return;
     this.#reconciled.add(digest);
-    const got = await this.#requestFromPeer(peer, { type: "GetBaseDir", path: BASE });
-    if (got.type !== "GetBaseDir" || digestOfListing(got.listing) !== digest)
+    const response = await this.#requestFromPeer(peer, { type: "GetBaseDir", path: LEGACY_BASE_DIRECTORY });
+    if (response.type !== "GetBaseDir" || digestOfListing(response.listing) !== digest)
       return void this.#reconciled.delete(digest);
-    const own = new Map(this.#listing());
-    for (const [name, { image, signatures }] of got.listing) {
+    const localListing = new Map(this.#listing());
+    for (const [name, { image, signatures }] of response.listing) {
       const [first] = signatures;
-      const local = own.get(name);
+      const local = localListing.get(name);
       if (first === undefined || local?.image === image) continue;
       if (local?.signatures.some(({ timestamp }) => timestamp >= first.timestamp)) continue;
       const upload = {
-        path: `${BASE}/${name}` as VPath,
+        path: `${LEGACY_BASE_DIRECTORY}/${name}` as VPath,
         image,
         timestamp: first.timestamp,
         signatures: [first.bytes],
@@ -254,7 +260,7 @@ export class OldServer {
   }
 
   /** Handles an upload, and returns the rejection reason or null if it is accepted. Timestamps are not compared. */
-  #upload(upload: Upload, client: Ask | null): string | null {
+  #upload(upload: Upload, client: SendRequest | null): string | null {
     const { path, image, timestamp } = upload;
     const running = this.#downloads.get(path);
     const head = running ?? this.#stored.get(path);
@@ -294,18 +300,19 @@ export class OldServer {
     return null;
   }
 
-  async #download(download: Download, before: Stored | undefined): Promise<void> {
+  async #download(download: Download, before: StoredVersion | undefined): Promise<void> {
     const { path, image, signatures, files } = download;
     const text = await this.#fetch(download, { type: "GetIndex", image, hint: path });
     if (text === null) return;
-    const index = await indexOfText(text);
+    const index = await parseTrustedIndex(text);
     await this.#waitIfHeld("blocks");
-    const requested = before === undefined ? null : requestedOf(index, before.index);
+    const requested = before === undefined ? null : legacyRequestsOf(index, before.index);
     for (let entry = 0; entry < index.entryCount; entry++) {
       if (sizeOf(index, entry) === 0) continue;
       const file = pathOf(index, entry);
-      const kept = requested?.some((each) => each.entry === entry) === false ? before?.files.get(file) : null;
-      const bytes = kept ?? (await this.#fetchFile(download, index, entry));
+      const reused =
+        requested?.some((each) => each.entry === entry) === false ? before?.files.get(file) : null;
+      const bytes = reused ?? (await this.#fetchFile(download, index, entry));
       if (bytes === null) return;
       files.set(file, bytes);
     }
@@ -317,7 +324,7 @@ export class OldServer {
     this.#gossip?.broadcast({ type: "Complete", path, image });
   }
 
-  async #waitIfHeld(step: Step): Promise<void> {
+  async #waitIfHeld(step: DownloadStep): Promise<void> {
     while ((this.isHeld = this.holdAt === step && !this.#isClosed)) await sleep(RETRY_MS);
   }
 
@@ -340,22 +347,22 @@ export class OldServer {
   /** Requests data from the client and each peer until one provides it. Returns null if the download is aborted. */
   async #fetch(download: Download, request: Request): Promise<Uint8Array | null> {
     const { path, image } = download;
-    const { peers, stallTimeoutMs: patienceMs } = this.#cluster;
+    const { peers, stallTimeoutMs } = this.#cluster;
     await sleep(0); // Yield, so that the response to the upload is sent first.
     while (!this.#isClosed) {
       const sources = peers.map(
-        (peer): Ask =>
+        (peer): SendRequest =>
           (each) =>
             this.#requestFromPeer(peer, each),
       );
-      for (const ask of download.client === null ? sources : [download.client, ...sources]) {
-        const got = await ask(request);
-        if (got.type !== "GetIndex" && got.type !== "GetBlock") continue;
+      for (const sendRequest of download.client === null ? sources : [download.client, ...sources]) {
+        const response = await sendRequest(request);
+        if (response.type !== "GetIndex" && response.type !== "GetBlock") continue;
         Object.assign(download, { stalled: false, lastBlockAt: Date.now() });
-        return got.data;
+        return response.data;
       }
       download.stalled = true;
-      if (Date.now() - download.lastBlockAt > patienceMs && this.#gossip?.isClusterStalled(path, image)) {
+      if (Date.now() - download.lastBlockAt > stallTimeoutMs && this.#gossip?.isClusterStalled(path, image)) {
         this.#downloads.delete(path);
         this.#aborted.set(path, image);
         return null;

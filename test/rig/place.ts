@@ -3,9 +3,9 @@ import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { createServer } from "node:net";
 
-export type Place = {
+export type TestNetwork = {
   readonly port: number;
-  /** Returns a node's IP address. Servers are numbered from 1, and hosts that the test itself plays from `HAND`. */
+  /** Returns a node's IP address. Servers are numbered from 1, and hosts that the test itself plays from `FIRST_TEST_HOST`. */
   addressOf(node: number): string;
   /** Returns the command prefix that runs a process in the node's network namespace, if it has one. */
   commandPrefix(node: number): readonly string[];
@@ -13,14 +13,14 @@ export type Place = {
 };
 
 /** The first node number that is reserved for traffic sent by the test itself. */
-export const HAND = 200;
-const HANDS = 4;
+export const FIRST_TEST_HOST = 200;
+const TEST_HOST_COUNT = 4;
 
 /**
  * Creates a test network on loopback addresses.
  * @param net The first three octets of the addresses.
  */
-export async function loopback(net: string): Promise<Place> {
+export async function createLoopbackNetwork(net: string): Promise<TestNetwork> {
   const port = await freePort(`${net}.1`);
   return { port, addressOf: (node) => `${net}.${node}`, commandPrefix: () => [], close: () => undefined };
 }
@@ -37,65 +37,69 @@ export async function freePort(host: string): Promise<number> {
   });
 }
 
-const HUB = "CIRUELA_INTEROP_HUB";
-const NAMESPACES = "/run/netns"; // The directory in which `ip netns` keeps named namespaces.
+const HUB_VARIABLE = "CIRUELA_INTEROP_HUB";
+const NAMESPACE_DIRECTORY = "/run/netns"; // The directory in which `ip netns` keeps named namespaces.
 /** The signals that interrupt a test run, and the exit status for each. */
-export const EXIT_OF = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as const;
+export const SIGNAL_EXIT_STATUS = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as const;
 const PORT = 24_783;
 
 /** Returns true if this process is already running inside the hub namespace that `runInHub` creates. */
 export function isInHub(): boolean {
-  return process.env[HUB] !== undefined;
+  return process.env[HUB_VARIABLE] !== undefined;
 }
 
 /**
  * Re-executes this program inside a new "hub" network namespace, which will hold the bridges. Returns its exit status,
  * or an error message if the namespace cannot be created. All namespaces of the run are deleted afterwards, however it
  * ends.
- * @param what The name of the caller, for error messages.
+ * @param caller The name of the caller, for error messages.
  */
-export async function runInHub(what: string): Promise<number | string> {
+export async function runInHub(caller: string): Promise<number | string> {
   const hub = `ciruela-${process.pid}`;
-  if (process.getuid?.() !== 0) return `${what} makes network namespaces, which needs root`;
-  const made = spawnSync("ip", ["netns", "add", hub], { encoding: "utf8" });
-  if (made.error !== undefined) return `${what} needs the command \`ip\` (Debian's iproute2)`;
-  if (made.status !== 0) return `${what} cannot make a network namespace: ${made.stderr.trim()}`;
+  if (process.getuid?.() !== 0) return `${caller} makes network namespaces, which needs root`;
+  const result = spawnSync("ip", ["netns", "add", hub], { encoding: "utf8" });
+  if (result.error !== undefined) return `${caller} needs the command \`ip\` (Debian's iproute2)`;
+  if (result.status !== 0) return `${caller} cannot make a network namespace: ${result.stderr.trim()}`;
   try {
     execFileSync("ip", ["-n", hub, "link", "set", "lo", "up"]);
-    const words = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
-    const env = { ...process.env, [HUB]: hub };
-    const child = spawn("ip", ["netns", "exec", hub, ...words], { stdio: "inherit", env });
-    for (const signal of Object.keys(EXIT_OF)) process.on(signal, () => child.kill(signal as NodeJS.Signals));
+    const args = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
+    const env = { ...process.env, [HUB_VARIABLE]: hub };
+    const child = spawn("ip", ["netns", "exec", hub, ...args], { stdio: "inherit", env });
+    for (const signal of Object.keys(SIGNAL_EXIT_STATUS))
+      process.on(signal, () => child.kill(signal as NodeJS.Signals));
     return await new Promise<number>((done) =>
-      child.once("close", (status, signal) => done(status ?? exitOf(signal))),
+      child.once("close", (status, signal) => done(status ?? exitStatusOf(signal))),
     );
   } finally {
-    const names = readdirSync(NAMESPACES).filter((name) => name === hub || name.startsWith(`${hub}-`));
+    const names = readdirSync(NAMESPACE_DIRECTORY).filter(
+      (name) => name === hub || name.startsWith(`${hub}-`),
+    );
     for (const name of names) spawnSync("ip", ["netns", "del", name]);
   }
 }
 
 /** Returns the exit status that a shell reports for a process killed by `signal`. */
-function exitOf(signal: NodeJS.Signals | null): number {
-  return Object.entries(EXIT_OF).find(([name]) => name === signal)?.[1] ?? 1;
+function exitStatusOf(signal: NodeJS.Signals | null): number {
+  return Object.entries(SIGNAL_EXIT_STATUS).find(([name]) => name === signal)?.[1] ?? 1;
 }
 
 /** Creates bridge number `row` in the current namespace, and one network namespace per server attached to it. */
-export function namespacePlace(row: number, servers: number): Place {
-  const hub = process.env[HUB] ?? "";
+export function createNamespaceNetwork(row: number, servers: number): TestNetwork {
+  const hub = process.env[HUB_VARIABLE] ?? "";
   const bridge = `row${row}`;
   const nameOf = (node: number) => `${hub}-${row}-${node}`;
   const addressOf = (node: number) => `10.77.${row}.${node}`;
-  const ip = (...words: readonly string[]) => execFileSync("ip", words);
+  const ip = (...args: readonly string[]) => execFileSync("ip", args);
   const nodes = Array.from({ length: servers }, (_, at) => at + 1);
   ip("link", "add", bridge, "type", "bridge");
   ip("link", "set", bridge, "up");
-  for (let at = 0; at < HANDS; at++) ip("address", "add", `${addressOf(HAND + at)}/24`, "dev", bridge);
+  for (let at = 0; at < TEST_HOST_COUNT; at++)
+    ip("address", "add", `${addressOf(FIRST_TEST_HOST + at)}/24`, "dev", bridge);
   for (const node of nodes) {
-    const [name, near] = [nameOf(node), `v${row}x${node}`];
+    const [name, hostInterface] = [nameOf(node), `v${row}x${node}`];
     ip("netns", "add", name);
-    ip("link", "add", near, "type", "veth", "peer", "name", "eth0", "netns", name);
-    ip("link", "set", near, "master", bridge, "up");
+    ip("link", "add", hostInterface, "type", "veth", "peer", "name", "eth0", "netns", name);
+    ip("link", "set", hostInterface, "master", bridge, "up");
     ip("-n", name, "address", "add", `${addressOf(node)}/24`, "dev", "eth0");
     ip("-n", name, "link", "set", "eth0", "up");
     ip("-n", name, "link", "set", "lo", "up");

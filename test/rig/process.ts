@@ -1,42 +1,46 @@
 /** Starts child processes for tests, collects their output, and polls for conditions. */
 import { type ChildProcess, spawn } from "node:child_process";
 
-const WAIT_MS = 20_000;
-const LOOK_MS = 10;
+const DEFAULT_TIMEOUT_MS = 20_000;
+const POLL_INTERVAL_MS = 10;
 
-export type Ended = { readonly status: number | null; readonly stdout: string; readonly stderr: string };
+export type ProcessResult = {
+  readonly status: number | null;
+  readonly stdout: string;
+  readonly stderr: string;
+};
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-export type StartOptions = {
+export type ProcessOptions = {
   /** The child's complete environment. Defaults to that of the test process. */
   readonly env?: Environment;
   readonly cwd?: string;
   /**
    * Starts the child in its own process group, so that signals also reach its descendants and Ctrl-C in the terminal
-   * does not. A test that sets this option must call `killAll` at the end.
+   * does not. A test that sets this option must call `killProcessGroups` at the end.
    */
   readonly group?: boolean;
 };
 
-export type Running = {
+export type RunningProcess = {
   readonly pid: number;
   /** Returns the combined stdout and stderr so far. */
   log(): string;
   /** Returns the exit status, the name of the terminating signal, or null while the process is running. */
   end(): number | string | null;
   /** Resolves with the exit status and the complete output when the process exits. */
-  readonly ended: Promise<Ended>;
+  readonly ended: Promise<ProcessResult>;
   signal(signal: NodeJS.Signals): void;
   /** Sends the signal and waits for the exit. Returns the exit status, or null if the signal killed the process. */
   stop(signal: NodeJS.Signals): Promise<number | null>;
 };
 
-const groups = new Set<Running>();
+const groups = new Set<RunningProcess>();
 
-export function start(words: readonly string[], options: StartOptions = {}): Running {
-  const { group = false, ...where } = options;
-  const [command = "", ...args] = words;
-  const child = spawn(command, args, { stdio: ["ignore", "pipe", "pipe"], detached: group, ...where });
+export function spawnProcess(argv: readonly string[], options: ProcessOptions = {}): RunningProcess {
+  const { group = false, ...spawnOptions } = options;
+  const [command = "", ...args] = argv;
+  const child = spawn(command, args, { stdio: ["ignore", "pipe", "pipe"], detached: group, ...spawnOptions });
   let log = "";
   for (const stream of [child.stdout, child.stderr])
     stream.on("data", (bytes: Buffer) => (log += bytes.toString()));
@@ -49,11 +53,11 @@ export function start(words: readonly string[], options: StartOptions = {}): Run
       // The process group has already exited.
     }
   };
-  const running: Running = {
+  const running: RunningProcess = {
     pid: child.pid ?? 0,
     log: () => log,
     end: () => child.signalCode ?? child.exitCode ?? (child.pid === undefined ? "not started" : null),
-    ended: endOf(child),
+    ended: collectOutput(child),
     signal,
     async stop(name) {
       if (running.end() === null) signal(name);
@@ -69,19 +73,19 @@ export function start(words: readonly string[], options: StartOptions = {}): Run
 }
 
 /** Waits until the server logs that it is listening. Returns false if it exits first. */
-export async function listens(server: Running, msMax: number): Promise<boolean> {
-  const said = (): boolean => server.end() !== null || server.log().includes('"listening"');
-  await until("the server listens or ends", said, msMax);
+export async function waitUntilListening(server: RunningProcess, timeoutMs: number): Promise<boolean> {
+  const isSettled = (): boolean => server.end() !== null || server.log().includes('"listening"');
+  await until("the server listens or ends", isSettled, timeoutMs);
   return server.end() === null;
 }
 
 /** Kills every process group that was started with `group` and is still running. */
-export function killAll(): void {
+export function killProcessGroups(): void {
   for (const each of groups) each.signal("SIGKILL");
 }
 
 /** Collects a child's output until it exits. The status is null if the command could not be started. */
-export function endOf(child: ChildProcess): Promise<Ended> {
+export function collectOutput(child: ChildProcess): Promise<ProcessResult> {
   let stdout = "";
   let stderr = "";
   child.stdout?.on("data", (bytes: Buffer) => (stdout += bytes.toString()));
@@ -92,16 +96,16 @@ export function endOf(child: ChildProcess): Promise<Ended> {
   });
 }
 
-/** Polls `holds` until it returns true, and throws an error that mentions `what` on timeout. */
+/** Polls `condition` until it returns true, and throws an error that mentions `description` on timeout. */
 export async function until(
-  what: string,
-  holds: () => boolean | Promise<boolean>,
-  waitMs = WAIT_MS,
+  description: string,
+  condition: () => boolean | Promise<boolean>,
+  timeoutMs = DEFAULT_TIMEOUT_MS,
 ): Promise<void> {
-  const deadline = performance.now() + waitMs;
-  while (!(await holds())) {
-    if (performance.now() > deadline) throw new Error(`did not happen in ${waitMs} ms: ${what}`);
-    await pause(LOOK_MS);
+  const deadline = performance.now() + timeoutMs;
+  while (!(await condition())) {
+    if (performance.now() > deadline) throw new Error(`did not happen in ${timeoutMs} ms: ${description}`);
+    await pause(POLL_INTERVAL_MS);
   }
 }
 

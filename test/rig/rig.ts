@@ -2,14 +2,14 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { shellWord } from "../../adapters/cli/output/text.ts";
-import { commandIn } from "../../adapters/cli/command-list.ts";
-import { loopback } from "./place.ts";
-import { type Ended, endOf, type Environment } from "./process.ts";
-import { CLIENT, type DirectoryOptions, serverCommand } from "./server.ts";
-import { Servers } from "./servers.ts";
+import { shellQuote } from "../../adapters/cli/output/text.ts";
+import { findCommandName } from "../../adapters/cli/command-list.ts";
+import { createLoopbackNetwork } from "./place.ts";
+import { type ProcessResult, collectOutput, type Environment } from "./process.ts";
+import { CLIENT_PROGRAM, type DirectoryOptions, serverCommand } from "./server.ts";
+import { ServerProcesses } from "./servers.ts";
 
-export type Row = Readonly<Record<string, unknown>>;
+export type JsonRow = Readonly<Record<string, unknown>>;
 
 export type ClientOptions = {
   readonly environment?: Environment;
@@ -18,15 +18,15 @@ export type ClientOptions = {
   readonly detached?: boolean;
 };
 
-export class Rig extends Servers {
+export class ClusterRig extends ServerProcesses {
   #scripts = 0;
 
   /**
    * @param net The first three octets of the servers' addresses. Each test file needs its own, which
    *   `test/tidy.test.ts` checks.
    */
-  static async create(net: string): Promise<Rig> {
-    return new Rig(await loopback(net));
+  static async create(net: string): Promise<ClusterRig> {
+    return new ClusterRig(await createLoopbackNetwork(net));
   }
 
   get keyFile(): string {
@@ -57,9 +57,9 @@ export class Rig extends Servers {
   }
 
   /** Starts a configured server under a wrapper command such as strace, and waits until it responds. */
-  startUnder(under: readonly string[], server: number, ...more: readonly string[]): Promise<void> {
-    const soon = ["--keep-replaced", "2s"]; // Use a short delay, because tests wait for replaced trees to be deleted.
-    return this.run(server, [...under, ...this.commandOf(server), ...soon, ...more]);
+  startUnder(wrapper: readonly string[], server: number, ...more: readonly string[]): Promise<void> {
+    const shortRetention = ["--keep-replaced", "2s"]; // Use a short delay, because tests wait for replaced trees to be deleted.
+    return this.run(server, [...wrapper, ...this.commandOf(server), ...shortRetention, ...more]);
   }
 
   async startAll(count: number): Promise<void> {
@@ -86,15 +86,15 @@ export class Rig extends Servers {
   /**
    * Runs the client to completion, and also checks that its exit status is one that the command's `--help` documents.
    */
-  async client(words: readonly string[], environment: Environment = {}): Promise<Ended> {
-    const ended = await endOf(this.spawnClient(words, { environment }));
-    const name = commandIn(words);
-    const { status } = ended;
-    if (status !== null && !statusesOf(name).includes(status))
+  async client(words: readonly string[], environment: Environment = {}): Promise<ProcessResult> {
+    const result = await collectOutput(this.spawnClient(words, { environment }));
+    const name = findCommandName(words);
+    const { status } = result;
+    if (status !== null && !documentedStatusesOf(name).includes(status))
       throw new Error(
-        `${name ?? "ciruela"} ended with ${status}, which its --help does not list: ${ended.stderr}`,
+        `${name ?? "ciruela"} ended with ${status}, which its --help does not list: ${result.stderr}`,
       );
-    return ended;
+    return result;
   }
 
   /** Spawns the client with its stdout attached to a pseudo-terminal. */
@@ -107,7 +107,7 @@ export class Rig extends Servers {
 
   /** Returns the client's command line, quoted for a shell. */
   commandLine(words: readonly string[]): string {
-    return [process.execPath, ...this.#clientWords(words)].map(shellWord).join(" ");
+    return [process.execPath, ...this.#clientWords(words)].map(shellQuote).join(" ");
   }
 
   /**
@@ -115,9 +115,9 @@ export class Rig extends Servers {
    * are not found.
    */
   environment(more: Environment = {}): Environment {
-    const own = { HOME: this.path("home"), TMPDIR: this.path("tmp") };
-    mkdirSync(own.TMPDIR, { recursive: true });
-    return { PATH: process.env["PATH"], ...own, ...more };
+    const isolated = { HOME: this.path("home"), TMPDIR: this.path("tmp") };
+    mkdirSync(isolated.TMPDIR, { recursive: true });
+    return { PATH: process.env["PATH"], ...isolated, ...more };
   }
 
   /** Writes an executable shell script and returns its path. */
@@ -128,40 +128,40 @@ export class Rig extends Servers {
   }
 
   #clientWords(words: readonly string[]): readonly string[] {
-    return [CLIENT, "--port", String(this.port), ...words];
+    return [CLIENT_PROGRAM, "--port", String(this.port), ...words];
   }
 
-  sync(...args: readonly string[]): Promise<Ended> {
+  sync(...args: readonly string[]): Promise<ProcessResult> {
     return this.client(this.signed("sync", ...args));
   }
 
   /** Returns one of the payload byte counters from a server's status page. */
-  async bytesOf(server: number, what: "fetched" | "reused" | "linked" | "served"): Promise<number> {
+  async bytesOf(server: number, counter: "fetched" | "reused" | "linked" | "served"): Promise<number> {
     const { transfer } = (await this.page(server)) as {
       transfer: Record<string, { bytes: number }>;
     };
-    return transfer[what]?.bytes ?? Number.NaN;
+    return transfer[counter]?.bytes ?? Number.NaN;
   }
 }
 
 /** Parses `--json` output, which has one JSON object per line. */
-export function rowsOf({ stdout }: Pick<Ended, "stdout">): readonly Row[] {
+export function parseJsonRows({ stdout }: Pick<ProcessResult, "stdout">): readonly JsonRow[] {
   if (!stdout.endsWith("\n")) throw new Error(`no whole lines: ${stdout}`);
   return stdout
     .trimEnd()
     .split("\n")
-    .map((line) => JSON.parse(line) as Row);
+    .map((line) => JSON.parse(line) as JsonRow);
 }
 
 /** Returns the final `result` object of `--json` output. */
-export function resultOf(ended: Pick<Ended, "stdout">): Row {
-  const last = rowsOf(ended).at(-1);
-  if (last?.["type"] !== "result") throw new Error(`no result: ${ended.stdout}`);
+export function parseJsonResult(result: Pick<ProcessResult, "stdout">): JsonRow {
+  const last = parseJsonRows(result).at(-1);
+  if (last?.["type"] !== "result") throw new Error(`no result: ${result.stdout}`);
   return last;
 }
 
 /** Writes `files` under the directory `tree`, creating parent directories as needed. */
-export function plant(tree: string, files: Readonly<Record<string, string>>): string {
+export function writeFileTree(tree: string, files: Readonly<Record<string, string>>): string {
   for (const [name, content] of Object.entries(files)) {
     const path = join(tree, name);
     mkdirSync(dirname(path), { recursive: true });
@@ -174,7 +174,7 @@ export function plant(tree: string, files: Readonly<Record<string, string>>): st
  * Reads a command's documented exit statuses from its man page. Loading the command for its `--help` would cost each
  * test file a second.
  */
-function statusesOf(name?: string): readonly number[] {
+function documentedStatusesOf(name?: string): readonly number[] {
   const page = new URL(
     `../../packaging/man/ciruela${name === undefined ? "" : `-${name}`}.1`,
     import.meta.url,

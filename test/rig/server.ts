@@ -1,10 +1,10 @@
 /** Writes configuration files for a real test server, and builds its command line. */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { PROGRAMS } from "../adapters/built.ts";
+import { COMPILED_ADAPTERS } from "../adapters/built.ts";
 
-export const CLIENT = join(PROGRAMS, "cli/main.js");
-export const SERVER = join(PROGRAMS, "daemon/main.js");
+export const CLIENT_PROGRAM = join(COMPILED_ADAPTERS, "cli/main.js");
+export const SERVER_PROGRAM = join(COMPILED_ADAPTERS, "daemon/main.js");
 
 /** The settings of one `configs/NAME.yaml` file. */
 export type DirectoryOptions = {
@@ -14,7 +14,7 @@ export type DirectoryOptions = {
   readonly more?: string;
 };
 
-export type Config = {
+export type TestServerConfig = {
   /** Public keys for `master.key`, one line each. */
   readonly masterKeys: readonly string[];
   readonly namedKeys?: Readonly<Record<string, readonly string[]>>;
@@ -27,24 +27,24 @@ export type Config = {
  * Writes a server's configuration directory, replacing any existing directory configurations, and creates the base
  * directories.
  */
-export function writeConfig(folder: string, config: Config): void {
+export function writeConfig(configDirectory: string, config: TestServerConfig): void {
   const linesOf = (lines: readonly string[]): string => lines.map((line) => `${line.trim()}\n`).join("");
-  rmSync(join(folder, "configs"), { recursive: true, force: true });
-  mkdirSync(join(folder, "configs"), { recursive: true });
-  writeFileSync(join(folder, "master.key"), linesOf(config.masterKeys));
-  if (config.namedKeys !== undefined) mkdirSync(join(folder, "keys"), { recursive: true });
+  rmSync(join(configDirectory, "configs"), { recursive: true, force: true });
+  mkdirSync(join(configDirectory, "configs"), { recursive: true });
+  writeFileSync(join(configDirectory, "master.key"), linesOf(config.masterKeys));
+  if (config.namedKeys !== undefined) mkdirSync(join(configDirectory, "keys"), { recursive: true });
   for (const [name, keys] of Object.entries(config.namedKeys ?? {}))
-    writeFileSync(join(folder, `keys/${name}.key`), linesOf(keys));
-  writeFileSync(join(folder, "peers.txt"), linesOf(config.peers));
+    writeFileSync(join(configDirectory, `keys/${name}.key`), linesOf(keys));
+  writeFileSync(join(configDirectory, "peers.txt"), linesOf(config.peers));
   for (const [name, each] of Object.entries(config.directories)) {
     const { directory, appendOnly = false, levels = 1, more = "" } = each;
     mkdirSync(directory, { recursive: true });
     const text = `directory: ${JSON.stringify(directory)}\nappend-only: ${appendOnly}\nnum-levels: ${levels}\n${more}`;
-    writeFileSync(join(folder, `configs/${name}.yaml`), text);
+    writeFileSync(join(configDirectory, `configs/${name}.yaml`), text);
   }
 }
 
-export type Identity = {
+export type ServerLaunchOptions = {
   readonly config: string;
   readonly db: string;
   readonly host: string;
@@ -53,10 +53,10 @@ export type Identity = {
   readonly number: number;
 };
 
-export function serverCommand({ config, db, host, port, number }: Identity): readonly string[] {
-  const where = ["-c", config, "--db-dir", db, "--host", host, "--port", String(port)];
-  const who = ["--override-machine-id", machineOf(number), "--override-hostname", `n${number}`];
-  return [process.execPath, SERVER, ...where, ...who];
+export function serverCommand({ config, db, host, port, number }: ServerLaunchOptions): readonly string[] {
+  const locationArgs = ["-c", config, "--db-dir", db, "--host", host, "--port", String(port)];
+  const identityArgs = ["--override-machine-id", machineOf(number), "--override-hostname", `n${number}`];
+  return [process.execPath, SERVER_PROGRAM, ...locationArgs, ...identityArgs];
 }
 
 export function machineOf(number: number): string {

@@ -6,17 +6,17 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
-import { type Answer, securePage } from "./closed.ts";
-import type { Place } from "./place.ts";
-import { pause, type Running, start, type StartOptions } from "./process.ts";
-import { type Config, type DirectoryOptions, writeConfig } from "./server.ts";
+import { type PageResponse, fetchSecurePage } from "./closed.ts";
+import type { TestNetwork } from "./place.ts";
+import { pause, type RunningProcess, spawnProcess, type ProcessOptions } from "./process.ts";
+import { type TestServerConfig, type DirectoryOptions, writeConfig } from "./server.ts";
 
-const START_MS_MAX = 55_000; // Allows for a machine with a load of twenty times its CPU count.
-const CRASHED = 70; // The server's exit status after an internal error.
-const LOOK_MS = 5;
-const PAGE_MS_MAX = 5_000;
+const START_TIMEOUT_MS = 55_000; // Allows for a machine with a load of twenty times its CPU count.
+const CRASH_EXIT_STATUS = 70; // The server's exit status after an internal error.
+const POLL_INTERVAL_MS = 5;
+const PAGE_TIMEOUT_MS = 5_000;
 
-export type Key = {
+export type UploadKeyPair = {
   /** Path of the private key file, in OpenSSH format. */
   readonly file: string;
   /** The public key, in `authorized_keys` format. */
@@ -24,18 +24,18 @@ export type Key = {
   readonly privateText: string;
 };
 
-export class Servers {
+export class ServerProcesses {
   readonly directory: string;
   /** The upload key that every server's `master.key` contains. */
-  readonly key: Key;
-  protected readonly testNetwork: Place;
-  readonly #running = new Map<number, Running>();
+  readonly key: UploadKeyPair;
+  protected readonly testNetwork: TestNetwork;
+  readonly #running = new Map<number, RunningProcess>();
   /** Every process started for each server, including those that have exited. */
-  readonly #starts = new Map<number, Running[]>();
+  readonly #starts = new Map<number, RunningProcess[]>();
 
   /** @param parent The directory in which to create the temporary directory. */
-  constructor(place: Place, parent: string = tmpdir()) {
-    this.testNetwork = place;
+  constructor(testNetwork: TestNetwork, parent: string = tmpdir()) {
+    this.testNetwork = testNetwork;
     this.directory = mkdtempSync(join(parent, "ciruela-rig-"));
     this.key = this.newKey("key");
   }
@@ -60,7 +60,7 @@ export class Servers {
     return this.path(`server-${server}`, "db");
   }
 
-  newKey(name: string): Key {
+  newKey(name: string): UploadKeyPair {
     const { public: publicLine, private: privateText } = newKeyPair(name);
     const file = this.path(name);
     writeFileSync(file, privateText, { mode: 0o600 });
@@ -72,16 +72,16 @@ export class Servers {
     server: number,
     peers: readonly number[],
     directories: Readonly<Record<string, DirectoryOptions>>,
-    keys: Pick<Config, "masterKeys" | "namedKeys"> = { masterKeys: [this.key.publicLine] },
+    keys: Pick<TestServerConfig, "masterKeys" | "namedKeys"> = { masterKeys: [this.key.publicLine] },
   ): void {
     mkdirSync(this.dbOf(server), { recursive: true });
-    const placed = Object.entries(directories).map(
+    const withRoots = Object.entries(directories).map(
       ([name, options]) => [name, { ...options, directory: this.rootOf(server, name) }] as const,
     );
     writeConfig(this.configOf(server), {
       ...keys,
       peers: peers.map((each) => this.addressOf(each)),
-      directories: Object.fromEntries(placed),
+      directories: Object.fromEntries(withRoots),
     });
   }
 
@@ -89,10 +89,10 @@ export class Servers {
   async run(
     server: number,
     command: readonly string[],
-    options: StartOptions = {},
-    startMs = START_MS_MAX,
+    options: ProcessOptions = {},
+    startMs = START_TIMEOUT_MS,
   ): Promise<void> {
-    const running = start([...this.testNetwork.commandPrefix(server), ...command], options);
+    const running = spawnProcess([...this.testNetwork.commandPrefix(server), ...command], options);
     this.#starts.set(server, [...(this.#starts.get(server) ?? []), running]);
     this.#running.set(server, running);
     const deadline = performance.now() + startMs;
@@ -101,7 +101,7 @@ export class Servers {
       if (end !== null) this.fail(`${this.nameOf(server)} ended with ${end} at its start`, running.log());
       if (performance.now() > deadline)
         this.fail(`${this.nameOf(server)} does not answer in ${startMs} ms`, running.log());
-      await pause(LOOK_MS);
+      await pause(POLL_INTERVAL_MS);
     }
   }
 
@@ -149,7 +149,7 @@ export class Servers {
    * Fetches a page and returns the response whatever its status. Retries once, because a request can fail on a busy
    * machine.
    */
-  async fetchPage(server: number, path: string): Promise<Answer> {
+  async fetchPage(server: number, path: string): Promise<PageResponse> {
     try {
       return await this.#get(server, path).catch(() => this.#get(server, path));
     } catch (error) {
@@ -162,7 +162,7 @@ export class Servers {
    * only see a timeout.
    */
   async close(): Promise<void> {
-    const crashed = [...this.#running].find(([, running]) => running.end() === CRASHED);
+    const crashed = [...this.#running].find(([, running]) => running.end() === CRASH_EXIT_STATUS);
     await Promise.all(this.started.map((each) => this.stop(each, "SIGKILL")));
     this.testNetwork.close();
     rmSync(this.directory, { recursive: true, force: true });
@@ -174,23 +174,23 @@ export class Servers {
     return `server ${server}`;
   }
 
-  protected fail(what: string, log = ""): never {
-    throw new Error(`${what}\n${log}`);
+  protected fail(message: string, log = ""): never {
+    throw new Error(`${message}\n${log}`);
   }
 
-  #runningOf(server: number): Running {
+  #runningOf(server: number): RunningProcess {
     return this.#running.get(server) ?? this.fail(`${this.nameOf(server)} does not run`);
   }
 
-  async #get(server: number, path: string): Promise<Answer> {
+  async #get(server: number, path: string): Promise<PageResponse> {
     const url = `http://${this.addressOf(server)}:${this.port}${path}`;
     const response = await fetch(url, {
-      signal: AbortSignal.timeout(PAGE_MS_MAX),
+      signal: AbortSignal.timeout(PAGE_TIMEOUT_MS),
       headers: { connection: "close" },
     });
     const type = response.headers.get("content-type") ?? "";
     // Status 426 means that the server requires TLS.
-    if (response.status === 426) return securePage(this.addressOf(server), this.port, path);
+    if (response.status === 426) return fetchSecurePage(this.addressOf(server), this.port, path);
     return { status: response.status, body: await response.text(), type };
   }
 }

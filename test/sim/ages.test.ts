@@ -1,15 +1,15 @@
 /** Tests when the oracle can be certain of the age that a server attributes to an image. */
 import { expect, test } from "vitest";
-import { type Ages, createAges } from "../../sim/oracle/ages.ts";
-import { createLedger } from "../../sim/oracle/ledger.ts";
+import { type ImageAgeTracker, createImageAgeTracker } from "../../sim/oracle/ages.ts";
+import { createUploadLedger } from "../../sim/oracle/ledger.ts";
 
 const PATH = "/site/v1";
 
 function signedAt(...timestamps: readonly number[]): {
-  readonly ages: Ages;
+  readonly ages: ImageAgeTracker;
   readonly sign: (at: number) => void;
 } {
-  const ledger = createLedger();
+  const ledger = createUploadLedger();
   let id = 0;
   const sign = (timestamp: number): void => {
     id += 1;
@@ -17,7 +17,7 @@ function signedAt(...timestamps: readonly number[]): {
     ledger.note({ kind: "signed", upload: id, timestamp, image: "aa" });
   };
   for (const each of timestamps) sign(each);
-  return { ages: createAges(ledger), sign };
+  return { ages: createImageAgeTracker(ledger), sign };
 }
 
 test("an image keeps the age of its first signature when it is signed again or repaired", () => {

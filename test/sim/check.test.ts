@@ -1,10 +1,10 @@
 /** Tests `check`, which runs one script and reports invariant violations and nondeterminism. */
 import { expect, test } from "vitest";
 import { kernelCast } from "../../sim/run/cast.ts";
-import { check, type CheckOptions } from "../../sim/check/check.ts";
-import { describeTrouble } from "../../sim/cli/text.ts";
+import { checkScript, type CheckOptions } from "../../sim/check/check.ts";
+import { describeRunFailure } from "../../sim/cli/text.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
-import type { Cast } from "../../sim/run/participants.ts";
+import type { ProtocolUnderTest } from "../../sim/run/participants.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 import type { Script } from "../../sim/script/script.ts";
 import { toyCast } from "../../sim/examples/toy-cluster.ts";
@@ -27,46 +27,46 @@ at 4s upload c2 /site/current #8 files=5 to n2
 `);
 
 test("a passing run reports its trace event counts and a digest that depends on the seed", () => {
-  const finding = check(SCRIPT, kernelCast, OPTIONS);
+  const finding = checkScript(SCRIPT, kernelCast, OPTIONS);
   expect(finding.trouble).toBeNull();
   expect(finding.marks).toMatchObject({ recovered: 3, signing: 2, download_done: 6 });
   expect(finding.digest).toMatch(/^[0-9a-f]{32}$/);
-  expect(finding.digest).not.toBe(check({ ...SCRIPT, seed: 2 }, kernelCast, OPTIONS).digest);
+  expect(finding.digest).not.toBe(checkScript({ ...SCRIPT, seed: 2 }, kernelCast, OPTIONS).digest);
 });
 
 test("reports nondeterminism when two runs of the same script differ", () => {
   let starts = 0; // State that leaks between runs, which a real state machine must never have.
-  const forgetful: Cast = {
+  const nondeterministic: ProtocolUnderTest = {
     ...kernelCast,
     node(spec, start) {
       starts += 1;
       return kernelCast.node(spec, { ...start, seed: `${start.seed} ${starts}` });
     },
   };
-  const finding = check(SCRIPT, forgetful, OPTIONS);
+  const finding = checkScript(SCRIPT, nondeterministic, OPTIONS);
   expect(finding.trouble?.kind).toBe("nondeterminism");
-  const text = describeTrouble("seed 1", finding, { what: "--seed 1", mutant: null });
+  const text = describeRunFailure("seed 1", finding, { what: "--seed 1", mutant: null });
   expect(text).toContain(finding.digest);
   expect(text).toContain("to replay: npm run sim -- --seed 1");
-  expect(check(SCRIPT, forgetful, { ...OPTIONS, twice: false }).trouble).toBeNull();
+  expect(checkScript(SCRIPT, nondeterministic, { ...OPTIONS, twice: false }).trouble).toBeNull();
 });
 
 test("a run without trace hashing reports the same failure as a hashed run", () => {
-  const bad = toyCast("no_gossip");
+  const buggy = toyCast("no_gossip");
   const once = { ...OPTIONS, twice: false, shrinkRunsMax: 0 };
-  expect(check(SCRIPT, bad, { ...once, hashed: false })).toEqual(check(SCRIPT, bad, once));
-  const { digest, ...well } = check(SCRIPT, kernelCast, once);
+  expect(checkScript(SCRIPT, buggy, { ...once, hashed: false })).toEqual(checkScript(SCRIPT, buggy, once));
+  const { digest, ...passing } = checkScript(SCRIPT, kernelCast, once);
   expect(digest).not.toBe("");
-  expect(check(SCRIPT, kernelCast, { ...once, hashed: false })).toEqual({ ...well, digest: "" });
+  expect(checkScript(SCRIPT, kernelCast, { ...once, hashed: false })).toEqual({ ...passing, digest: "" });
 });
 
 test("reports an invariant violation with its step, a shrunk script and a replay command", () => {
-  const finding = check(SCRIPT, toyCast("no_gossip"), OPTIONS);
+  const finding = checkScript(SCRIPT, toyCast("no_gossip"), OPTIONS);
   const { trouble } = finding;
   if (trouble?.kind !== "violation") throw new Error("the bug was not found");
   expect(trouble.failure.code).toBe("not_converged");
   expect(trouble.shrunk?.split("\n").filter((line) => line.startsWith("at "))).toHaveLength(1);
-  const text = describeTrouble("seed 1", finding, { what: "--seed 1", mutant: "x" });
+  const text = describeRunFailure("seed 1", finding, { what: "--seed 1", mutant: "x" });
   expect(text).toMatch(/^seed 1: not_converged: n\d has /);
   expect(text).toMatch(/at step \d+, /);
   expect(text).toContain("to replay: npm run sim -- --seed 1 --mutant x");

@@ -5,7 +5,7 @@ import { kernelCast } from "../../sim/run/cast.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
 import { parseScript } from "../../sim/script/parse.ts";
-import { type Outcome, runScript } from "../../sim/run/run.ts";
+import { type RunOutcome, runScript } from "../../sim/run/run.ts";
 
 const crypto = createCrypto(await createFastCrypto());
 const IMAGES = "/srv/site" as RootName;
@@ -15,9 +15,9 @@ const UPLOADS = [
   "at 3s upload c3 /site/v3 #3 files=2 bytes=200 to n2",
 ];
 
-type Ran = { readonly outcome: Outcome; readonly removedAt: readonly number[] };
+type RunResult = { readonly outcome: RunOutcome; readonly removedAt: readonly number[] };
 
-function runOf(clean: string, ...lines: readonly string[]): Ran {
+function runOf(clean: string, ...lines: readonly string[]): RunResult {
   const parsed = parseScript(["seed 5", `cluster 3 clean=${clean}`, ...UPLOADS, ...lines].join("\n"));
   if (!parsed.ok) throw new Error(`line ${parsed.line}: ${parsed.what}`);
   const removedAt: number[] = [];
@@ -33,40 +33,40 @@ function runOf(clean: string, ...lines: readonly string[]): Ran {
   return { outcome, removedAt };
 }
 
-function shown({ outcome }: Ran, host: string): string {
+function imageNames({ outcome }: RunResult, host: string): string {
   const names = [...(outcome.world.host(host)?.disk.names(IMAGES, "") ?? [])];
   return names.filter((name) => !name.startsWith(".")).join(" ");
 }
 
 test("removes expired images on the second retention pass, and only on servers with auto-clean enabled", () => {
-  const ran = runOf("1,100,4s", "config n3 clean=no");
-  expect(["n1", "n2", "n3"].map((host) => shown(ran, host))).toEqual(["v3", "v3", "v1 v2 v3"]);
-  expect(new Set(ran.removedAt)).toEqual(new Set([20]));
+  const result = runOf("1,100,4s", "config n3 clean=no");
+  expect(["n1", "n2", "n3"].map((host) => imageNames(result, host))).toEqual(["v3", "v3", "v1 v2 v3"]);
+  expect(new Set(result.removedAt)).toEqual(new Set([20]));
   expect(runOf("2,100,4s").removedAt).toHaveLength(3);
 });
 
 test("keeps recent images up to the keep-max limit", () => {
-  expect(shown(runOf("1,2,4s"), "n1")).toBe("v3");
-  const ran = runOf("1,2,300s", "at 25s upload c4 /site/v4 #4 files=1 bytes=200 to n1");
+  expect(imageNames(runOf("1,2,4s"), "n1")).toBe("v3");
+  const result = runOf("1,2,300s", "at 25s upload c4 /site/v4 #4 files=1 bytes=200 to n1");
   // Each server removes v1, because keep-max is 2 and there are two newer images.
-  expect(ran.removedAt.filter((at) => at < 30)).toHaveLength(3);
+  expect(result.removedAt.filter((at) => at < 30)).toHaveLength(3);
 });
 
 test("applies each server's own keep list before keep-min, and removes nothing if the list is unreadable", () => {
-  const ran = runOf(
+  const result = runOf(
     "1,100,4s,list",
     "at 5s keep * /site/v1",
     "at 6s keep n2 /site/v9",
     "at 6s keep n3 broken",
   );
-  expect(["n1", "n2", "n3"].map((host) => shown(ran, host))).toEqual(["v1", "v1 v3", "v1 v2 v3"]);
-  expect(ran.outcome.faults).toMatchObject({ keep: 5 });
+  expect(["n1", "n2", "n3"].map((host) => imageNames(result, host))).toEqual(["v1", "v1 v3", "v1 v2 v3"]);
+  expect(result.outcome.faults).toMatchObject({ keep: 5 });
   expect(runOf("1,100,4s", "at 5s keep n1 none").outcome.idle).toEqual(["at 5s keep n1 none"]);
 });
 
 test("a server whose clock has jumped removes nothing, while the other servers do", () => {
-  const ran = runOf("1,100,4s", "at 12s clock n1 step=-90s drift=0");
-  expect(["n1", "n2"].map((host) => shown(ran, host))).toEqual(["v1 v2 v3", "v3"]);
+  const result = runOf("1,100,4s", "at 12s clock n1 step=-90s drift=0");
+  expect(["n1", "n2"].map((host) => imageNames(result, host))).toEqual(["v1 v2 v3", "v3"]);
 });
 
 test.each([
@@ -74,21 +74,21 @@ test.each([
   ["rename:2", "cut_between_RM3_RM4"],
 ])(
   "a power cut after %s during a removal is recorded as %s, and recovery completes the removal",
-  (call, sight) => {
-    const ran = runOf("1,100,4s", `when n2 removing call=${call} crash n2 disk=weak`, "at 26s start n2");
-    expect(Object.keys(ran.outcome.sights)).toContain(sight);
-    expect(shown(ran, "n2")).toBe("v3");
+  (call, situation) => {
+    const result = runOf("1,100,4s", `when n2 removing call=${call} crash n2 disk=weak`, "at 26s start n2");
+    expect(Object.keys(result.outcome.sights)).toContain(situation);
+    expect(imageNames(result, "n2")).toBe("v3");
   },
 );
 
 test("faults can be triggered in the removal and garbage collection phases", () => {
-  const ran = runOf(
+  const result = runOf(
     "1,100,4s",
     "when n1 removing slow n1 factor=3",
     "when n2 collecting slow n2 factor=3",
     "at 30s heal",
   );
-  expect(Object.keys(ran.outcome.cells)).toEqual(
+  expect(Object.keys(result.outcome.cells)).toEqual(
     expect.arrayContaining(["slow removing", "slow collecting"]),
   );
 });

@@ -14,7 +14,7 @@ import { runScript } from "../../sim/run/run.ts";
 const crypto = createCrypto(await createFastCrypto());
 const IMAGES = 60;
 const KEEP_MAX = 20;
-const RECENT = 30; // More recent images than keep-max allows.
+const RECENT_IMAGES = 30; // More recent images than keep-max allows.
 const DAY_S = 86_400;
 const ROOT = "/srv/site" as RootName;
 
@@ -26,7 +26,7 @@ type Image = { readonly name: string; readonly age: number; readonly listed: boo
  */
 const images: readonly Image[] = Array.from({ length: IMAGES }, (_, at) => {
   const rank = (at * 37) % IMAGES;
-  const age = rank < RECENT ? 120 + rank * 60 : DAY_S + 600 + (rank - RECENT) * 60;
+  const age = rank < RECENT_IMAGES ? 120 + rank * 60 : DAY_S + 600 + (rank - RECENT_IMAGES) * 60;
   return { name: `v${String(at).padStart(4, "0")}`, age, listed: at % 8 === 3 };
 });
 
@@ -49,18 +49,18 @@ test("servers with a minute of clock skew retain the same images, including ever
   ];
   const parsed = parseScript(lines.join("\n"));
   if (!parsed.ok) throw new Error(`line ${parsed.line}: ${parsed.what}`);
-  const marks = new Map<string, number>();
+  const eventCounts = new Map<string, number>();
   const outcome = runScript(parsed.script, kernelCast, {
     crypto,
-    marked: (_, mark) => void marks.set(mark, (marks.get(mark) ?? 0) + 1),
+    marked: (_, mark) => void eventCounts.set(mark, (eventCounts.get(mark) ?? 0) + 1),
   });
   expect(outcome.failure).toBeNull();
   const newest = images.toSorted((a, b) => a.age - b.age).slice(0, KEEP_MAX);
-  const kept = [...new Set([...newest, ...listed].map(({ name }) => name))].toSorted();
-  expect(kept.length).toBeGreaterThan(KEEP_MAX);
+  const retained = [...new Set([...newest, ...listed].map(({ name }) => name))].toSorted();
+  expect(retained.length).toBeGreaterThan(KEEP_MAX);
   for (const host of ["n1", "n2", "n3"]) {
     const names = [...(outcome.world.host(host)?.disk.names(ROOT, "") ?? [])];
-    expect(names.filter((name) => !name.startsWith(".")).toSorted()).toEqual(kept);
+    expect(names.filter((name) => !name.startsWith(".")).toSorted()).toEqual(retained);
   }
-  expect(marks.get("image_removed")).toBeGreaterThan(IMAGES);
+  expect(eventCounts.get("image_removed")).toBeGreaterThan(IMAGES);
 });

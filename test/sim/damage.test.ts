@@ -6,21 +6,21 @@ import { expect, test } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
 import { encodeFrame } from "../../kernel/wire/frame.ts";
-import { createDamage, type Damage } from "../../sim/oracle/damage.ts";
-import { createLedger } from "../../sim/oracle/ledger.ts";
-import type { Site } from "../../sim/oracle/trees.ts";
-import { saidOf, stepOf } from "./told.ts";
+import { createDamageDetectionChecker, type DamageDetectionChecker } from "../../sim/oracle/damage.ts";
+import { createUploadLedger } from "../../sim/oracle/ledger.ts";
+import type { CheckedServer } from "../../sim/oracle/trees.ts";
+import { makeTraceInput, makeStepInput } from "./told.ts";
 
 const PATH = "/site/current";
 const IMAGE = "ab".repeat(32);
-const SITE = { host: "n1", key: "site" } as unknown as Site;
+const SITE = { host: "n1", key: "site" } as unknown as CheckedServer;
 
 /** Returns a checker for a server whose only image was corrupted at 10 microseconds. */
-function damaged(): Damage {
-  const ledger = createLedger();
+function damaged(): DamageDetectionChecker {
+  const ledger = createUploadLedger();
   ledger.expect({ id: 1, path: PATH, content: new Map(), key: "known", mode: "replace", old: null });
   ledger.note({ kind: "signed", upload: 1, timestamp: 1_000, image: IMAGE });
-  const damage = createDamage(ledger, { shownAt: () => ({ ids: [1], isCorrupted: true }) });
+  const damage = createDamageDetectionChecker(ledger, { shownAt: () => ({ ids: [1], isCorrupted: true }) });
   damage.recordFault("n1", 10);
   return damage;
 }
@@ -44,28 +44,28 @@ test("corruption must be detected by a periodic scrub, or by the scrub after an 
   const damage = damaged();
   expect(damage.findUndetected(SITE, false)).toBeNull();
   expect(damage.findUndetected(SITE, true)).toBe(PATH);
-  damage.said(saidOf("last_run_cut", { time: 20 }));
+  damage.said(makeTraceInput("last_run_cut", { time: 20 }));
   expect(damage.findUndetected(SITE, false)).toBe(PATH);
-  damage.said(saidOf("image_damaged", { path: PATH, time: 30 }));
+  damage.said(makeTraceInput("image_damaged", { path: PATH, time: 30 }));
   expect(damage.findUndetected(SITE, true)).toBeNull();
 });
 
 test("a scrub may miss corruption if it started earlier or skipped the image during a download", () => {
   const before = damaged();
-  before.said(saidOf("last_run_cut", { time: 5 }));
+  before.said(makeTraceInput("last_run_cut", { time: 5 }));
   expect(before.findUndetected(SITE, false)).toBeNull();
   const busy = damaged();
-  busy.said(saidOf("last_run_cut", { time: 20 }));
-  busy.said(saidOf("download_started", { path: PATH, time: 30 }));
+  busy.said(makeTraceInput("last_run_cut", { time: 20 }));
+  busy.said(makeTraceInput("download_started", { path: PATH, time: 30 }));
   expect(busy.findUndetected(SITE, false)).toBeNull();
 });
 
 test("a server must not send a receipt for a re-uploaded image until its corrupted copy is repaired", () => {
   const damage = damaged();
   // Allowed: this receipt belongs to a download that finished before the corruption.
-  damage.stepped(stepOf({ effects: receipt() }));
-  damage.said(saidOf("upload_accepted", { path: PATH, time: 20 }));
-  expect(() => damage.stepped(stepOf({ effects: receipt() }))).toThrow(
+  damage.stepped(makeStepInput({ effects: receipt() }));
+  damage.said(makeTraceInput("upload_accepted", { path: PATH, time: 20 }));
+  expect(() => damage.stepped(makeStepInput({ effects: receipt() }))).toThrow(
     "n1 confirmed /site/current, but its copy is damaged",
   );
 });

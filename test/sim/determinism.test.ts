@@ -7,13 +7,13 @@ import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { afterAll, aroundAll, describe, expect, test } from "vitest";
-import type { Finding } from "../../sim/check/check.ts";
-import type { Change } from "../../sim/cli/mutant.ts";
-import { pack } from "../../sim/cli/pack.ts";
-import { findingOf, withWarmWorkers } from "../../sim/cli/findings.ts";
-import type { Answer, Task } from "../../sim/cli/worker.ts";
-import { differenceOf } from "../../sim/check/difference.ts";
-import { withoutChance } from "../../sim/world/jail.ts";
+import type { RunReport } from "../../sim/check/check.ts";
+import type { SourceChange } from "../../sim/cli/mutant.ts";
+import { createBundle } from "../../sim/cli/pack.ts";
+import { runTask, withWarmWorkers } from "../../sim/cli/findings.ts";
+import type { SimTaskResponse, SimTask } from "../../sim/cli/worker.ts";
+import { findDifference } from "../../sim/check/difference.ts";
+import { withDeterminismGuard } from "../../sim/world/jail.ts";
 
 const WORKER = new URL("../../sim/cli/worker.ts", import.meta.url);
 const SEED = 1; // A seed that includes faults and runs quickly.
@@ -28,7 +28,7 @@ at 2s start n5
 at 2s start n6
 `;
 
-const healthy = await pack(WORKER, null);
+const healthy = await createBundle(WORKER, null);
 afterAll(healthy.remove);
 
 /** Runs `SEED` in a separate process with the given environment, and returns the run's digest. */
@@ -39,13 +39,13 @@ async function digest(environment: Readonly<Record<string, string>>): Promise<st
     silent: true,
   });
   try {
-    const answer = await new Promise<Answer>((done, failed) => {
+    const response = await new Promise<SimTaskResponse>((done, failed) => {
       child.once("exit", () => failed(new Error("the worker ended")));
-      child.once("message", (message) => done(message as Answer));
-      child.send({ of: { seed: SEED }, twice: false, shrinkRunsMax: 0 } satisfies Task);
+      child.once("message", (message) => done(message as SimTaskResponse));
+      child.send({ of: { seed: SEED }, twice: false, shrinkRunsMax: 0 } satisfies SimTask);
     });
-    if (!answer.ok) throw new Error(answer.error);
-    return answer.finding.digest;
+    if (!response.ok) throw new Error(response.error);
+    return response.finding.digest;
   } finally {
     child.kill();
   }
@@ -54,10 +54,10 @@ async function digest(environment: Readonly<Record<string, string>>): Promise<st
 test("the digest of a run does not depend on the time zone, the locale or the JIT compiler", {
   timeout: 180_000,
 }, async () => {
-  const plain = await digest({});
-  expect(plain).toMatch(/^[0-9a-f]{32}$/);
-  expect(await digest({ TZ: "Asia/Kathmandu", LANG: "tr_TR.UTF-8", LC_ALL: "tr_TR.UTF-8" })).toBe(plain);
-  expect(await digest({ NODE_OPTIONS: "--jitless --no-warnings" })).toBe(plain);
+  const baseline = await digest({});
+  expect(baseline).toMatch(/^[0-9a-f]{32}$/);
+  expect(await digest({ TZ: "Asia/Kathmandu", LANG: "tr_TR.UTF-8", LC_ALL: "tr_TR.UTF-8" })).toBe(baseline);
+  expect(await digest({ NODE_OPTIONS: "--jitless --no-warnings" })).toBe(baseline);
 });
 
 const VIEW = "kernel/gossip/view.ts";
@@ -89,20 +89,20 @@ const BUGS = {
 } as const;
 
 describe("detection of nondeterminism", { timeout: 240_000 }, () => {
-  const alone = Object.values(BUGS).map((bug) => [bug]);
-  aroundAll((tests) => withWarmWorkers(alone, tests));
-  const found = (bug: Change): Promise<Finding> =>
-    findingOf({ mutant: [bug] }, { of: { script: SCRIPT }, twice: true });
+  const singleMutants = Object.values(BUGS).map((bug) => [bug]);
+  aroundAll((tests) => withWarmWorkers(singleMutants, tests));
+  const runWithBug = (bug: SourceChange): Promise<RunReport> =>
+    runTask({ mutant: [bug] }, { of: { script: SCRIPT }, twice: true });
 
   test("reports a call to Date.now in the kernel, with the event that caused it", async () => {
-    const { trouble } = await found(BUGS.clock);
+    const { trouble } = await runWithBug(BUGS.clock);
     if (trouble?.kind !== "violation") throw new Error("not found");
     expect(trouble.failure.code).toBe("machine_failed");
     expect(trouble.failure.detail).toMatch(/Date\.now inside a simulated run\n\d+ [\d.]+ms n\d < datagram/);
   });
 
   test("reports a clock function captured before the run, with the state field that differs", async () => {
-    const { trouble } = await found(BUGS.clockTaken);
+    const { trouble } = await runWithBug(BUGS.clockTaken);
     if (trouble?.kind !== "nondeterminism") throw new Error("not found");
     expect(trouble.where).toMatch(
       /^the runs diverge at event 1 at 0s, in state\.(?:\w+\.)*view\.read \(\d+ and \d+\):\n {2}1 /,
@@ -112,7 +112,7 @@ describe("detection of nondeterminism", { timeout: 240_000 }, () => {
   test.each(["addresses", "peers"] as const)(
     "reports unsorted map iteration in gossip, with the effect field that differs: %s",
     async (name) => {
-      const { trouble } = await found(BUGS[name]);
+      const { trouble } = await runWithBug(BUGS[name]);
       if (trouble?.kind !== "nondeterminism") throw new Error("not found");
       expect(trouble.where).toMatch(
         /^the runs diverge at event \d+ at \d+\w+, in effects\.\d+\.\S+:\n {2}\d+ /,
@@ -124,7 +124,7 @@ describe("detection of nondeterminism", { timeout: 240_000 }, () => {
     ["before the effects", BUGS.effectsLater, /effects were left for later\n\d+ [\d.]+ms n\d < /],
     ["after the effects", BUGS.alarmLater, /the alarm was left for later\n\d+ [\d.]+ms n\d < /],
   ])("reports a driver that awaits during a step, with the current event: %s", async (_, bug, where) => {
-    const { trouble } = await found(bug);
+    const { trouble } = await runWithBug(bug);
     if (trouble?.kind !== "violation") throw new Error("not found");
     expect(trouble.failure.detail).toMatch(where);
   });
@@ -148,35 +148,35 @@ test.each<[string, () => unknown]>([
   ["Math.sin", () => Math.sin(1)],
   ["WeakRef", () => new WeakRef({})],
 ])("%s throws during a simulated run, and works again afterwards", (name, use) => {
-  expect(() => withoutChance(use)).toThrow(name);
+  expect(() => withDeterminismGuard(use)).toThrow(name);
   const timer: unknown = use();
   if (name === "setTimeout") clearTimeout(timer as NodeJS.Timeout);
 });
 
 test("the ban on Math.random stays in force after a nested run ends, until the outer run ends", () => {
-  withoutChance(() => {
-    withoutChance(() => {});
+  withDeterminismGuard(() => {
+    withDeterminismGuard(() => {});
     expect(() => Math.random()).toThrow("Math.random");
   });
   expect(Math.random()).toBeLessThan(1);
 });
 
 test("a Date with an explicit timestamp is allowed during a simulated run", () => {
-  expect(withoutChance(() => new Date(0).getTime())).toBe(0);
+  expect(withDeterminismGuard(() => new Date(0).getTime())).toBe(0);
 });
 
 test("reports the path and both values of the first difference between two structures", () => {
   const map = (value: number) => new Map([["10.0.0.1:80", { value }]]);
-  expect(differenceOf({ a: [1, { b: 2 }] }, { a: [1, { b: 3 }] })).toEqual({
+  expect(findDifference({ a: [1, { b: 2 }] }, { a: [1, { b: 3 }] })).toEqual({
     path: ["a", "1", "b"],
     left: 2,
     right: 3,
   });
-  expect(differenceOf({ a: new Uint8Array([1, 2]) }, { a: new Uint8Array([1, 3]) })?.path).toEqual([
+  expect(findDifference({ a: new Uint8Array([1, 2]) }, { a: new Uint8Array([1, 3]) })?.path).toEqual([
     "a",
     "1",
   ]);
-  expect(differenceOf(map(1), map(2))?.path).toEqual(["10.0.0.1:80", "value"]);
-  expect(differenceOf([1], [1, 2])).toEqual({ path: ["1"], left: undefined, right: 2 });
-  expect(differenceOf({ a: 1 }, { a: 1 })).toBeNull();
+  expect(findDifference(map(1), map(2))?.path).toEqual(["10.0.0.1:80", "value"]);
+  expect(findDifference([1], [1, 2])).toEqual({ path: ["1"], left: undefined, right: 2 });
+  expect(findDifference({ a: 1 }, { a: 1 })).toBeNull();
 });

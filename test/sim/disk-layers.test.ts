@@ -4,9 +4,9 @@
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { type FileName, FsFailure, type RootName, type StorageProgram } from "../../kernel/storage/call.ts";
+import { type FileName, FsFailure, type RootName, type StorageRoutine } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
+import { runRoutine } from "../../kernel/storage/run.ts";
 import { createSimDisk, type SimDisk } from "../../sim/disk/disk.ts";
 
 const ROOT = "/db" as RootName;
@@ -18,31 +18,31 @@ function newDisk(): SimDisk {
   return disk;
 }
 
-const shown = (disk: SimDisk): readonly string[] =>
+const durabilityLabels = (disk: SimDisk): readonly string[] =>
   disk.listDurability(ROOT).map(({ path, durability }) => `${path} ${durability}`);
 
 test("a file's name, its content and its removal each become durable only after the matching sync", () => {
   const disk = newDisk();
-  const seen: (readonly string[])[] = [];
-  const look = (): void => void seen.push(shown(disk));
-  runProgram(
+  const snapshots: (readonly string[])[] = [];
+  const snapshot = (): void => void snapshots.push(durabilityLabels(disk));
+  runRoutine(
     disk,
-    (function* (): StorageProgram<void> {
+    (function* (): StorageRoutine<void> {
       const top = yield* calls.root(ROOT);
       const file = yield* calls.createFile(top, NAMES[0] as FileName);
       yield* calls.write(file, 0, Uint8Array.of(1, 2));
-      look();
+      snapshot();
       yield* calls.sync(top);
-      look();
+      snapshot();
       yield* calls.sync(file);
-      look();
+      snapshot();
       yield* calls.unlink(top, NAMES[0] as FileName);
-      look();
+      snapshot();
       yield* calls.sync(top);
-      look();
+      snapshot();
     })(),
   );
-  expect(seen).toEqual([
+  expect(snapshots).toEqual([
     ["a name_volatile"],
     ["a bytes_volatile"],
     ["a durable"],
@@ -51,15 +51,20 @@ test("a file's name, its content and its removal each become durable only after 
   ]);
 });
 
-type Act = { readonly opcode: number; readonly dir: boolean; readonly name: number; readonly other: number };
+type FsOperation = {
+  readonly opcode: number;
+  readonly dir: boolean;
+  readonly name: number;
+  readonly other: number;
+};
 
 /** Performs one file-system operation in the root or in the directory `d`. The caller ignores operations that fail. */
-function* perform(disk: SimDisk, { opcode: what, dir, name, other }: Act): StorageProgram<void> {
+function* perform(disk: SimDisk, { opcode, dir, name, other }: FsOperation): StorageRoutine<void> {
   const top = yield* calls.root(ROOT);
   const inner = disk.tree(ROOT).has("d") ? yield* calls.openDirectory(top, "d" as FileName) : top;
   const at = dir ? inner : top;
   const [first, second] = [NAMES[name] as FileName, NAMES[other] as FileName];
-  switch (what) {
+  switch (opcode) {
     case 0:
       return yield* calls.makeDirectory(top, "d" as FileName);
     case 1: {
@@ -81,19 +86,22 @@ function* perform(disk: SimDisk, { opcode: what, dir, name, other }: Act): Stora
   }
 }
 
-const acts = fc.array(fc.record({ opcode: fc.nat(7), dir: fc.boolean(), name: fc.nat(1), other: fc.nat(1) }), {
-  minLength: 1,
-  maxLength: 14,
-});
+const operations = fc.array(
+  fc.record({ opcode: fc.nat(7), dir: fc.boolean(), name: fc.nat(1), other: fc.nat(1) }),
+  {
+    minLength: 1,
+    maxLength: 14,
+  },
+);
 
 test("entries labelled durable survive every power cut", () => {
   const counts = new Map<string, number>();
   fc.assert(
-    fc.property(acts, fc.array(fc.nat(1000), { maxLength: 60 }), (todo, choices) => {
+    fc.property(operations, fc.array(fc.nat(1000), { maxLength: 60 }), (todo, choices) => {
       const disk = newDisk();
-      for (const act of todo) {
+      for (const operation of todo) {
         try {
-          runProgram(disk, perform(disk, act));
+          runRoutine(disk, perform(disk, operation));
         } catch (error) {
           if (!(error instanceof FsFailure)) throw error;
         }

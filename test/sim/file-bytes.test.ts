@@ -6,60 +6,65 @@ import { encodeFrame } from "../../kernel/wire/frame.ts";
 import {
   equalFileBytes,
   fileBytesOf,
-  NO_BYTES,
-  PIECE_BYTES,
-  resized,
+  EMPTY_FILE_BYTES,
+  FILE_CHUNK_BYTES,
+  withSize,
   sliceOf,
-  wholeOf,
+  allBytesOf,
   withBitFlipped,
-  written,
+  withWrite,
 } from "../../sim/disk/file-bytes.ts";
-import { createPieces, equalWords } from "../../sim/digest/pieces.ts";
+import { createByteInterner, equalBytesFast } from "../../sim/digest/pieces.ts";
 
 /** Generates offsets near chunk boundaries. */
-const place = fc
+const boundaryOffset = fc
   .tuple(fc.nat(3), fc.integer({ min: -2, max: 2 }))
-  .map(([piece, off]) => Math.max(0, piece * PIECE_BYTES + off));
+  .map(([piece, off]) => Math.max(0, piece * FILE_CHUNK_BYTES + off));
 const change = fc.oneof(
-  fc.record({ kind: fc.constant("write" as const), offset: place, length: place, byte: fc.nat(255) }),
-  fc.record({ kind: fc.constant("resize" as const), size: place }),
-  fc.record({ kind: fc.constant("flip" as const), bit: place.map((at) => at * 8 + 3) }),
+  fc.record({
+    kind: fc.constant("write" as const),
+    offset: boundaryOffset,
+    length: boundaryOffset,
+    byte: fc.nat(255),
+  }),
+  fc.record({ kind: fc.constant("resize" as const), size: boundaryOffset }),
+  fc.record({ kind: fc.constant("flip" as const), bit: boundaryOffset.map((at) => at * 8 + 3) }),
 );
 
 test("chunked file content behaves like a flat byte array under writes, resizes and bit flips", () => {
   fc.assert(
-    fc.property(fc.array(change, { maxLength: 12 }), place, place, (changes, from, to) => {
-      let bytes = NO_BYTES;
-      let twin = new Uint8Array(0);
+    fc.property(fc.array(change, { maxLength: 12 }), boundaryOffset, boundaryOffset, (changes, from, to) => {
+      let bytes = EMPTY_FILE_BYTES;
+      let model = new Uint8Array(0);
       for (const each of changes) {
-        const before = wholeOf(bytes).slice();
-        const kept = bytes;
+        const before = allBytesOf(bytes).slice();
+        const snapshot = bytes;
         if (each.kind === "write") {
           const data = new Uint8Array(each.length).fill(each.byte);
           const longer = new Uint8Array(
-            Math.max(twin.length, each.length === 0 ? 0 : each.offset + each.length),
+            Math.max(model.length, each.length === 0 ? 0 : each.offset + each.length),
           );
-          longer.set(twin);
+          longer.set(model);
           if (each.length > 0) longer.set(data, each.offset);
-          twin = longer;
-          if (each.length > 0) bytes = written(bytes, each.offset, data);
+          model = longer;
+          if (each.length > 0) bytes = withWrite(bytes, each.offset, data);
         } else if (each.kind === "resize") {
           const other = new Uint8Array(each.size);
-          other.set(twin.subarray(0, each.size));
-          twin = other;
-          bytes = resized(bytes, each.size);
+          other.set(model.subarray(0, each.size));
+          model = other;
+          bytes = withSize(bytes, each.size);
         } else {
           const at = each.bit >> 3;
-          twin = twin.slice();
-          if (at < twin.length) twin[at] = (twin[at] as number) ^ (1 << (each.bit & 7));
+          model = model.slice();
+          if (at < model.length) model[at] = (model[at] as number) ^ (1 << (each.bit & 7));
           bytes = withBitFlipped(bytes, each.bit);
         }
-        expect(equalBytes(wholeOf(bytes), twin)).toBe(true);
-        expect(equalBytes(wholeOf(kept), before)).toBe(true); // Earlier snapshots must be unaffected.
+        expect(equalBytes(allBytesOf(bytes), model)).toBe(true);
+        expect(equalBytes(allBytesOf(snapshot), before)).toBe(true); // Earlier snapshots must be unaffected.
       }
-      expect(equalBytes(sliceOf(bytes, from, to), twin.subarray(from, Math.max(from, to)))).toBe(true);
-      expect(bytes.chunks.slice(0, -1).every((piece) => piece.length === PIECE_BYTES)).toBe(true);
-      expect(equalFileBytes(bytes, fileBytesOf(twin))).toBe(true);
+      expect(equalBytes(sliceOf(bytes, from, to), model.subarray(from, Math.max(from, to)))).toBe(true);
+      expect(bytes.chunks.slice(0, -1).every((piece) => piece.length === FILE_CHUNK_BYTES)).toBe(true);
+      expect(equalFileBytes(bytes, fileBytesOf(model))).toBe(true);
     }),
     { numRuns: 60 },
   );
@@ -71,10 +76,10 @@ test("word-wise comparison detects any differing byte, at any alignment", () => 
       const moved = new Uint8Array(bytes.length + shift);
       moved.set(bytes, shift);
       const other = moved.subarray(shift);
-      expect(equalWords(bytes, other)).toBe(true);
+      expect(equalBytesFast(bytes, other)).toBe(true);
       if (at >= bytes.length) return;
       other[at] = (other[at] as number) ^ 1;
-      expect(equalWords(bytes, other)).toBe(false);
+      expect(equalBytesFast(bytes, other)).toBe(false);
     }),
   );
 });
@@ -85,7 +90,7 @@ test("equal byte arrays are interned as one array and hashed only once", () => {
     computed += 1;
     return bytes.slice(0, 1);
   };
-  const pieces = createPieces({ "blake2b/256": compute, "sha512/256": compute });
+  const pieces = createByteInterner({ "blake2b/256": compute, "sha512/256": compute });
   const one = new Uint8Array(1000).fill(7);
   const other = one.slice();
   other[501] = 8; // Change a byte that the lookup key does not sample.
@@ -96,8 +101,8 @@ test("equal byte arrays are interned as one array and hashed only once", () => {
 });
 
 test("a message that ends in a byte string shares that string in transit, and is reassembled unchanged", () => {
-  const none = (bytes: Uint8Array): Uint8Array => bytes;
-  const pieces = createPieces({ "blake2b/256": none, "sha512/256": none });
+  const identity = (bytes: Uint8Array): Uint8Array => bytes;
+  const pieces = createByteInterner({ "blake2b/256": identity, "sha512/256": identity });
   const block = Uint8Array.from({ length: 32_768 }, (_, at) => at % 251);
   const message = encodeFrame({
     kind: "response",
@@ -106,12 +111,12 @@ test("a message that ends in a byte string shares that string in transit, and is
   });
   const parcel = pieces.pack(message);
   expect(parcel.payload).toBe(pieces.shared(block));
-  const there = pieces.unpack(parcel);
-  expect(there).toEqual(message);
+  const unpacked = pieces.unpack(parcel);
+  expect(unpacked).toEqual(message);
   const start = parcel.head.length;
-  expect(pieces.shared(there.subarray(start))).toBe(parcel.payload);
+  expect(pieces.shared(unpacked.subarray(start))).toBe(parcel.payload);
   // A view of the same length at a different offset must not be mistaken for the shared chunk.
-  expect(pieces.shared(there.subarray(start - 1, -1))).toEqual(message.subarray(start - 1, -1));
+  expect(pieces.shared(unpacked.subarray(start - 1, -1))).toEqual(message.subarray(start - 1, -1));
 
   for (const other of [message.subarray(0, -1), message.subarray(start)])
     expect(pieces.pack(other)).toEqual({ length: other.length, head: other, payload: null });

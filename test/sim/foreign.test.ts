@@ -1,24 +1,24 @@
 /** Tests the directories that the simulator puts on a server's disk on behalf of other programs. */
 import { expect, test } from "vitest";
-import type { FileName, RootName, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FileName, RootName, StorageRoutine } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
+import { runRoutine } from "../../kernel/storage/run.ts";
 import { createSimDisk } from "../../sim/disk/disk.ts";
-import { hasForeign, putForeign } from "../../sim/disk/foreign.ts";
+import { hasForeignDirectory, createForeignDirectory } from "../../sim/disk/foreign.ts";
 
 const ROOT = "/srv/site" as RootName;
 
 test("another program can create a directory on a disk that has lost the server's writes", () => {
   const disk = createSimDisk("weak");
   disk.makeRoot(ROOT);
-  runProgram(
+  runRoutine(
     disk,
-    (function* (): StorageProgram<void> {
+    (function* (): StorageRoutine<void> {
       const file = yield* calls.createFile(yield* calls.root(ROOT), "own" as FileName);
       yield* calls.write(file, 0, Uint8Array.of(1, 2));
     })(),
   );
   disk.loseWrites(false);
-  putForeign(disk, ROOT, "two", "n1", "/site/two");
-  expect(hasForeign(disk, ROOT, "n1", "/site/two")).toBe(true);
+  createForeignDirectory(disk, ROOT, "two", "n1", "/site/two");
+  expect(hasForeignDirectory(disk, ROOT, "n1", "/site/two")).toBe(true);
 });

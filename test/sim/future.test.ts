@@ -1,9 +1,9 @@
 /** Tests forking a run at a point in time. All forks must share exactly the same past. */
 import { expect, test } from "vitest";
 import { kernelCast } from "../../sim/run/cast.ts";
-import { check } from "../../sim/check/check.ts";
+import { checkScript } from "../../sim/check/check.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
-import { plannedFuture, withFuture } from "../../sim/plan/future.ts";
+import { withGeneratedContinuation, withContinuation } from "../../sim/plan/future.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 import { printScript, type Script } from "../../sim/script/script.ts";
 import { SECOND } from "../../sim/world/timeline.ts";
@@ -25,10 +25,10 @@ at 4s upload c2 /site/current #8 files=5 to n2
 
 test("forks of a run share the same past, including random choices, but have different futures", () => {
   const crypto = createCrypto();
-  const scripts = [SCRIPT, ...[1, 2, 3].map((seed) => plannedFuture(SCRIPT, 2 * SECOND, seed))];
+  const scripts = [SCRIPT, ...[1, 2, 3].map((seed) => withGeneratedContinuation(SCRIPT, 2 * SECOND, seed))];
   expect(new Set(scripts.map(printScript)).size).toBe(4);
   const findings = scripts.map((script) =>
-    check(script, kernelCast, { crypto, twice: false, shrinkRunsMax: 0, past: 2 * SECOND }),
+    checkScript(script, kernelCast, { crypto, twice: false, shrinkRunsMax: 0, past: 2 * SECOND }),
   );
   expect(new Set(findings.map(({ past }) => past)).size).toBe(1);
   expect(findings[0]?.past).toMatch(/^[0-9a-f]{32}$/);
@@ -36,7 +36,7 @@ test("forks of a run share the same past, including random choices, but have dif
 });
 
 test("a fork drops the script's later faults, keeps its uploads, and adds no new uploads", () => {
-  const lines = plannedFuture(SCRIPT, 2 * SECOND, 5).lines;
+  const lines = withGeneratedContinuation(SCRIPT, 2 * SECOND, 5).lines;
   expect(lines.filter(({ verb }) => verb.kind === "upload")).toHaveLength(2);
   expect(lines.filter(({ at }) => at < 2 * SECOND)).toEqual(SCRIPT.lines.slice(0, 2));
   expect(lines).not.toContainEqual(SCRIPT.lines[2]);
@@ -44,5 +44,5 @@ test("a fork drops the script's later faults, keeps its uploads, and adds no new
 
 test("explicit lines replace everything in the script after the fork point", () => {
   const given = scriptOf("at 2s crash n1 disk=weak").lines;
-  expect(withFuture(SCRIPT, 2 * SECOND, given).lines).toEqual([...SCRIPT.lines.slice(0, 2), ...given]);
+  expect(withContinuation(SCRIPT, 2 * SECOND, given).lines).toEqual([...SCRIPT.lines.slice(0, 2), ...given]);
 });

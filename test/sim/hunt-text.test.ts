@@ -2,10 +2,10 @@
 import { expect, test } from "vitest";
 import { describeFailureGroups, groupFailures } from "../../sim/cli/failure-groups.ts";
 import { describeHunt } from "../../sim/cli/hunt-text.ts";
-import type { Result } from "../../sim/cli/result.ts";
-import { CELLS, FAULT_NAMES } from "../../sim/script/kinds.ts";
+import type { SeedResult } from "../../sim/cli/result.ts";
+import { FAULT_PHASE_CELLS, FAULT_NAMES } from "../../sim/script/kinds.ts";
 
-const QUIET: Result = {
+const PASSING_RESULT: SeedResult = {
   name: "seed 1",
   trouble: null,
   digest: "00",
@@ -20,28 +20,34 @@ const QUIET: Result = {
   faults: {},
   cells: {},
 };
-const once = (names: readonly string[]): Record<string, number> =>
+const countOnce = (names: readonly string[]): Record<string, number> =>
   Object.fromEntries(names.map((each) => [each, 1]));
 
 test("lists the fault and phase combinations that no run covered, out of at least 150", () => {
-  const seen = { ...QUIET, cells: once(CELLS.slice(1)), faults: once(FAULT_NAMES) };
+  const seen = {
+    ...PASSING_RESULT,
+    cells: countOnce(FAULT_PHASE_CELLS.slice(1)),
+    faults: countOnce(FAULT_NAMES),
+  };
   const text = describeHunt([seen], 10);
-  expect(CELLS.length).toBeGreaterThanOrEqual(150);
-  expect(text).toContain(`${CELLS.length - 1} of ${CELLS.length} cells seen`);
+  expect(FAULT_PHASE_CELLS.length).toBeGreaterThanOrEqual(150);
+  expect(text).toContain(`${FAULT_PHASE_CELLS.length - 1} of ${FAULT_PHASE_CELLS.length} cells seen`);
   expect(text).toContain("COVERAGE IS INCOMPLETE");
-  expect(text).toContain(`cells never seen, 1 of ${CELLS.length}: ${CELLS[0]}\n`.trimEnd());
+  expect(text).toContain(
+    `cells never seen, 1 of ${FAULT_PHASE_CELLS.length}: ${FAULT_PHASE_CELLS[0]}\n`.trimEnd(),
+  );
   expect(text).toContain("marks never seen");
   expect(text).not.toContain("faults never seen");
 });
 
 test("reports a fault and phase combination that was hit although it is listed as impossible", () => {
-  const text = describeHunt([{ ...QUIET, cells: { "pause down": 2 } }], 10);
+  const text = describeHunt([{ ...PASSING_RESULT, cells: { "pause down": 2 } }], 10);
   expect(text).toContain("lists them as impossible: pause down");
 });
 
 test("reports a run with no traffic before its first fault, and excludes it from the failure-rate estimate", () => {
   const results = Array.from({ length: 30 }, (_, at) => ({
-    ...QUIET,
+    ...PASSING_RESULT,
     name: `seed ${at}`,
     isValid: at !== 7,
   }));
@@ -51,19 +57,19 @@ test("reports a run with no traffic before its first fault, and excludes it from
 });
 
 test("reports the percentage of runs with paths exempt from the convergence check", () => {
-  const text = describeHunt([QUIET, { ...QUIET, name: "seed 2", excused: 2 }], null);
+  const text = describeHunt([PASSING_RESULT, { ...PASSING_RESULT, name: "seed 2", excused: 2 }], null);
   expect(text).toContain("paths exempt from the convergence check: 2, in 50.0 % of the runs: seed 2");
 });
 
 test("reports how CPU time was split between new seeds and regression scripts", () => {
-  expect(describeHunt([QUIET], 10, null, { seeds: 6, kept: 4 })).toContain(
+  expect(describeHunt([PASSING_RESULT], 10, null, { seeds: 6, kept: 4 })).toContain(
     "CPU time: 6.0 s (60 %) for new seeds, 4.0 s (40 %) for regression scripts",
   );
 });
 
 test("groups failures by invariant, with the largest group and the shortest run first", () => {
-  const failure = (name: string, code: string, steps: number): Result => ({
-    ...QUIET,
+  const failure = (name: string, code: string, steps: number): SeedResult => ({
+    ...PASSING_RESULT,
     name,
     code,
     steps,
@@ -72,7 +78,7 @@ test("groups failures by invariant, with the largest group and the shortest run 
   const groups = groupFailures([
     failure("seed 1", "acked_lost", 10),
     failure("seed 2", "not_converged", 900),
-    { ...QUIET, name: "seed 3" },
+    { ...PASSING_RESULT, name: "seed 3" },
     failure("seed 4", "not_converged", 50),
   ]);
   expect(describeFailureGroups(groups, ({ name }) => `shrink ${name}`).split("\n")).toEqual([

@@ -5,25 +5,26 @@ import { arbitraryScript } from "../../sim/check/arbitrary.ts";
 import { kernelCast } from "../../sim/run/cast.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
-import { planScript } from "../../sim/plan/plan.ts";
+import { generateScript } from "../../sim/plan/plan.ts";
 import { runScript } from "../../sim/run/run.ts";
 import { parseScript } from "../../sim/script/parse.ts";
-import { standardMix } from "../../sim/plan/standard-mix.ts";
-import { printScript, type Cluster, type Script } from "../../sim/script/script.ts";
+import { benchmarkScript } from "../../sim/plan/standard-mix.ts";
+import { printScript, type ClusterSettings, type Script } from "../../sim/script/script.ts";
 
 const fast = await createFastCrypto();
 const crypto = createCrypto(fast);
-const marks = new Map<string, number>();
+const eventCounts = new Map<string, number>();
 
 /** Runs a script, fails if any invariant is violated, and returns the run's digest. */
-function judge(script: Script): string {
-  const marked = (_: string, mark: string): void => void marks.set(mark, (marks.get(mark) ?? 0) + 1);
+function runAndCheck(script: Script): string {
+  const marked = (_: string, mark: string): void =>
+    void eventCounts.set(mark, (eventCounts.get(mark) ?? 0) + 1);
   const { failure, digest } = runScript(script, kernelCast, { crypto, marked });
   expect(failure, printScript(script)).toBeNull();
   return digest;
 }
 
-function scriptOf(cluster: Cluster, lines: readonly string[]): Script {
+function scriptOf(cluster: ClusterSettings, lines: readonly string[]): Script {
   const parsed = parseScript(lines.join("\n"));
   if (!parsed.ok) throw new Error(`${lines[parsed.line - 1]}: ${parsed.what}`);
   return { seed: 1, cluster, lines: parsed.script.lines.toSorted((a, b) => a.at - b.at) };
@@ -35,12 +36,12 @@ const node = fc.integer({ min: 1, max: 3 }).map((number) => `n${number}`);
  * Generates a delay in milliseconds after an upload starts, biased towards the first 400 ms, when most of the work
  * happens.
  */
-const soon = fc.oneof({ weight: 3, arbitrary: fc.nat(400) }, fc.nat(3_000));
+const earlyDelayMs = fc.oneof({ weight: 3, arbitrary: fc.nat(400) }, fc.nat(3_000));
 
 afterAll(() => {
   // Guard against vacuous scenarios: these trace events must have occurred at least once.
-  const seen = ["download_done", "download_superseded", "listing_asked", "block_retried"];
-  expect([...marks.keys()]).toEqual(expect.arrayContaining(seen));
+  const requiredEvents = ["download_done", "download_superseded", "listing_asked", "block_retried"];
+  expect([...eventCounts.keys()]).toEqual(expect.arrayContaining(requiredEvents));
 });
 
 describe("kernel invariants", () => {
@@ -52,19 +53,26 @@ describe("kernel invariants", () => {
     [5, 20],
   ])(
     "invariants hold for seed %i on %i servers, including after the cluster goes idle",
-    (seed, servers) => void judge(standardMix(seed, servers, 25)),
+    (seed, servers) => void runAndCheck(benchmarkScript(seed, servers, 25)),
   );
 
   test("invariants hold for arbitrary generated scripts", () => {
     fc.assert(
-      fc.property(arbitraryScript(), (script) => void judge(script)),
+      fc.property(arbitraryScript(), (script) => void runAndCheck(script)),
       { numRuns: 16 },
     );
   });
 
   test("invariants hold when the cluster is partitioned during an upload", () => {
     const sides = fc.uniqueArray(node, { minLength: 1, maxLength: 2 });
-    const scenario = fc.record({ disk, sides, after: soon, lasting: fc.nat(8_000), to: node, other: node });
+    const scenario = fc.record({
+      disk,
+      sides,
+      after: earlyDelayMs,
+      lasting: fc.nat(8_000),
+      to: node,
+      other: node,
+    });
     fc.assert(
       fc.property(scenario, ({ disk, sides, after, lasting, to, other }) => {
         const rest = ["n1", "n2", "n3"].filter((name) => !sides.includes(name));
@@ -75,7 +83,7 @@ describe("kernel invariants", () => {
           `at ${600 + after}ms upload c2 /site/current #2 files=6 to ${other}`,
           `at ${700 + after + lasting}ms heal`,
         ]);
-        judge(script);
+        runAndCheck(script);
       }),
       { numRuns: 16 },
     );
@@ -84,8 +92,8 @@ describe("kernel invariants", () => {
   test("invariants hold when a server joins and crashes during a replace", () => {
     const scenario = fc.record({
       disk,
-      join: soon,
-      crash: soon,
+      join: earlyDelayMs,
+      crash: earlyDelayMs,
       how: fc.constantFrom("weak", "ordered", "kept"),
     });
     fc.assert(
@@ -97,7 +105,7 @@ describe("kernel invariants", () => {
           `at ${4_000 + join + crash}ms crash n3 disk=${how}`,
           `at ${5_000 + join + crash}ms start n3`,
         ]);
-        judge(script);
+        runAndCheck(script);
       }),
       { numRuns: 16 },
     );
@@ -122,7 +130,7 @@ describe("kernel invariants", () => {
           `at ${at + 500_000}us start n2`,
           ...(again ? [`at ${at + 520_000 + cut}us crash n2 disk=${how}`] : []),
         ]);
-        judge(script);
+        runAndCheck(script);
       }),
       { numRuns: 30 },
     );
@@ -133,8 +141,8 @@ describe("kernel invariants", () => {
   }, () => {
     // Twelve consecutive seeds cover every kind of generated scenario.
     for (let seed = 1; seed <= 12; seed++) {
-      const script = planScript(seed);
-      const digest = judge(script);
+      const script = generateScript(seed);
+      const digest = runAndCheck(script);
       const other = { crypto: createCrypto(fast), shuffle: 1 + (seed % 3) };
       expect(runScript(script, kernelCast, other).digest, `seed ${seed}`).toBe(digest);
     }

@@ -4,17 +4,26 @@ import type { Effect } from "../../kernel/effect.ts";
 import type { ConnId } from "../../kernel/ids.ts";
 import { MILLISECOND, SECOND } from "../../sim/world/timeline.ts";
 import { createWorld, type World } from "../../sim/world/world.ts";
-import { addressOf, addToy, bytes, type Heard, ofKind, processOf, textOf, toy } from "./toys.ts";
+import {
+  addressOf,
+  addToyHost,
+  bytes,
+  type ReceivedEvent,
+  ofKind,
+  createToyProcess,
+  textOf,
+  createToyMachine,
+} from "./toys.ts";
 
 /** Builds a world in which n1 connects to n2 and sends `count` frames, and n2 echoes each one. */
-function linked(count: number, change: (world: World) => void = () => {}) {
+function createEchoPair(count: number, change: (world: World) => void = () => {}) {
   const world = createWorld({ seed: "1" });
-  const dialler: Heard[] = [];
-  const acceptor: Heard[] = [];
+  const dialler: ReceivedEvent[] = [];
+  const acceptor: ReceivedEvent[] = [];
   const conn = 1 as ConnId;
-  addToy(world, "n1", () =>
-    processOf(
-      toy((event): readonly Effect[] => {
+  addToyHost(world, "n1", () =>
+    createToyProcess(
+      createToyMachine((event): readonly Effect[] => {
         if (event.kind === "wake") return [{ kind: "dial", conn, address: addressOf("n2") }];
         if (event.kind !== "conn_open") return [];
         return Array.from({ length: count }, (_, at) => ({
@@ -26,9 +35,9 @@ function linked(count: number, change: (world: World) => void = () => {}) {
       }, dialler),
     ),
   );
-  addToy(world, "n2", () =>
-    processOf(
-      toy(
+  addToyHost(world, "n2", () =>
+    createToyProcess(
+      createToyMachine(
         (event) =>
           event.kind === "frame"
             ? [{ kind: "send_frame", conn: event.conn, bytes: event.bytes, told: false }]
@@ -44,13 +53,14 @@ function linked(count: number, change: (world: World) => void = () => {}) {
 const start = (world: World) => {
   for (const host of world.hosts().toReversed()) host.start();
 };
-const closings = (heard: readonly Heard[]) => ofKind(heard, "conn_closed").map(({ event }) => event.why);
-const frames = (heard: readonly Heard[]) =>
-  ofKind(heard, "frame").map(({ event }) => Number(textOf(event.bytes)));
+const closeReasons = (received: readonly ReceivedEvent[]) =>
+  ofKind(received, "conn_closed").map(({ event }) => event.why);
+const frames = (received: readonly ReceivedEvent[]) =>
+  ofKind(received, "frame").map(({ event }) => Number(textOf(event.bytes)));
 
 describe("simulated connections", () => {
   test("delivers frames in order under loss and delay, and notifies both ends of the new connection", () => {
-    const { world, dialler, acceptor } = linked(200, ({ network }) =>
+    const { world, dialler, acceptor } = createEchoPair(200, ({ network }) =>
       network.addRule("*", "*", { loss: { hits: 1, outOf: 3 }, delayMax: 90 * MILLISECOND }),
     );
     start(world);
@@ -65,7 +75,7 @@ describe("simulated connections", () => {
   });
 
   test("takes one second to deliver 1 MB at 8 Mbit/s", () => {
-    const { world, acceptor } = linked(0, (made) => {
+    const { world, acceptor } = createEchoPair(0, (made) => {
       const host = made.host("n1");
       if (host !== undefined) host.station.up.bitsPerSecond = 8_000_000;
     });
@@ -80,41 +90,41 @@ describe("simulated connections", () => {
   });
 
   test("refuses a connection at once if the server is not running, and times out after 3 s if it is unreachable", () => {
-    const quick = linked(0);
+    const quick = createEchoPair(0);
     quick.world.host("n1")!.start();
     quick.world.runUntil(100 * MILLISECOND);
-    expect(closings(quick.dialler)).toEqual(["refused"]);
-    const slow = linked(0, ({ network }) => network.cut([["n2", "n1"]]));
+    expect(closeReasons(quick.dialler)).toEqual(["refused"]);
+    const slow = createEchoPair(0, ({ network }) => network.cut([["n2", "n1"]]));
     start(slow.world);
     slow.world.runUntil(2_990 * MILLISECOND);
-    expect(closings(slow.dialler)).toEqual([]);
+    expect(closeReasons(slow.dialler)).toEqual([]);
     slow.world.runUntil(3_010 * MILLISECOND);
-    expect(closings(slow.dialler)).toEqual(["silent"]);
+    expect(closeReasons(slow.dialler)).toEqual(["silent"]);
   });
 
   test("reports a close as `asked` to the side that closed, and as `closed` to the other side", () => {
-    const { world, dialler, acceptor, conn } = linked(1);
+    const { world, dialler, acceptor, conn } = createEchoPair(1);
     start(world);
     world.runUntil(SECOND);
     world.links.close(world.host("n1")!.station, conn);
     world.runUntil(2 * SECOND);
-    expect(closings(dialler)).toEqual(["asked"]);
-    expect(closings(acceptor)).toEqual(["closed"]);
+    expect(closeReasons(dialler)).toEqual(["asked"]);
+    expect(closeReasons(acceptor)).toEqual(["closed"]);
     expect(world.links.count()).toBe(0);
   });
 
   test("times out both ends during a 6 s partition, but only delays frames during a short one", () => {
-    const long = linked(1);
+    const long = createEchoPair(1);
     start(long.world);
     long.world.runUntil(SECOND);
     long.world.network.cut([["n1", "n2"]]);
     long.world.network.cut([["n2", "n1"]]);
     long.world.runUntil(5_990 * MILLISECOND);
-    expect([...closings(long.dialler), ...closings(long.acceptor)]).toEqual([]);
+    expect([...closeReasons(long.dialler), ...closeReasons(long.acceptor)]).toEqual([]);
     long.world.runUntil(7 * SECOND);
-    expect([closings(long.dialler), closings(long.acceptor)]).toEqual([["silent"], ["silent"]]);
+    expect([closeReasons(long.dialler), closeReasons(long.acceptor)]).toEqual([["silent"], ["silent"]]);
 
-    const short = linked(1);
+    const short = createEchoPair(1);
     start(short.world);
     short.world.runUntil(SECOND);
     short.world.network.cut([["n1", "n2"]]);
@@ -124,43 +134,43 @@ describe("simulated connections", () => {
     short.world.network.heal([["n1", "n2"]]);
     short.world.runUntil(5 * SECOND);
     expect(frames(short.acceptor)).toEqual([0, 77]);
-    expect(closings(short.acceptor)).toEqual([]);
+    expect(closeReasons(short.acceptor)).toEqual([]);
   });
 
   test("resets the connections of a killed process, but leaves them half open after a power cut until a timeout or restart", () => {
-    const killed = linked(1);
+    const killed = createEchoPair(1);
     start(killed.world);
     killed.world.runUntil(SECOND);
     killed.world.host("n2")!.crash("kept");
     killed.world.runUntil(SECOND + 100 * MILLISECOND);
-    expect(closings(killed.dialler)).toHaveLength(1);
-    expect(["closed", "broken"]).toContain(closings(killed.dialler)[0]);
+    expect(closeReasons(killed.dialler)).toHaveLength(1);
+    expect(["closed", "broken"]).toContain(closeReasons(killed.dialler)[0]);
 
-    const silent = linked(1);
+    const silent = createEchoPair(1);
     start(silent.world);
     silent.world.runUntil(SECOND);
     silent.world.host("n2")!.crash("weak");
     silent.world.runUntil(5 * SECOND);
-    expect(closings(silent.dialler)).toEqual([]);
+    expect(closeReasons(silent.dialler)).toEqual([]);
     silent.world.runUntil(8 * SECOND);
-    expect(closings(silent.dialler)).toEqual(["silent"]);
+    expect(closeReasons(silent.dialler)).toEqual(["silent"]);
 
-    const back = linked(1);
-    start(back.world);
-    back.world.runUntil(SECOND);
-    back.world.host("n2")!.crash("weak");
-    back.world.runUntil(2 * SECOND);
-    back.world.host("n2")!.start();
-    back.world.runUntil(4 * SECOND);
-    expect(["closed", "broken"]).toContain(closings(back.dialler)[0]);
+    const restarted = createEchoPair(1);
+    start(restarted.world);
+    restarted.world.runUntil(SECOND);
+    restarted.world.host("n2")!.crash("weak");
+    restarted.world.runUntil(2 * SECOND);
+    restarted.world.host("n2")!.start();
+    restarted.world.runUntil(4 * SECOND);
+    expect(["closed", "broken"]).toContain(closeReasons(restarted.dialler)[0]);
   });
 
   test("times out a connection when the other process is paused for too long", () => {
-    const { world, dialler } = linked(1);
+    const { world, dialler } = createEchoPair(1);
     start(world);
     world.runUntil(SECOND);
     world.host("n2")!.pause();
     world.runUntil(8 * SECOND);
-    expect(closings(dialler)).toEqual(["silent"]);
+    expect(closeReasons(dialler)).toEqual(["silent"]);
   });
 });

@@ -4,21 +4,26 @@
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { histogramOf } from "../../sim/measure/histogram.ts";
-import { createLane, type Lane, receive, transmit } from "../../sim/network/lane.ts";
-import { leastSeconds } from "../../sim/measure/lower-bound.ts";
+import { createHistogram } from "../../sim/measure/histogram.ts";
+import {
+  createBandwidthQueue,
+  type BandwidthQueue,
+  queueReceive,
+  queueTransmit,
+} from "../../sim/network/lane.ts";
+import { minReplicationSeconds } from "../../sim/measure/lower-bound.ts";
 import { kernelCast } from "../../sim/run/cast.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
-import { runSpread } from "../../sim/measure/spread.ts";
-import { runModel } from "../../sim/model/run.ts";
-import type { Begun } from "../../sim/model/begun.ts";
-import { measureStart } from "../../sim/model/measured.ts";
-import { withMoreServers } from "../../sim/model/more-servers.ts";
-import { leastOf, rateOf, runSwarm } from "../../sim/measure/swarm.ts";
+import { measurePropagation } from "../../sim/measure/spread.ts";
+import { runSwarmModel } from "../../sim/model/run.ts";
+import type { SwarmStartup } from "../../sim/model/begun.ts";
+import { measureSwarmStartup } from "../../sim/model/measured.ts";
+import { extrapolateStartup } from "../../sim/model/more-servers.ts";
+import { minSwarmSeconds, linkRateAt, runSwarm } from "../../sim/measure/swarm.ts";
 
 /** Creates one direction of a network link. At the default of 1 Mbit/s, a byte takes 8 microseconds. */
-const lane = (megabits = 1): Lane => ({ ...createLane(), bitsPerSecond: megabits * 1e6 });
+const lane = (megabits = 1): BandwidthQueue => ({ ...createBandwidthQueue(), bitsPerSecond: megabits * 1e6 });
 const DELAY = 1_000;
 
 describe("bandwidth of a host's network link", () => {
@@ -26,8 +31,8 @@ describe("bandwidth of a host's network link", () => {
     const up = lane();
     const [one, two] = [lane(), lane()];
     const ends = [1, 2, 3, 4].map((nth) => {
-      const left = transmit(up, 0, 100);
-      return receive(nth % 2 === 1 ? one : two, up, left + DELAY, 100);
+      const left = queueTransmit(up, 0, 100);
+      return queueReceive(nth % 2 === 1 ? one : two, up, left + DELAY, 100);
     });
     // With the uplink to itself, a connection would finish at 1600.
     expect(ends).toEqual([800, 1_600, 2_400, 3_200].map((time) => time + DELAY));
@@ -36,15 +41,15 @@ describe("bandwidth of a host's network link", () => {
 
   test("two senders share the receiver's downlink, so the second one waits", () => {
     const down = lane();
-    const ends = [lane(), lane()].map((up) => receive(down, up, transmit(up, 0, 100) + DELAY, 100));
+    const ends = [lane(), lane()].map((up) => queueReceive(down, up, queueTransmit(up, 0, 100) + DELAY, 100));
     expect(ends).toEqual([800 + DELAY, 1_600 + DELAY]);
   });
 
   test("the slower of the uplink and the downlink determines the transfer time", () => {
     const [fast, slow] = [lane(10), lane(1)];
-    expect(receive(slow, fast, transmit(fast, 0, 100) + DELAY, 100)).toBe(800 + DELAY);
+    expect(queueReceive(slow, fast, queueTransmit(fast, 0, 100) + DELAY, 100)).toBe(800 + DELAY);
     const [up, down] = [lane(1), lane(10)];
-    expect(receive(down, up, transmit(up, 0, 100) + DELAY, 100)).toBe(800 + DELAY);
+    expect(queueReceive(down, up, queueTransmit(up, 0, 100) + DELAY, 100)).toBe(800 + DELAY);
   });
 
   test("data never arrives before it was sent, or faster than the link's bandwidth allows", () => {
@@ -56,11 +61,11 @@ describe("bandwidth of a host's network link", () => {
         for (const { gap, bytes } of all) {
           now += gap;
           total += bytes;
-          const left = transmit(up, now, bytes);
-          const there = receive(down, up, left, bytes);
-          expect(there).toBeGreaterThanOrEqual(left);
-          expect(there).toBeGreaterThanOrEqual(last);
-          last = there;
+          const left = queueTransmit(up, now, bytes);
+          const arrival = queueReceive(down, up, left, bytes);
+          expect(arrival).toBeGreaterThanOrEqual(left);
+          expect(arrival).toBeGreaterThanOrEqual(last);
+          last = arrival;
         }
         expect(last).toBeGreaterThanOrEqual(Math.floor((total * 8) / Math.min(a, b)));
       }),
@@ -70,7 +75,7 @@ describe("bandwidth of a host's network link", () => {
 
 describe("lower bound on the distribution time", () => {
   const equal = (servers: number, blocks: number, client: number) =>
-    leastSeconds({
+    minReplicationSeconds({
       blocks,
       client,
       servers: Array.from({ length: servers }, () => ({ up: 100, down: 100 })),
@@ -95,12 +100,12 @@ describe("lower bound on the distribution time", () => {
       { up: 100, down: 20 },
       { up: 100, down: 100 },
     ];
-    expect(leastSeconds({ blocks: 100, client: 100, servers: uneven })).toBeCloseTo(5.01, 5);
-    const silent = Array.from({ length: 10 }, () => ({ up: 0, down: 1_000 }));
+    expect(minReplicationSeconds({ blocks: 100, client: 100, servers: uneven })).toBeCloseTo(5.01, 5);
+    const servers = Array.from({ length: 10 }, () => ({ up: 0, down: 1_000 }));
     // The servers cannot upload, so the client sends every copy.
-    expect(leastSeconds({ blocks: 100, client: 100, servers: silent })).toBeCloseTo(10, 5);
+    expect(minReplicationSeconds({ blocks: 100, client: 100, servers })).toBeCloseTo(10, 5);
     const free = [{ up: Infinity, down: Infinity }];
-    expect(leastSeconds({ blocks: 5, client: Infinity, servers: free })).toBe(0);
+    expect(minReplicationSeconds({ blocks: 5, client: Infinity, servers: free })).toBe(0);
   });
 
   test("the lower bound never exceeds the time to upload to each server sequentially", () => {
@@ -108,28 +113,28 @@ describe("lower bound on the distribution time", () => {
     const servers = fc.array(fc.record({ up, down: up }), { minLength: 1, maxLength: 20 });
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 100 }), up, servers, (blocks, client, some) => {
-        const least = leastSeconds({ blocks, client, servers: some });
-        const inTurn = some.reduce((sum, { down }) => sum + blocks / Math.min(client, down), 0);
-        expect(least).toBeLessThanOrEqual(inTurn + some.length / client + 1e-9);
-        expect(least).toBeGreaterThanOrEqual(blocks / client);
+        const lowerBound = minReplicationSeconds({ blocks, client, servers: some });
+        const sequential = some.reduce((sum, { down }) => sum + blocks / Math.min(client, down), 0);
+        expect(lowerBound).toBeLessThanOrEqual(sequential + some.length / client + 1e-9);
+        expect(lowerBound).toBeGreaterThanOrEqual(blocks / client);
       }),
     );
   });
 });
 
 test("histogram quantiles are actual samples, and the buckets count every sample once", () => {
-  const ten = histogramOf([10, 1, 9, 2, 8, 3, 7, 4, 6, 5]);
+  const ten = createHistogram([10, 1, 9, 2, 8, 3, 7, 4, 6, 5]);
   expect([0, 0.5, 0.9, 0.99, 1].map((share) => ten.quantile(share))).toEqual([1, 5, 9, 10, 10]);
   expect(ten.max).toBe(10);
   expect(ten.between([1, 4.5, 9])).toEqual([1, 3, 5, 1]);
-  expect(histogramOf([]).quantile(0.5)).toBeNull();
-  expect(histogramOf([]).between([1])).toEqual([0, 0]);
+  expect(createHistogram([]).quantile(0.5)).toBeNull();
+  expect(createHistogram([]).between([1])).toEqual([0, 0]);
 });
 
 test("the swarm model matches the full kernel's distribution time and traffic", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const options = { seed: 1, servers: 4, bytes: 8_000_000, bitsPerSecond: 1e8 };
-  const [whole, model] = [runSwarm(options, kernelCast, crypto), runModel(options, kernelCast, crypto)];
+  const [whole, model] = [runSwarm(options, kernelCast, crypto), runSwarmModel(options, kernelCast, crypto)];
   expect(model.done).toBe(4);
   expect(model.blocks).toBe(whole.blocks);
   const ratio = (model.seconds ?? 0) / (whole.seconds ?? Infinity);
@@ -141,9 +146,9 @@ test("the swarm model matches the full kernel's distribution time and traffic", 
 test("the slowest receiver sets the lower bound, and servers with fast links finish earlier", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const options = { seed: 1, servers: 6, bytes: 4_000_000, bitsPerSecond: 1e8, slowPercent: 20 };
-  expect([0, 1, 2, 3, 4, 5].map((at) => rateOf(options, at))).toEqual([1e7, 1e8, 1e8, 1e8, 1e8, 1e7]);
-  expect(leastOf(options)).toBeCloseTo(10 * leastOf({ ...options, slowPercent: 0 }), 0);
-  for (const run of [runSwarm, runModel]) {
+  expect([0, 1, 2, 3, 4, 5].map((at) => linkRateAt(options, at))).toEqual([1e7, 1e8, 1e8, 1e8, 1e8, 1e7]);
+  expect(minSwarmSeconds(options)).toBeCloseTo(10 * minSwarmSeconds({ ...options, slowPercent: 0 }), 0);
+  for (const run of [runSwarm, runSwarmModel]) {
     const { seconds, leastSeconds, fast } = run(options, kernelCast, crypto);
     expect(leastSeconds / (seconds ?? Infinity)).toBeGreaterThan(0.6);
     expect(leastSeconds / (seconds ?? Infinity)).toBeLessThan(1);
@@ -156,7 +161,7 @@ test("a client spreads a large image over more entry points than a small one", a
   const crypto = createCrypto(await createFastCrypto());
   const partsOf = (bytes: number): ReadonlySet<number> => {
     const options = { seed: 1, servers: 8, bytes, bitsPerSecond: 1e9 };
-    const { parts } = measureStart(options, kernelCast, crypto);
+    const { parts } = measureSwarmStartup(options, kernelCast, crypto);
     return new Set(
       parts.filter(({ part }) => part.parts === parts.at(-1)?.part.parts).map(({ part }) => part.part),
     );
@@ -168,19 +173,22 @@ test("a client spreads a large image over more entry points than a small one", a
 test("download start times extrapolated from 12 to 30 servers match a full simulation", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const options = { seed: 1, servers: 30, bytes: 3_000_000, bitsPerSecond: 1e9 };
-  const whole = measureStart(options, kernelCast, crypto);
-  const drawn = withMoreServers(measureStart({ ...options, servers: 12 }, kernelCast, crypto), options);
-  const lastOf = ({ starts }: Begun): number => Math.max(...starts.map(({ at }) => at));
-  const addressesOf = ({ starts }: Begun): ReadonlySet<string> =>
+  const whole = measureSwarmStartup(options, kernelCast, crypto);
+  const extrapolated = extrapolateStartup(
+    measureSwarmStartup({ ...options, servers: 12 }, kernelCast, crypto),
+    options,
+  );
+  const lastOf = ({ starts }: SwarmStartup): number => Math.max(...starts.map(({ at }) => at));
+  const addressesOf = ({ starts }: SwarmStartup): ReadonlySet<string> =>
     new Set(starts.map(({ address }) => address));
-  expect(addressesOf(drawn)).toEqual(addressesOf(whole));
-  expect(Math.abs(lastOf(drawn) / lastOf(whole) - 1)).toBeLessThan(0.5);
+  expect(addressesOf(extrapolated)).toEqual(addressesOf(whole));
+  expect(Math.abs(lastOf(extrapolated) / lastOf(whole) - 1)).toBeLessThan(0.5);
 });
 
 test("each block is transferred into a zone about once", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const options = { seed: 1, servers: 8, bytes: 6_000_000, bitsPerSecond: 1e9, zones: 2 };
-  const { done, crossings } = runModel(options, kernelCast, crypto);
+  const { done, crossings } = runSwarmModel(options, kernelCast, crypto);
   expect(done).toBe(8);
   expect(crossings).toBeGreaterThan(0.9);
   expect(crossings).toBeLessThan(1.3);
@@ -193,7 +201,7 @@ test("swarm and gossip measurements of a small cluster stay within their theoret
   expect(swarm.seconds).toBeGreaterThan(swarm.leastSeconds);
   expect(swarm.traffic.total).toBeGreaterThan(3 * 300_000);
   expect(swarm.traffic.clients).toBeGreaterThan(300_000);
-  const spread = runSpread({ seed: 1, servers: 3, lossPercent: 5, images: 2 }, kernelCast, crypto);
+  const spread = measurePropagation({ seed: 1, servers: 3, lossPercent: 5, images: 2 }, kernelCast, crypto);
   expect(spread.missing).toBe(0);
   expect([spread.knows.length, spread.has.length, spread.allHave.length]).toEqual([6, 6, 2]);
   expect(Math.min(...spread.knows)).toBe(0);

@@ -2,12 +2,12 @@
 import { expect, test } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
-import { createLedger } from "../../sim/oracle/ledger.ts";
-import { createOrder } from "../../sim/oracle/order.ts";
-import type { Site } from "../../sim/oracle/trees.ts";
-import { stepOf } from "./told.ts";
+import { createUploadLedger } from "../../sim/oracle/ledger.ts";
+import { createNewestFirstChecker } from "../../sim/oracle/order.ts";
+import type { CheckedServer } from "../../sim/oracle/trees.ts";
+import { makeStepInput } from "./told.ts";
 
-const SITE = { host: "n1", key: "site", clean: null, wall: () => 90_000 } as unknown as Site;
+const SITE = { host: "n1", key: "site", clean: null, wall: () => 90_000 } as unknown as CheckedServer;
 const SIGNED = { "/site/a": 100, "/site/b": 200 } as const;
 
 const text = (value: string): readonly number[] => [0x60 + value.length, ...Buffer.from(value)];
@@ -33,15 +33,15 @@ function verify(path: keyof typeof SIGNED): readonly Effect[] {
 }
 
 function orderOf(...paths: readonly (keyof typeof SIGNED)[]): () => void {
-  const ledger = createLedger();
+  const ledger = createUploadLedger();
   for (const [id, [path, timestamp]] of Object.entries(SIGNED).entries()) {
     ledger.expect({ id, path, content: new Map(), key: "known", mode: "replace", old: null });
     ledger.note({ kind: "signed", upload: id, timestamp, image: "aa" });
   }
-  const order = createOrder(ledger, { shownAt: () => ({ ids: [], isCorrupted: false }) });
-  order.stepped(stepOf({ server: SITE, event: listing() }));
+  const order = createNewestFirstChecker(ledger, { shownAt: () => ({ ids: [], isCorrupted: false }) });
+  order.stepped(makeStepInput({ server: SITE, event: listing() }));
   return () => {
-    for (const path of paths) order.stepped(stepOf({ server: SITE, effects: verify(path) }));
+    for (const path of paths) order.stepped(makeStepInput({ server: SITE, effects: verify(path) }));
   };
 }
 

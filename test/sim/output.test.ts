@@ -4,15 +4,15 @@ import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { afterBuilds, bundled, pack, PACKED_FLAGS } from "../../sim/cli/pack.ts";
+import { afterBuilds, bundleToText, createBundle, BUNDLE_V8_FLAGS } from "../../sim/cli/pack.ts";
 import { formatDuration } from "../../sim/cli/text.ts";
 
 test("exits with status 141 and no stack trace when the reader closes the pipe", {
   timeout: 120_000,
 }, async () => {
-  const { program, remove } = await pack(new URL("../../sim/main.ts", import.meta.url), null);
+  const { program, remove } = await createBundle(new URL("../../sim/main.ts", import.meta.url), null);
   onTestFinished(remove);
-  const child = spawn(process.execPath, [...PACKED_FLAGS, fileURLToPath(program), "verbs"]);
+  const child = spawn(process.execPath, [...BUNDLE_V8_FLAGS, fileURLToPath(program), "verbs"]);
   child.stdout.destroy();
   const [errors] = await Promise.all([text(child.stderr), once(child, "exit")]);
   expect({ status: child.exitCode, errors }).toEqual({ status: 141, errors: "" });
@@ -20,7 +20,7 @@ test("exits with status 141 and no stack trace when the reader closes the pipe",
 
 test("waits for a running build before it exits", { timeout: 120_000 }, async () => {
   const events: string[] = [];
-  const building = bundled(new URL("../../sim/cli/code.ts", import.meta.url), null, {});
+  const building = bundleToText(new URL("../../sim/cli/code.ts", import.meta.url), null, {});
   const exiting = afterBuilds(() => events.push("exit"));
   expect(events).toEqual([]);
   await Promise.all([building, exiting]);

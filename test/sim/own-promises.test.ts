@@ -6,19 +6,19 @@ import * as calls from "../../kernel/storage/calls.ts";
 import { temporaryName } from "../../kernel/storage/names.ts";
 import { utf8Decode, utf8Encode } from "../../kernel/text.ts";
 import { readWhole } from "../../sim/disk/whole-file.ts";
-import { check, type Finding } from "../../sim/check/check.ts";
+import { checkScript, type RunReport } from "../../sim/check/check.ts";
 import { describeHunt } from "../../sim/cli/hunt-text.ts";
-import { resultOf } from "../../sim/cli/result.ts";
-import { describeGreen, describeIdle, describeTrouble } from "../../sim/cli/text.ts";
+import { toSeedResult } from "../../sim/cli/result.ts";
+import { describePassedRuns, describeIneffectiveLines, describeRunFailure } from "../../sim/cli/text.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
 import * as lease from "../../sim/examples/lease.ts";
-import { planScript } from "../../sim/plan/plan.ts";
+import { generateScript } from "../../sim/plan/plan.ts";
 import { mark, playedOf } from "../../sim/run/own-cast.ts";
-import { type Check, Mistake } from "../../sim/run/own-promises.ts";
-import { type Failure, runScript } from "../../sim/run/run.ts";
+import { type Check, ProtocolApiError } from "../../sim/run/own-promises.ts";
+import { type RunFailure, runScript } from "../../sim/run/run.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 import { printScript, type Script } from "../../sim/script/script.ts";
-import { storyOf } from "../../sim/view/story.ts";
+import { explainFailure } from "../../sim/view/story.ts";
 import { WALL_ZERO_MS } from "../../sim/world/clock.ts";
 
 type Exports = Readonly<Record<string, unknown>>;
@@ -34,7 +34,7 @@ function scriptOf(text: string): Script {
 }
 
 /** Returns the lease example with `change` applied to each server as it starts. */
-function changed(change: (server: Server) => void): Exports {
+function leaseWith(change: (server: Server) => void): Exports {
   const node: typeof lease.cast.node = (spec, start) => {
     const server = lease.cast.node(spec, start);
     change(server);
@@ -43,14 +43,14 @@ function changed(change: (server: Server) => void): Exports {
   return { ...lease, cast: { node } };
 }
 
-function failureOf(file: Exports, text = RESTART): Failure | null {
+function failureOf(file: Exports, text = RESTART): RunFailure | null {
   return runScript(scriptOf(text), playedOf(file).cast, { crypto, counted: true }).failure;
 }
 
 function firstFailing(file: Exports, seeds: number): Script | null {
   const { cast, suited } = playedOf(file);
   for (let seed = 1; seed <= seeds; seed++) {
-    const script = suited(planScript(seed));
+    const script = suited(generateScript(seed));
     if (runScript(script, cast, { crypto, counted: true }).failure !== null) return script;
   }
   return null;
@@ -62,49 +62,49 @@ describe("leader lease example", () => {
   });
 
   test("finds, shrinks and explains a double leader when servers forget their votes", () => {
-    const file = changed(({ state }) => (state.vote.until = 0));
+    const file = leaseWith(({ state }) => (state.vote.until = 0));
     const { cast } = playedOf(file);
     const found = firstFailing(file, 300) ?? scriptOf("");
-    const { trouble } = check(found, cast, { crypto, twice: false, shrinkRunsMax: 40 });
+    const { trouble } = checkScript(found, cast, { crypto, twice: false, shrinkRunsMax: 40 });
     if (trouble?.kind !== "violation") throw new Error("no seed has failed");
-    const story = storyOf(scriptOf(trouble.shrunk ?? ""), cast, crypto).join("\n");
-    expect(story).toMatch(
+    const causalTrace = explainFailure(scriptOf(trouble.shrunk ?? ""), cast, crypto).join("\n");
+    expect(causalTrace).toMatch(
       /\* start n\d[^]* n\d leads forMs=\d+\n.*Invariant violated: own_promise .*: n\d and n\d lead at once$/,
     );
-    expect(story).toMatch(/n\d sends yes to n\d/);
+    expect(causalTrace).toMatch(/n\d sends yes to n\d/);
   });
 
   test("fails the end-of-run check if no server ever becomes leader", () => {
-    const file = changed(({ state }) => (state.asksAt = Infinity));
+    const file = leaseWith(({ state }) => (state.asksAt = Infinity));
     expect(failureOf(file)).toMatchObject({ code: "own_end", detail: "own_end: no server has led" });
   });
 
   test("scenarios and reports for a custom protocol contain nothing specific to Ciruela", () => {
     const { cast, suited } = playedOf({ ...lease });
     const lines = Array.from({ length: 100 }, (_, seed) =>
-      printScript(suited(planScript(seed))).split("\n"),
+      printScript(suited(generateScript(seed))).split("\n"),
     ).flat();
     const foreign = /upload|\bc\d|read|fail|keep|secure|betray|fetching|committing|clean=|Ms=|disk=old/;
     expect(lines.filter((line) => line.includes("crash n1"))).not.toEqual([]);
     expect(lines.filter((line) => foreign.test(line))).toEqual([]);
-    const found = check(scriptOf(RESTART), cast, { crypto, twice: true, shrinkRunsMax: 0 });
-    const reports = `${describeGreen("one", [found], 1)}\n${describeHunt([resultOf("one", found)], 1)}`;
+    const found = checkScript(scriptOf(RESTART), cast, { crypto, twice: true, shrinkRunsMax: 0 });
+    const reports = `${describePassedRuns("one", [found], 1)}\n${describeHunt([toSeedResult("one", found)], 1)}`;
     expect(reports).toMatch(/checked: check, atEnd\n[^]*^trace marks: leads \d+$[^]*^marks: leads \d+$/m);
     expect(reports).not.toMatch(/upload|client|exempt|never seen|phase/);
   });
 });
 
 test("an invariant receives each server's state (null while it is down), the true time and each server's clock", () => {
-  const made: Server[] = [];
+  const started: Server[] = [];
   const seen = new Map<Server | null | undefined, number>();
   const errors = new Set<number>();
-  const look: Check<Server> = (servers, now, clockOf) => {
+  const observe: Check<Server> = (servers, now, clockOf) => {
     if (!seen.has(servers["n2"])) seen.set(servers["n2"], now - WALL_ZERO_MS);
     errors.add(clockOf("n1").wall - now);
   };
   const text = "cluster 3\nat 1s crash n2 disk=kept\nat 20s start n2\nat 21s clock n1 step=+5s";
-  expect(failureOf({ ...changed((server) => void made.push(server)), check: look }, text)).toBeNull();
-  expect([seen.get(made[1]), seen.get(made[3]), seen.size]).toEqual([0, 20_000, 3]);
+  expect(failureOf({ ...leaseWith((server) => void started.push(server)), check: observe }, text)).toBeNull();
+  expect([seen.get(started[1]), seen.get(started[3]), seen.size]).toEqual([0, 20_000, 3]);
   expect(seen.has(null)).toBe(true);
   expect([...errors]).toEqual([0, 5_000]);
 });
@@ -135,8 +135,8 @@ const yielding = (call: unknown): Exports =>
   diskWith(function* () {
     yield call;
   });
-const findingOf = (file: Exports, text = RESTART): Finding =>
-  check(scriptOf(text), playedOf(file).cast, { crypto, twice: false, shrinkRunsMax: 0 });
+const findingOf = (file: Exports, text = RESTART): RunReport =>
+  checkScript(scriptOf(text), playedOf(file).cast, { crypto, twice: false, shrinkRunsMax: 0 });
 
 test("the manual's example server persists its start count, and the causal trace shows each fault once", () => {
   const [node] =
@@ -146,8 +146,12 @@ test("the manual's example server persists its start count, and the causal trace
     given: object,
   ) => unknown;
   const { cast } = playedOf({ cast: { node: make(imports) }, atEnd: () => "over" });
-  const story = storyOf(scriptOf("cluster 1\nat 1s crash n1 disk=weak\nat 2s start n1"), cast, crypto);
-  expect(story.slice(0, 5).map((line) => line.slice(10))).toEqual([
+  const causalTrace = explainFailure(
+    scriptOf("cluster 1\nat 1s crash n1 disk=weak\nat 2s start n1"),
+    cast,
+    crypto,
+  );
+  expect(causalTrace.slice(0, 5).map((line) => line.slice(10))).toEqual([
     "* start n1",
     "n1 stored starts=1",
     "* crash n1 disk=weak",
@@ -157,16 +161,16 @@ test("the manual's example server persists its start count, and the causal trace
 });
 
 test("warns about script lines that had no effect, and about a server that wakes in a busy loop", () => {
-  const calm = findingOf({ ...lease }, "cluster 3\nat 1s crash n1\nat 2s crash n4");
-  expect(describeIdle([calm])).toEqual(["had no effect: at 2s crash n4 disk=weak"]);
-  expect(describeGreen("one", [calm], 1)).not.toContain("always_due");
+  const passing = findingOf({ ...lease }, "cluster 3\nat 1s crash n1\nat 2s crash n4");
+  expect(describeIneffectiveLines([passing])).toEqual(["had no effect: at 2s crash n4 disk=weak"]);
+  expect(describePassedRuns("one", [passing], 1)).not.toContain("always_due");
   const spinning = findingOf(machineWith({ step: () => [], wakeAt: () => 0 }), "cluster 1\nrun until 2s");
-  expect(describeGreen("one", [spinning], 1)).toContain("always_due: a server wakes up in a busy loop");
+  expect(describePassedRuns("one", [spinning], 1)).toContain("always_due: a server wakes up in a busy loop");
 });
 
 test("quotes a --cast path that contains a space in the printed replay command", () => {
   const finding = findingOf({ ...lease, check: () => "broken" });
-  const text = describeTrouble("one", finding, { what: "--seed 1", mutant: null, cast: "my dir/a.ts" });
+  const text = describeRunFailure("one", finding, { what: "--seed 1", mutant: null, cast: "my dir/a.ts" });
   expect(text).toContain("why --seed 1 --cast 'my dir/a.ts'");
 });
 
@@ -213,7 +217,7 @@ test.each<readonly [string, Exports]>([
   ],
   ["`suited` returns an array", { ...lease, suited: ({ lines }: Script) => lines }],
 ])("reports a mistake in the --cast file: %s", (message, file) => {
-  const run = (): unknown => failureOf(file) ?? playedOf(file).suited(planScript(1));
-  expect(run).toThrow(Mistake);
+  const run = (): unknown => failureOf(file) ?? playedOf(file).suited(generateScript(1));
+  expect(run).toThrow(ProtocolApiError);
   expect(run).toThrow(message);
 });

@@ -7,22 +7,22 @@ import { utf8Decode, utf8Encode } from "../../kernel/text.ts";
 import { kernelCast } from "../../sim/run/cast.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
-import { judgeBlame } from "../../sim/oracle/blame.ts";
-import { type Truth, wrongOnPages } from "../../sim/oracle/pages.ts";
+import { checkAccusation } from "../../sim/oracle/blame.ts";
+import { type ExpectedServerState, findStatusError } from "../../sim/oracle/pages.ts";
 import { parseScript } from "../../sim/script/parse.ts";
-import { type Outcome, runScript } from "../../sim/run/run.ts";
-import type { Cast } from "../../sim/run/participants.ts";
+import { type RunOutcome, runScript } from "../../sim/run/run.ts";
+import type { ProtocolUnderTest } from "../../sim/run/participants.ts";
 
 const crypto = createCrypto(await createFastCrypto());
 
-function runOf(cast: Cast, ...lines: readonly string[]): Outcome {
+function runOf(cast: ProtocolUnderTest, ...lines: readonly string[]): RunOutcome {
   const parsed = parseScript(["seed 5", ...lines].join("\n"));
   if (!parsed.ok) throw new Error(`${lines[parsed.line - 2]}: ${parsed.what}`);
   return runScript(parsed.script, cast, { crypto });
 }
 
 /** Wraps the kernel so that `change` is applied to each status page before it is served. */
-function withPages(change: (path: string, page: object) => object): Cast {
+function withPages(change: (path: string, page: object) => object): ProtocolUnderTest {
   return {
     ...kernelCast,
     node(spec, start) {
@@ -72,7 +72,7 @@ function metrics(downloads: number, changedAt: number, behind = downloads): read
 }
 
 test("detects wrong downloads, counts and directories on each status page", () => {
-  const truth: Truth = {
+  const truth: ExpectedServerState = {
     host: "n1",
     served: new Map([["/site/a", ["aaaa"]]]),
     fetched: new Map([["/site/b", "bbbb"]]),
@@ -90,27 +90,27 @@ test("detects wrong downloads, counts and directories on each status page", () =
     "words for systemd": "1 image, downloading 1",
     "/overview/": { downloads: 1, all: {}, paths: {}, problems: [] },
   };
-  const wrongWith = (more: Record<string, unknown>): string | null =>
-    wrongOnPages(truth, (path) => ({ ...pages, ...more })[path] ?? null);
-  expect(wrongWith({})).toBeNull();
-  expect(wrongWith({ "/downloading/": {} })).toContain("is downloading /site/b, but does not report it");
-  expect(wrongWith({ "/downloading/": { "/site/b": { image_id: "cccc" } } })).toContain(
+  const errorWith = (more: Record<string, unknown>): string | null =>
+    findStatusError(truth, (path) => ({ ...pages, ...more })[path] ?? null);
+  expect(errorWith({})).toBeNull();
+  expect(errorWith({ "/downloading/": {} })).toContain("is downloading /site/b, but does not report it");
+  expect(errorWith({ "/downloading/": { "/site/b": { image_id: "cccc" } } })).toContain(
     "reports a download of cccc",
   );
-  expect(wrongWith({ "/configs/": {} })).toContain("reports its base directories as");
-  expect(wrongWith({ "/base-dirs/": { "/site": { num_subdirs: 2 } } })).toContain("counts 2 images");
-  expect(wrongWith({ "/metrics": metrics(2, 0) })).toContain(
+  expect(errorWith({ "/configs/": {} })).toContain("reports its base directories as");
+  expect(errorWith({ "/base-dirs/": { "/site": { num_subdirs: 2 } } })).toContain("counts 2 images");
+  expect(errorWith({ "/metrics": metrics(2, 0) })).toContain(
     "is downloading 1 images, but its metrics report 2",
   );
-  expect(wrongWith({ "/overview/": { downloads: 0 } })).toContain("its dashboard data reports 0");
-  expect(wrongWith({ "words for systemd": "1 image" })).toContain(
+  expect(errorWith({ "/overview/": { downloads: 0 } })).toContain("its dashboard data reports 0");
+  expect(errorWith({ "words for systemd": "1 image" })).toContain(
     "reports 1 and 0 to monitoring and to systemd",
   );
-  expect(wrongWith({ "/metrics": metrics(1, 0, 0) })).toContain("counts 0 as behind");
-  expect(wrongWith({ "/overview/": { downloads: 1, problems: [{ about: "clock" }] } })).toContain(
+  expect(errorWith({ "/metrics": metrics(1, 0, 0) })).toContain("counts 0 as behind");
+  expect(errorWith({ "/overview/": { downloads: 1, problems: [{ about: "clock" }] } })).toContain(
     "no start time",
   );
-  const atRest = (changedAt: number, all: object = { "/site/a": { image: "aaaa" } }, paths = all) => {
+  const errorWhenIdle = (changedAt: number, all: object = { "/site/a": { image: "aaaa" } }, paths = all) => {
     const own: Record<string, unknown> = {
       "/downloading/": {},
       "/metrics": metrics(0, changedAt),
@@ -118,21 +118,28 @@ test("detects wrong downloads, counts and directories on each status page", () =
       "words for systemd": "1 image",
       "/overview/": { downloads: 0, all, paths, problems: [] },
     };
-    return wrongOnPages({ ...truth, fetched: new Map() }, (path) => own[path] ?? pages[path] ?? null);
+    return findStatusError({ ...truth, fetched: new Map() }, (path) => own[path] ?? pages[path] ?? null);
   };
-  expect(atRest(1_700_000_000, {})).toContain("reports nothing at /site/a in its dashboard data");
-  expect(atRest(1_700_000_000, undefined, {})).toContain("different versions for a single path");
-  expect(atRest(1_700_000_000)).toBeNull();
-  expect(atRest(1_600_000_000)).toContain("a newest image in /site that disagrees with its metric");
+  expect(errorWhenIdle(1_700_000_000, {})).toContain("reports nothing at /site/a in its dashboard data");
+  expect(errorWhenIdle(1_700_000_000, undefined, {})).toContain("different versions for a single path");
+  expect(errorWhenIdle(1_700_000_000)).toBeNull();
+  expect(errorWhenIdle(1_600_000_000)).toContain("a newest image in /site that disagrees with its metric");
 });
 
 test("detects a server that blames a peer or its disk for a fault that did not happen", () => {
-  const say = (mark: string, ofBytes: boolean, ofDisk: boolean) => (): void =>
-    judgeBlame("n1", mark, { path: "/site/a", holder: "n2", what: "store", code: "io" }, { hasCorruption: ofBytes, hasDiskFault: ofDisk });
-  expect(say("block_refused", false, true)).toThrow("falsely_blamed: n1 reported block_refused against n2");
-  expect(say("block_refused", true, false)).not.toThrow();
-  expect(say("disk_failed", false, false)).toThrow("a disk failure in store");
-  expect(say("disk_failed", false, true)).not.toThrow();
+  const report = (mark: string, hasCorruption: boolean, hasDiskFault: boolean) => (): void =>
+    checkAccusation(
+      "n1",
+      mark,
+      { path: "/site/a", holder: "n2", what: "store", code: "io" },
+      { hasCorruption, hasDiskFault },
+    );
+  expect(report("block_refused", false, true)).toThrow(
+    "falsely_blamed: n1 reported block_refused against n2",
+  );
+  expect(report("block_refused", true, false)).not.toThrow();
+  expect(report("disk_failed", false, false)).toThrow("a disk failure in store");
+  expect(report("disk_failed", false, true)).not.toThrow();
 });
 
 test("an image with a non-UTF-8 file name reaches all servers, or none if the cluster has a 0.6.12 server", () => {

@@ -31,13 +31,13 @@ test("swapping the variants negates the difference, and the p-value stays betwee
   const value = fc.integer({ min: -50, max: 50 });
   fc.assert(
     fc.property(fc.array(fc.tuple(value, value), { minLength: 2, maxLength: 1_000 }), (pairs) => {
-      const there = comparePairs(pairs);
-      const back = comparePairs(pairs.map(([a, b]) => [b, a]));
-      expect(back.difference).toBeCloseTo(-there.difference, 9);
-      expect(back.margin).toBeCloseTo(there.margin, 9);
-      expect(back.chance).toBe(there.chance);
-      expect(there.chance).toBeGreaterThanOrEqual(0);
-      expect(there.chance).toBeLessThanOrEqual(1);
+      const forward = comparePairs(pairs);
+      const swapped = comparePairs(pairs.map(([a, b]) => [b, a]));
+      expect(swapped.difference).toBeCloseTo(-forward.difference, 9);
+      expect(swapped.margin).toBeCloseTo(forward.margin, 9);
+      expect(swapped.chance).toBe(forward.chance);
+      expect(forward.chance).toBeGreaterThanOrEqual(0);
+      expect(forward.chance).toBeLessThanOrEqual(1);
     }),
     { numRuns: 50 },
   );

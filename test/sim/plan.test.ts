@@ -1,49 +1,53 @@
 /** Tests the coverage of the scenario generator. A cell is a combination of a fault and a server phase. */
 import { expect, test } from "vitest";
-import { CELLS } from "../../sim/script/kinds.ts";
-import { AIMS_MAX, aimOf } from "../../sim/plan/aim.ts";
-import { planScript } from "../../sim/plan/plan.ts";
+import { FAULT_PHASE_CELLS } from "../../sim/script/kinds.ts";
+import { TARGETED_FAULTS_MAX, targetCellOf } from "../../sim/plan/aim.ts";
+import { generateScript } from "../../sim/plan/plan.ts";
 import { contentBlocks, contentOf } from "../../sim/disk/content.ts";
 import { deedOf, type UploadVerb } from "../../sim/script/script.ts";
 
 test("a few hundred seeds target every fault and phase combination, even within a single shard", () => {
-  const aimsOf = (seeds: readonly number[]): ReadonlySet<string> =>
-    new Set(seeds.flatMap((seed) => Array.from({ length: AIMS_MAX }, (_, nth) => aimOf(seed, nth))));
-  const all = aimsOf(Array.from({ length: 2_000 }, (_, at) => at));
+  const targetsOf = (seeds: readonly number[]): ReadonlySet<string> =>
+    new Set(
+      seeds.flatMap((seed) =>
+        Array.from({ length: TARGETED_FAULTS_MAX }, (_, nth) => targetCellOf(seed, nth)),
+      ),
+    );
+  const all = targetsOf(Array.from({ length: 2_000 }, (_, at) => at));
   expect(all.size).toBeGreaterThanOrEqual(150);
-  for (const cell of all) expect(CELLS).toContain(cell);
-  expect(aimsOf(Array.from({ length: 250 }, (_, at) => at)).size).toBe(all.size);
+  for (const cell of all) expect(FAULT_PHASE_CELLS).toContain(cell);
+  expect(targetsOf(Array.from({ length: 250 }, (_, at) => at)).size).toBe(all.size);
   for (const shard of [0, 1, 2, 3])
-    expect(aimsOf(Array.from({ length: 400 }, (_, at) => shard + 4 * at)).size).toBe(all.size);
+    expect(targetsOf(Array.from({ length: 400 }, (_, at) => shard + 4 * at)).size).toBe(all.size);
 });
 
 test("scenarios with auto-clean target faults in the removal and garbage collection phases", () => {
-  const aims = Array.from({ length: 150 }, (_, at) =>
-    [0, 1, 2].map((nth) => aimOf(8 * at, nth, true)),
+  const targets = Array.from({ length: 150 }, (_, at) =>
+    [0, 1, 2].map((nth) => targetCellOf(8 * at, nth, true)),
   ).flat();
-  const cells = CELLS.filter((cell) => / (removing|collecting)$/.test(cell));
+  const cells = FAULT_PHASE_CELLS.filter((cell) => / (removing|collecting)$/.test(cell));
   expect(cells.length).toBeGreaterThanOrEqual(70);
   for (const cell of cells.filter(
     (each) => !/^(off|dup_old|join|rejoin|clone|machine|secure|deceive) /.test(each),
   ))
-    expect(aims).toContain(cell);
+    expect(targets).toContain(cell);
 });
 
 test("generated scenarios inject no fault during the first second", () => {
   const harmless = ["rate", "config", "disable", "secure"];
   for (let seed = 0; seed < 300; seed++) {
-    const faults = planScript(seed).lines.filter(({ verb }) => !harmless.includes(deedOf(verb).kind));
+    const faults = generateScript(seed).lines.filter(({ verb }) => !harmless.includes(deedOf(verb).kind));
     expect(Math.min(...faults.map(({ at }) => at)), String(seed)).toBeGreaterThanOrEqual(1_000_000);
   }
 });
 
 test("generated scenarios include large images, many files, empty files and non-default limits", () => {
-  const scripts = Array.from({ length: 600 }, (_, seed) => planScript(seed));
+  const scripts = Array.from({ length: 600 }, (_, seed) => generateScript(seed));
   const uploads = scripts.map(({ lines }) =>
     lines.flatMap(({ verb }) => (verb.kind === "upload" ? [verb] : [])),
   );
-  const runsWith = (isOne: (verb: UploadVerb) => boolean): number =>
-    uploads.filter((each) => each.some(isOne)).length;
+  const runsWith = (matches: (verb: UploadVerb) => boolean): number =>
+    uploads.filter((each) => each.some(matches)).length;
   const blocksOf = ({ content, files, bytes }: UploadVerb): number =>
     contentBlocks(contentOf(content, files, bytes));
   expect(runsWith((verb) => verb.files < 65 && verb.bytes > 200_000 && blocksOf(verb) > 100)).toBeGreaterThan(

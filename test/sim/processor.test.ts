@@ -4,14 +4,14 @@ import { parseArguments } from "../../sim/cli/commands.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
 import { runSwarm } from "../../sim/measure/swarm.ts";
-import { runModel } from "../../sim/model/run.ts";
+import { runSwarmModel } from "../../sim/model/run.ts";
 import { kernelCast } from "../../sim/run/cast.ts";
-import { createProcessor, MEGABYTE_MICROS } from "../../sim/world/processor.ts";
+import { createCpuModel, MEGABYTE_MICROS } from "../../sim/world/processor.ts";
 import { createTimeline, SECOND } from "../../sim/world/timeline.ts";
 
 test("the simulated CPU handles messages one at a time, charging a cost per message and per byte", () => {
   const timeline = createTimeline();
-  const processor = createProcessor(timeline, { message: 100, megabyte: 2_000 });
+  const processor = createCpuModel(timeline, { message: 100, megabyte: 2_000 });
   const done: string[] = [];
   const note = (name: string) => (): void => void done.push(`${name} ${timeline.now()}`);
   processor.take(500_000, note("large"));
@@ -23,14 +23,17 @@ test("the simulated CPU handles messages one at a time, charging a cost per mess
   expect(processor.spent()).toBe(1_300);
 });
 
-test.each([runSwarm, runModel])("the servers' CPU cost limits how fast an image spreads: %#", async (run) => {
-  const prices = { message: 100, megabyte: 500_000 };
-  const options = { seed: 1, servers: 3, bytes: 1e6, bitsPerSecond: 1e9, prices };
-  const { seconds, work } = run(options, kernelCast, createCrypto(await createFastCrypto()));
-  expect(work).toBeGreaterThan(3 * 500_000);
-  expect(seconds).toBeGreaterThan(0.5);
-  expect(seconds).toBeLessThan(1.5);
-});
+test.each([runSwarm, runSwarmModel])(
+  "the servers' CPU cost limits how fast an image spreads: %#",
+  async (run) => {
+    const prices = { message: 100, megabyte: 500_000 };
+    const options = { seed: 1, servers: 3, bytes: 1e6, bitsPerSecond: 1e9, prices };
+    const { seconds, work } = run(options, kernelCast, createCrypto(await createFastCrypto()));
+    expect(work).toBeGreaterThan(3 * 500_000);
+    expect(seconds).toBeGreaterThan(0.5);
+    expect(seconds).toBeLessThan(1.5);
+  },
+);
 
 test("the swarm command parses its CPU cost options", () => {
   const prices = { message: 0, megabyte: MEGABYTE_MICROS };

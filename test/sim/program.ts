@@ -5,42 +5,42 @@
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, vi } from "vitest";
-import { runLine } from "../../sim/cli/commands.ts";
-import { pack, PACKED_FLAGS, type Packed } from "../../sim/cli/pack.ts";
+import { runCommandLine } from "../../sim/cli/commands.ts";
+import { createBundle, BUNDLE_V8_FLAGS, type BundleFile } from "../../sim/cli/pack.ts";
 
 const MAIN = new URL("../../sim/main.ts", import.meta.url);
 
-export type Ended = { readonly code: number | null; readonly out: string; readonly err: string };
-export type Simulator = {
-  readonly sim: (...words: readonly string[]) => Promise<Ended>;
+export type SimulatorResult = { readonly code: number | null; readonly out: string; readonly err: string };
+export type SimulatorRunner = {
+  readonly sim: (...args: readonly string[]) => Promise<SimulatorResult>;
   /** Runs the simulator with `input` on its stdin. */
-  readonly simWithInput: (input: string, ...words: readonly string[]) => Promise<Ended>;
+  readonly simWithInput: (input: string, ...args: readonly string[]) => Promise<SimulatorResult>;
 };
 
 /** Runs a simulator command in the current process, which lets consecutive commands reuse their workers. */
-export async function simHere(...words: readonly string[]): Promise<Ended> {
+export async function runSimulatorInProcess(...args: readonly string[]): Promise<SimulatorResult> {
   const [out, err] = [process.stdout, process.stderr].map((stream) =>
     vi.spyOn(stream, "write").mockReturnValue(true),
   );
   const textOf = (spy: typeof out): string => spy?.mock.calls.map(([text]) => String(text)).join("") ?? "";
   try {
-    return { code: await runLine(words), out: textOf(out), err: textOf(err) };
+    return { code: await runCommandLine(args), out: textOf(out), err: textOf(err) };
   } finally {
     for (const spy of [out, err]) spy?.mockRestore();
   }
 }
 
 /** Registers hooks that bundle the simulator for the calling test file, and returns functions that run it. */
-export function simulator(): Simulator {
-  let packed: Packed | null = null;
+export function setUpSimulator(): SimulatorRunner {
+  let bundle: BundleFile | null = null;
   beforeAll(async () => {
-    packed = await pack(MAIN, null);
+    bundle = await createBundle(MAIN, null);
   });
-  afterAll(() => packed?.remove());
+  afterAll(() => bundle?.remove());
 
-  async function fed(input: string, ...words: readonly string[]): Promise<Ended> {
-    if (packed === null) throw new Error("the simulator must be bundled before tests run");
-    const child = spawn(process.execPath, [...PACKED_FLAGS, fileURLToPath(packed.program), ...words]);
+  async function runWithInput(input: string, ...args: readonly string[]): Promise<SimulatorResult> {
+    if (bundle === null) throw new Error("the simulator must be bundled before tests run");
+    const child = spawn(process.execPath, [...BUNDLE_V8_FLAGS, fileURLToPath(bundle.program), ...args]);
     let out = "";
     let err = "";
     child.stdout.on("data", (bytes: Buffer) => (out += bytes.toString()));
@@ -49,5 +49,5 @@ export function simulator(): Simulator {
     const code = await new Promise<number | null>((resolve) => child.once("close", resolve));
     return { code, out, err };
   }
-  return { sim: (...words) => fed("", ...words), simWithInput: fed };
+  return { sim: (...args) => runWithInput("", ...args), simWithInput: runWithInput };
 }

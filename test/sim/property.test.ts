@@ -1,7 +1,7 @@
 /** Tests that a failing fast-check property yields a script that reproduces the failure. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { counterexampleOf, scriptProperty } from "../../sim/check/property.ts";
+import { findCounterexample, scriptProperty } from "../../sim/check/property.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 import { printScript } from "../../sim/script/script.ts";
 import { runScript } from "../../sim/run/run.ts";
@@ -11,7 +11,7 @@ const BOUNDS = { nodesMax: 3, linesMax: 4, lengthMs: 5_000 };
 
 test("a counterexample's message contains a script that reproduces the same failure", () => {
   const cast = toyCast("no_gossip");
-  const found = counterexampleOf(cast, { runs: 100, seed: 1, bounds: BOUNDS });
+  const found = findCounterexample(cast, { runs: 100, seed: 1, bounds: BOUNDS });
   if (found === null) throw new Error("the bug was not found");
   const parsed = parseScript(found.message.slice(found.message.indexOf("\n\n")));
   if (!parsed.ok) throw new Error(parsed.what);
@@ -24,5 +24,5 @@ test("a counterexample's message contains a script that reproduces the same fail
 });
 
 test("finds no counterexample for a correct protocol", () => {
-  expect(counterexampleOf(toyCast("none"), { runs: 20, seed: 1, bounds: BOUNDS })).toBeNull();
+  expect(findCounterexample(toyCast("none"), { runs: 20, seed: 1, bounds: BOUNDS })).toBeNull();
 });

@@ -2,12 +2,12 @@
 import { existsSync, readFileSync } from "node:fs";
 import { transformSync } from "esbuild";
 import { expect, test } from "vitest";
-import type { Covered } from "../../sim/cli/covered.ts";
+import type { WorkerCoverage } from "../../sim/cli/covered.ts";
 import { describeHunt } from "../../sim/cli/hunt-text.ts";
-import { kindsOf } from "../../sim/cli/line-kinds.ts";
-import { OUT_OF_REACH } from "../../sim/cli/out-of-reach.ts";
-import { createReached } from "../../sim/cli/reach.ts";
-import { findingsOf } from "../../sim/cli/findings.ts";
+import { lineKindsOf } from "../../sim/cli/line-kinds.ts";
+import { COVERAGE_EXCLUSIONS } from "../../sim/cli/out-of-reach.ts";
+import { createCoverageAccumulator } from "../../sim/cli/reach.ts";
+import { runTasks } from "../../sim/cli/findings.ts";
 
 const SOURCE = `export function first(list: readonly number[], at: number): number {
   if (at < 0) {
@@ -29,7 +29,7 @@ const { code, map } = transformSync(SOURCE, {
 });
 
 /** Builds a V8 coverage range from the first occurrence of `from` to the end of the following `to`. */
-function range(from: string, to: string, count: number): Covered[number]["ranges"][number] {
+function range(from: string, to: string, count: number): WorkerCoverage[number]["ranges"][number] {
   const startOffset = code.indexOf(from);
   return { startOffset, endOffset: code.indexOf(to, startOffset) + to.length, count };
 }
@@ -39,14 +39,14 @@ const branch = range("{\n    return refuse", "}", 0);
 const fallback = range("?? 0", "?? 0", 0);
 const refuse = range("function refuse", ".length;\n}", 0);
 const second = range("() => 2", "() => 2", 0);
-const before: Covered = [
+const before: WorkerCoverage = [
   { functionName: "first", ranges: [whole, branch, fallback] },
   { functionName: "refuse", ranges: [refuse] },
   { functionName: "second", ranges: [second] },
 ];
 
 test("reports the functions that were never called, and the untaken branches of the others", () => {
-  const reached = createReached(code, map);
+  const reached = createCoverageAccumulator(code, map);
   reached.add(before);
   expect(reached.result()).toEqual({
     functions: 3,
@@ -60,13 +60,13 @@ test("reports the functions that were never called, and the untaken branches of 
 });
 
 test("does not count the bundler's module wrapper as a kernel function", () => {
-  const reached = createReached(code, map);
+  const reached = createCoverageAccumulator(code, map);
   reached.add([{ functionName: "kernel/x.ts", ranges: [whole] }, ...before.slice(1)]);
   expect(reached.result().entered).toEqual([]);
 });
 
 test("counts a function or branch as covered if any worker reached it", () => {
-  const reached = createReached(code, map);
+  const reached = createCoverageAccumulator(code, map);
   const inner = range("(each) => -each", "-each", 0);
   reached.add(before);
   reached.add([
@@ -86,21 +86,21 @@ test("collects kernel coverage from a real run without changing the run's digest
   const task = { of: { script } };
   const names: string[] = [];
   const never: string[] = [];
-  const [counted] = await findingsOf({}, [task], {
+  const [counted] = await runTasks({}, [task], {
     reached({ entered, neverEntered }) {
       names.push(...entered.map(({ file, name }) => `${file} ${name}`));
       never.push(...neverEntered.map(({ file, name }) => `${file} ${name}`));
     },
   });
-  const [plain] = await findingsOf({}, [task]);
+  const [plain] = await runTasks({}, [task]);
   expect(counted?.digest).toBe(plain?.digest);
   expect(names).toEqual(expect.arrayContaining(["kernel/node.ts step", "kernel/client/uploader.ts step"]));
   expect(never).toContain("kernel/assert.ts unreachable");
 });
 
 test("every function listed as unreachable by the simulator still exists, and so does its test file", () => {
-  expect(OUT_OF_REACH.length).toBeGreaterThan(20);
-  for (const { file, names, reason, test: path } of OUT_OF_REACH) {
+  expect(COVERAGE_EXCLUSIONS.length).toBeGreaterThan(20);
+  for (const { file, names, reason, test: path } of COVERAGE_EXCLUSIONS) {
     if (path !== null) expect(existsSync(path), `${file}: ${path}`).toBe(true);
     expect(existsSync(file), `${file}: ${reason}`).toBe(true);
     const text = readFileSync(file, "utf8");
@@ -111,12 +111,12 @@ test("every function listed as unreachable by the simulator still exists, and so
 });
 
 test("reports the kinds of script lines that never had an effect", () => {
-  expect(kindsOf("at 1500ms when n1 cleaning nth=2 call=sync:3 +5ms fail n1 sync io count=2")).toEqual([
+  expect(lineKindsOf("at 1500ms when n1 cleaning nth=2 call=sync:3 +5ms fail n1 sync io count=2")).toEqual([
     "when cleaning",
     "fail sync io",
   ]);
-  expect(kindsOf("fail n2 sync io: no such call was made")).toEqual(["fail sync io"]);
-  expect(kindsOf("cluster 3 disk=weak")).toEqual([]);
+  expect(lineKindsOf("fail n2 sync io: no such call was made")).toEqual(["fail sync io"]);
+  expect(lineKindsOf("cluster 3 disk=weak")).toEqual([]);
   const result = {
     name: "seed 1",
     trouble: null,

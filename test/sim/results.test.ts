@@ -5,16 +5,21 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { describeHunt } from "../../sim/cli/hunt-text.ts";
-import { describeMap } from "../../sim/cli/hunt.ts";
-import type { Result } from "../../sim/cli/result.ts";
-import { mergeReach, mergeResults, readResults, writeLines } from "../../sim/cli/results.ts";
-import { CELLS, FAULT_NAMES } from "../../sim/script/kinds.ts";
+import { formatFaultPhaseTable } from "../../sim/cli/hunt.ts";
+import type { SeedResult } from "../../sim/cli/result.ts";
+import {
+  mergeKernelCoverage,
+  mergeResults,
+  readResultFiles,
+  writeResultFile,
+} from "../../sim/cli/results.ts";
+import { FAULT_PHASE_CELLS, FAULT_NAMES } from "../../sim/script/kinds.ts";
 
 const count = fc.integer({ min: 1, max: 9 });
 /** Generates an arbitrary result that depends only on the seed, as the result of a real run does. */
-function resultOf(seed: number): Result {
+function resultOf(seed: number): SeedResult {
   const [result] = fc.sample(
-    fc.record<Result>({
+    fc.record<SeedResult>({
       name: fc.constant(`seed ${seed}`),
       trouble: fc.option(fc.constantFrom("acked_lost: n1", "two runs differed"), { nil: null }),
       digest: fc.constant(`digest of ${seed}`),
@@ -27,7 +32,7 @@ function resultOf(seed: number): Result {
       convergedAfter: fc.option(fc.nat(9), { nil: null }),
       marks: fc.dictionary(fc.constantFrom("recovered", "signing"), count),
       faults: fc.dictionary(fc.constantFrom(...FAULT_NAMES), count, { maxKeys: 3 }),
-      cells: fc.dictionary(fc.constantFrom(...CELLS), count, { maxKeys: 3 }),
+      cells: fc.dictionary(fc.constantFrom(...FAULT_PHASE_CELLS), count, { maxKeys: 3 }),
     }),
     { numRuns: 1, seed },
   );
@@ -49,7 +54,7 @@ test("merging shard results is commutative, associative and idempotent", () => {
       expect(mergeResults([...all, ...all, ...b])).toEqual(all);
       // The reports are sums over the merged results, so they must be identical too.
       expect(describeHunt(mergeResults([...all, ...c]), null)).toBe(describeHunt(all, null));
-      expect(describeMap(mergeResults([...b, ...all]))).toBe(describeMap(all));
+      expect(formatFaultPhaseTable(mergeResults([...b, ...all]))).toBe(formatFaultPhaseTable(all));
     }),
     { numRuns: 60 },
   );
@@ -62,25 +67,25 @@ test("merged coverage counts a function as covered if any shard called it", asyn
   const first = { functions: 2, entered: [other], neverEntered: [outer], neverTaken: [] };
   const second = { functions: 3, entered: [outer], neverEntered: [inner, other], neverTaken: [] };
   const merged = { functions: 3, entered: [outer, other], neverEntered: [inner], neverTaken: [] };
-  expect(mergeReach([first, second])).toEqual(merged);
-  expect(mergeReach([second, merged, first])).toEqual(merged);
-  const folder = mkdtempSync(join(tmpdir(), "ciruela-results-"));
+  expect(mergeKernelCoverage([first, second])).toEqual(merged);
+  expect(mergeKernelCoverage([second, merged, first])).toEqual(merged);
+  const directory = mkdtempSync(join(tmpdir(), "ciruela-results-"));
   try {
-    const [one, two, old] = ["one", "two", "old"].map((name) => join(folder, name)) as [
+    const [one, two, old] = ["one", "two", "old"].map((name) => join(directory, name)) as [
       string,
       string,
       string,
     ];
-    await writeLines(one, { results: [resultOf(1)], reach: first });
-    await writeLines(two, { results: [resultOf(2)], reach: second });
-    await writeLines(old, { results: [resultOf(3)], reach: null });
-    expect(await readResults([one, old, two])).toEqual({
+    await writeResultFile(one, { results: [resultOf(1)], reach: first });
+    await writeResultFile(two, { results: [resultOf(2)], reach: second });
+    await writeResultFile(old, { results: [resultOf(3)], reach: null });
+    expect(await readResultFiles([one, old, two])).toEqual({
       results: [1, 3, 2].map(resultOf),
       reach: merged,
     });
-    expect((await readResults([old])).reach).toBeNull();
+    expect((await readResultFiles([old])).reach).toBeNull();
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 });
 
@@ -92,8 +97,8 @@ test("rejects results that have two different digests for the same seed", () => 
 
 test("the coverage map lists the fault and phase combinations that never occurred", () => {
   const result = { ...resultOf(1), cells: { "crash_weak committing": 3 } };
-  const text = describeMap([result]);
-  expect(text).toMatch(new RegExp(`1 seeds; 1 of ${CELLS.length} cells seen`));
+  const text = formatFaultPhaseTable([result]);
+  expect(text).toMatch(new RegExp(`1 seeds; 1 of ${FAULT_PHASE_CELLS.length} cells seen`));
   expect(text).toMatch(/never: .*crash_weak fetching/);
   expect(text).not.toMatch(/never: .*crash_weak committing/);
 });

@@ -9,17 +9,17 @@ import { kernelCast } from "../../sim/run/cast.ts";
 import { runScript } from "../../sim/run/run.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 
-const BACK_MS = 5_000;
+const ROLLBACK_AT_MS = 5_000;
 const STEP_US = 7_300;
-const LENGTH_US = 60_000; // A fault-free rollback finishes within this time.
+const ROLLBACK_DURATION_US = 60_000; // A fault-free rollback finishes within this time.
 
 function scriptAt(us: number, host: string, disk: string): string {
   return `seed 1
 cluster 3 levels=1 append=no disk=weak versions=2
 at 1s upload c61 /site/current #401 files=4 bytes=20000 to n1
 at 3s upload c62 /site/current #402 files=4 bytes=20000 to n1
-at ${BACK_MS}ms upload c70 /site/current #401 files=4 bytes=20000 back=c61 to n1
-at ${BACK_MS * 1_000 + us}us crash ${host} disk=${disk}
+at ${ROLLBACK_AT_MS}ms upload c70 /site/current #401 files=4 bytes=20000 back=c61 to n1
+at ${ROLLBACK_AT_MS * 1_000 + us}us crash ${host} disk=${disk}
 at 7s start ${host}
 `;
 }
@@ -29,9 +29,9 @@ test.each(["kept", "weak"])(
   { timeout: 120_000 },
   async (disk) => {
     const crypto = createCrypto(await createFastCrypto());
-    let cut = 0;
+    let interrupted = 0;
     for (const host of ["n1", "n2"])
-      for (let us = 0; us < LENGTH_US; us += STEP_US) {
+      for (let us = 0; us < ROLLBACK_DURATION_US; us += STEP_US) {
         const text = scriptAt(us, host, disk);
         const parsed = parseScript(text);
         if (!parsed.ok) throw new Error(parsed.what);
@@ -43,8 +43,8 @@ test.each(["kept", "weak"])(
           },
         });
         expect(failure, text).toBeNull();
-        if (linked < 3) cut += 1;
+        if (linked < 3) interrupted += 1;
       }
-    expect(cut).toBeGreaterThan(0);
+    expect(interrupted).toBeGreaterThan(0);
   },
 );

@@ -4,16 +4,16 @@ import { describe, expect, test } from "vitest";
 import { arbitraryScript } from "../../sim/check/arbitrary.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
-import { planScript as planWhole } from "../../sim/plan/plan.ts";
+import { generateScript } from "../../sim/plan/plan.ts";
 import { runScript } from "../../sim/run/run.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 import { printScript, type Script } from "../../sim/script/script.ts";
-import { printMoment } from "../../sim/digest/trace.ts";
+import { formatTraceStep } from "../../sim/digest/trace.ts";
 import { suited, toyCast, type ToyBug } from "../../sim/examples/toy-cluster.ts";
 
 const fast = await createFastCrypto();
 const crypto = createCrypto(fast);
-const planScript = (seed: number): Script => suited(planWhole(seed));
+const planScript = (seed: number): Script => suited(generateScript(seed));
 
 function scriptOf(text: string): Script {
   const parsed = parseScript(text);
@@ -21,7 +21,7 @@ function scriptOf(text: string): Script {
   return parsed.script;
 }
 
-const QUIET = scriptOf(`
+const FAULT_FREE_SCRIPT = scriptOf(`
 seed 1
 cluster 3
 at 500ms upload c1 /site/current #7 files=5 to n1
@@ -31,7 +31,7 @@ at 4s join n4 peers=n1
 
 describe("a correct toy protocol", () => {
   test("converges on the newest version on every server, including one that joined late", () => {
-    const outcome = runScript(QUIET, toyCast("none"));
+    const outcome = runScript(FAULT_FREE_SCRIPT, toyCast("none"));
     expect(outcome.failure).toBeNull();
     expect(outcome.convergedAfter).not.toBeNull();
     expect(outcome.excused).toEqual([]);
@@ -52,9 +52,9 @@ describe("a correct toy protocol", () => {
       expect(once.failure, printScript(script)).toBeNull();
       if (seed % 4 === 0)
         expect(runScript(script, toyCast("none"), { crypto: createCrypto(fast) }).digest).toBe(once.digest);
-      const again = scriptOf(printScript(script));
+      const reparsed = scriptOf(printScript(script));
       if (seed % 4 === 1)
-        expect(runScript(again, toyCast("none"), { crypto: createCrypto(fast) }).digest).toBe(once.digest);
+        expect(runScript(reparsed, toyCast("none"), { crypto: createCrypto(fast) }).digest).toBe(once.digest);
       digests.add(once.digest);
     }
     expect(digests.size).toBe(12);
@@ -71,7 +71,7 @@ describe("a correct toy protocol", () => {
 });
 
 describe("a toy protocol with a deliberate bug", () => {
-  const CODES: Record<Exclude<ToyBug, "none">, readonly string[]> = {
+  const EXPECTED_VIOLATIONS: Record<Exclude<ToyBug, "none">, readonly string[]> = {
     no_sync: ["mixed_tree"],
     no_winner: ["went_back", "not_converged", "acked_lost"],
     in_place: ["mixed_tree", "went_back"],
@@ -80,16 +80,19 @@ describe("a toy protocol with a deliberate bug", () => {
     asserts: ["machine_failed"],
   };
 
-  test.each(Object.entries(CODES))("detects the bug %s and reports the expected violation", (bug, codes) => {
-    let seed = 0;
-    let outcome = runScript(planScript(seed), toyCast(bug as ToyBug), { crypto });
-    while (outcome.failure === null && seed < 200) {
-      seed += 1;
-      outcome = runScript(planScript(seed), toyCast(bug as ToyBug), { crypto });
-    }
-    expect(codes).toContain(outcome.failure?.code);
-    expect(outcome.world.trace.recent().map(printMoment).join("\n")).toContain(" n");
-  });
+  test.each(Object.entries(EXPECTED_VIOLATIONS))(
+    "detects the bug %s and reports the expected violation",
+    (bug, codes) => {
+      let seed = 0;
+      let outcome = runScript(planScript(seed), toyCast(bug as ToyBug), { crypto });
+      while (outcome.failure === null && seed < 200) {
+        seed += 1;
+        outcome = runScript(planScript(seed), toyCast(bug as ToyBug), { crypto });
+      }
+      expect(codes).toContain(outcome.failure?.code);
+      expect(outcome.world.trace.recent().map(formatTraceStep).join("\n")).toContain(" n");
+    },
+  );
 });
 
 test("removing later script lines does not change the events before them", () => {
@@ -105,12 +108,12 @@ at 7s resume n3
     const seen: string[] = [];
     const outcome = runScript(script, toyCast("none"));
     for (const moment of outcome.world.trace.recent()) {
-      if (moment.time < 6_000_000) seen.push(printMoment(moment));
+      if (moment.time < 6_000_000) seen.push(formatTraceStep(moment));
     }
     return seen;
   };
   const whole = firstSeconds(scriptOf(text));
-  const less = firstSeconds(scriptOf(text.replace(/at [67]s .*\n/g, "at 7s heal\n")));
+  const reduced = firstSeconds(scriptOf(text.replace(/at [67]s .*\n/g, "at 7s heal\n")));
   expect(whole.length).toBeGreaterThan(20);
-  expect(less).toEqual(whole);
+  expect(reduced).toEqual(whole);
 });

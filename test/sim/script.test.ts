@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { arbitraryScript } from "../../sim/check/arbitrary.ts";
-import { planScript } from "../../sim/plan/plan.ts";
+import { generateScript } from "../../sim/plan/plan.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 import { deedOf, printScript } from "../../sim/script/script.ts";
 
@@ -107,7 +107,7 @@ test("printing and then parsing a script returns the same script", () => {
     { numRuns: 1_000 },
   );
   for (let seed = 0; seed < 500; seed++) {
-    const script = planScript(seed);
+    const script = generateScript(seed);
     expect(parseScript(printScript(script))).toEqual({ ok: true, script });
   }
 });
@@ -182,11 +182,11 @@ test("ignores the banner lines that npm prints before a script", () => {
 });
 
 test("a seed always generates the same scenario, and 200 seeds cover every verb", () => {
-  expect(planScript(5)).toEqual(planScript(5));
-  expect(planScript(5)).not.toEqual(planScript(6));
+  expect(generateScript(5)).toEqual(generateScript(5));
+  expect(generateScript(5)).not.toEqual(generateScript(6));
   const kinds = new Set<string>();
   for (let seed = 0; seed < 200; seed++)
-    for (const { verb } of planScript(seed).lines) kinds.add(verb.kind).add(deedOf(verb).kind);
+    for (const { verb } of generateScript(seed).lines) kinds.add(verb.kind).add(deedOf(verb).kind);
   const all =
     "betray clock config crash cut deceive disable edit fail flap freeze halve hang heal join keep keys leave link litter look lose mount names pause peers put rate read";
   expect([...kinds].toSorted((a, b) => (a < b ? -1 : 1))).toEqual([

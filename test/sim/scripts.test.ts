@@ -2,14 +2,14 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { kernelCast } from "../../sim/run/cast.ts";
-import { check } from "../../sim/check/check.ts";
+import { checkScript } from "../../sim/check/check.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 import type { Script } from "../../sim/script/script.ts";
 
-const FOLDER = new URL("./scripts/", import.meta.url);
-const files = readdirSync(FOLDER).filter((name) => name.endsWith(".sim"));
+const SCRIPTS_DIRECTORY = new URL("./scripts/", import.meta.url);
+const files = readdirSync(SCRIPTS_DIRECTORY).filter((name) => name.endsWith(".sim"));
 const crypto = createCrypto(await createFastCrypto());
 
 function scriptOf(text: string): Script {
@@ -24,19 +24,19 @@ function scriptOf(text: string): Script {
  * - `excused` is the number of paths whose newest version is no longer available on any server.
  * - `runs: twice` requires the same result from a second run with the servers in another order.
  */
-function wordsOf(text: string, word: "seen" | "unseen" | "excused" | "runs"): readonly string[] {
-  const lines = text.split("\n").filter((line) => line.startsWith(`// ${word}: `));
+function directiveValues(text: string, directive: "seen" | "unseen" | "excused" | "runs"): readonly string[] {
+  const lines = text.split("\n").filter((line) => line.startsWith(`// ${directive}: `));
   return lines.flatMap((line) => line.split(" ").slice(2));
 }
 
 test.each(files)("regression script %s violates no invariant", (name) => {
-  const text = readFileSync(new URL(name, FOLDER), "utf8");
+  const text = readFileSync(new URL(name, SCRIPTS_DIRECTORY), "utf8");
   // Opt-in, because `kernel.test.ts` already compares two runs of generated scenarios.
-  const twice = wordsOf(text, "runs").includes("twice");
-  const finding = check(scriptOf(text), kernelCast, { crypto, twice, shrinkRunsMax: 0 });
+  const twice = directiveValues(text, "runs").includes("twice");
+  const finding = checkScript(scriptOf(text), kernelCast, { crypto, twice, shrinkRunsMax: 0 });
   expect(finding.trouble).toBeNull();
   expect(finding.convergedAfter).not.toBeNull();
-  expect(finding.excused).toBe(Number(wordsOf(text, "excused")[0] ?? 0));
-  for (const mark of wordsOf(text, "seen")) expect(finding.marks, mark).toHaveProperty(mark);
-  for (const mark of wordsOf(text, "unseen")) expect(finding.marks, mark).not.toHaveProperty(mark);
+  expect(finding.excused).toBe(Number(directiveValues(text, "excused")[0] ?? 0));
+  for (const mark of directiveValues(text, "seen")) expect(finding.marks, mark).toHaveProperty(mark);
+  for (const mark of directiveValues(text, "unseen")) expect(finding.marks, mark).not.toHaveProperty(mark);
 });

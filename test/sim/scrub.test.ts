@@ -2,28 +2,28 @@
 import { expect, test } from "vitest";
 import type { NodeState } from "../../kernel/node.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
-import { castWith } from "../../sim/run/cast.ts";
+import { kernelProtocolWith } from "../../sim/run/cast.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
 import { parseScript } from "../../sim/script/parse.ts";
-import { type Outcome, runScript } from "../../sim/run/run.ts";
+import { type RunOutcome, runScript } from "../../sim/run/run.ts";
 
 const crypto = createCrypto(await createFastCrypto());
 const IMAGES = "/srv/site" as RootName;
 const DB = "/var/db" as RootName;
-const HASTY = castWith({ scrubAfterMs: 5_000, scrubEveryMs: 20_000 });
+const FAST_SCRUB = kernelProtocolWith({ scrubAfterMs: 5_000, scrubEveryMs: 20_000 });
 const UPLOAD = "at 500ms upload c1 /site/current #7 files=6 to n1";
 /** A no-op fault that only extends the run to 40 s. */
-const LATER = "at 40s slow n1 factor=1";
+const EXTEND_RUN = "at 40s slow n1 factor=1";
 
 function runOf(...lines: readonly string[]): {
-  readonly outcome: Outcome;
+  readonly outcome: RunOutcome;
   readonly marks: readonly string[];
 } {
   const parsed = parseScript(["seed 5", ...lines].join("\n"));
   if (!parsed.ok) throw new Error(`${lines[parsed.line - 2]}: ${parsed.what}`);
   const marks: string[] = [];
-  const outcome = runScript(parsed.script, HASTY, {
+  const outcome = runScript(parsed.script, FAST_SCRUB, {
     crypto,
     marked: (host, mark) => void marks.push(`${host} ${mark}`),
   });
@@ -32,7 +32,7 @@ function runOf(...lines: readonly string[]): {
 }
 
 /** Serialises a host's image tree, including file contents, for comparison. */
-function treeOf(outcome: Outcome, host: string): string {
+function treeOf(outcome: RunOutcome, host: string): string {
   const tree = outcome.world.host(host)?.disk.tree(IMAGES) ?? new Map();
   return JSON.stringify(
     [...tree]
@@ -43,7 +43,7 @@ function treeOf(outcome: Outcome, host: string): string {
 }
 
 /** Counts the bits that differ in one host's `current` image between two runs. Both must have the same file names. */
-function bitsBetween(a: Outcome, b: Outcome, host: string): number {
+function countDifferingBits(a: RunOutcome, b: RunOutcome, host: string): number {
   const [one, other] = [a, b].map(
     (each) =>
       new Map(
@@ -57,15 +57,15 @@ function bitsBetween(a: Outcome, b: Outcome, host: string): number {
     const same = other?.get(name);
     if (each.kind !== "file" || same?.kind !== "file") continue;
     expect(each.bytes.length).toBe(same.bytes.length);
-    each.bytes.forEach((byte, at) => (bits += onesOf(byte ^ (same.bytes[at] ?? 0))));
+    each.bytes.forEach((byte, at) => (bits += countSetBits(byte ^ (same.bytes[at] ?? 0))));
   }
   return bits;
 }
 
-const onesOf = (byte: number): number => byte.toString(2).replaceAll("0", "").length;
+const countSetBits = (byte: number): number => byte.toString(2).replaceAll("0", "").length;
 
 /** Returns a server's index files, including quarantined copies. */
-function indexesOf(outcome: Outcome, host: string): ReadonlyMap<string, Uint8Array> {
+function indexesOf(outcome: RunOutcome, host: string): ReadonlyMap<string, Uint8Array> {
   const tree = outcome.world.host(host)?.disk.tree(DB) ?? new Map();
   return new Map(
     [...tree].flatMap(([name, each]) =>
@@ -74,13 +74,13 @@ function indexesOf(outcome: Outcome, host: string): ReadonlyMap<string, Uint8Arr
   );
 }
 
-function problemsOf(outcome: Outcome, host: string) {
+function problemsOf(outcome: RunOutcome, host: string) {
   const state = outcome.world.host(host)?.inspect() as NodeState | undefined;
   return [...(state?.problems.list ?? [])];
 }
 
 test.each(["rot", "edit"])("scrub detects a bit flipped by the %s fault, and restores the image", (verb) => {
-  const { outcome, marks } = runOf("cluster 3", UPLOAD, `at 3s ${verb} n2 images nth=1`, LATER);
+  const { outcome, marks } = runOf("cluster 3", UPLOAD, `at 3s ${verb} n2 images nth=1`, EXTEND_RUN);
   expect(outcome.faults[verb]).toBe(1);
   expect(marks.filter((mark) => mark === "n2 image_damaged")).toHaveLength(1);
   expect(marks.filter((mark) => mark.endsWith("image_damaged"))).toHaveLength(1);
@@ -112,7 +112,7 @@ test("repairs a corrupted file that two images share, and keeps their other file
 });
 
 test("scrub detects a corrupted index, quarantines it and downloads it again", () => {
-  const { outcome, marks } = runOf("cluster 3", UPLOAD, "at 3s rot n2 indexes nth=0", LATER);
+  const { outcome, marks } = runOf("cluster 3", UPLOAD, "at 3s rot n2 indexes nth=0", EXTEND_RUN);
   expect(outcome.faults["rot"]).toBe(1);
   expect(marks.filter((mark) => mark.endsWith("image_damaged"))).toEqual(["n2 image_damaged"]);
   expect(marks.filter((mark) => mark === "n2 download_done")).toHaveLength(2);
@@ -131,10 +131,10 @@ test("keeps a corrupted image and reports a problem when no peer has a good copy
     "at 3s rot n1 images nth=1",
     "at 200s slow n1 factor=1",
   );
-  const whole = runOf("cluster 1", UPLOAD, LATER).outcome;
+  const intact = runOf("cluster 1", UPLOAD, EXTEND_RUN).outcome;
   expect(marks.filter((mark) => mark === "n1 image_damaged")).toHaveLength(1);
   expect(marks).toContain("n1 download_aborted");
-  expect(bitsBetween(outcome, whole, "n1")).toBe(1);
+  expect(countDifferingBits(outcome, intact, "n1")).toBe(1);
   expect(problemsOf(outcome, "n1")).toEqual([
     [
       "damage of /site/current",

@@ -22,40 +22,40 @@ function runOf(fault: string): {
 } {
   const parsed = parseScript(`seed 1\ncluster 3 stillMs=5000\nat 4s ${fault}\n${UPLOAD}\nat 50s heal`);
   if (!parsed.ok) throw new Error(parsed.what);
-  const told = new Set<string>();
+  const reported = new Set<string>();
   let doneAt = 0;
   let now = (): number => 0; // Returns the simulated time in seconds.
   const outcome = runScript(parsed.script, kernelCast, {
     crypto,
     built: ({ timeline }) => void (now = () => timeline.now() / 1e6),
     marked(host, mark, { about }) {
-      if (mark === "problem" && now() < 50) told.add(`${host} ${String(about).replace(/ \S+$/, "")}`);
+      if (mark === "problem" && now() < 50) reported.add(`${host} ${String(about).replace(/ \S+$/, "")}`);
       if (host === "n3" && mark === "download_done") doneAt = now();
     },
   });
   expect(outcome.failure).toBeNull();
-  return { reported: [...told].toSorted((a, b) => (a < b ? -1 : 1)), doneAt };
+  return { reported: [...reported].toSorted((a, b) => (a < b ? -1 : 1)), doneAt };
 }
 
 /**
  * The problems expected when connections are blocked. Each server reports two, because the test shortens the
  * five-minute stall timeout to five seconds, after which the second problem replaces the first.
  */
-const EACH = ["n1", "n2", "n3"].flatMap((host) => [
+const BLOCKED_CONNECTION_PROBLEMS = ["n1", "n2", "n3"].flatMap((host) => [
   `${host} connections of`,
   `${host} ${host === "n3" ? "network" : "peer"}`,
 ]);
 
 test.each([
-  ["cut n3 * only=connections", EACH],
-  ["cut *>n3 only=connections", EACH],
+  ["cut n3 * only=connections", BLOCKED_CONNECTION_PROBLEMS],
+  ["cut *>n3 only=connections", BLOCKED_CONNECTION_PROBLEMS],
   ["cut *>n3 only=large", ["n3 connections of", "n3 download"]],
   ["freeze n3 for=46s", ["n3 frozen disk the"]],
 ])(
   "during `%s` the servers report the cause of the stall, and the image arrives once the fault ends",
   (fault, expected) => {
-    const { reported: told, doneAt } = runOf(fault);
-    expect(told).toEqual(expected);
+    const { reported, doneAt } = runOf(fault);
+    expect(reported).toEqual(expected);
     expect(doneAt).toBeGreaterThan(49);
   },
 );
@@ -63,8 +63,8 @@ test.each([
 test.each(["cut n3 * only=datagrams", "cut n3>* only=large"])(
   "`%s` does not delay the image or cause a problem report",
   (fault) => {
-    const { reported: told, doneAt } = runOf(fault);
-    expect(told).toEqual([]);
+    const { reported, doneAt } = runOf(fault);
+    expect(reported).toEqual([]);
     expect(doneAt).toBeLessThan(10);
   },
 );

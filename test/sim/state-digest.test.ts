@@ -3,20 +3,26 @@
  * are declared unordered ("bags").
  */
 import { expect, test } from "vitest";
-import { keyed } from "../../kernel/prng.ts";
-import { disorder, type Known, stateCopy, stateDigest } from "../../sim/digest/state-digest.ts";
+import { keyedPrng } from "../../kernel/prng.ts";
+import {
+  shuffleUnorderedCollections,
+  type InspectableState,
+  copyState,
+  stateDigest,
+} from "../../sim/digest/state-digest.ts";
 
-function known(state: object, bags: Known["bags"] = new Set(["bag"])): Known {
+function inspectable(state: object, bags: InspectableState["bags"] = new Set(["bag"])): InspectableState {
   return { inspect: () => state, bags };
 }
-const digest = (state: object, bags?: Known["bags"]): number => stateDigest(known(state, bags));
+const digest = (state: object, bags?: InspectableState["bags"]): number =>
+  stateDigest(inspectable(state, bags));
 const entries = [1, 2, 3, 4, 5, 6].map((each) => [`k${each}`, { bytes: new Uint8Array([each]) }] as const);
 
 test("the state digest ignores order in unordered collections, but not in queues or arrays", () => {
-  const [there, back] = [new Map(entries), new Map(entries.toReversed())];
-  expect(digest({ bag: there })).toBe(digest({ bag: back }));
-  expect(digest({ queue: there })).not.toBe(digest({ queue: back }));
-  expect(digest({ bag: there }, new Set())).not.toBe(digest({ bag: back }, new Set()));
+  const [forward, reversed] = [new Map(entries), new Map(entries.toReversed())];
+  expect(digest({ bag: forward })).toBe(digest({ bag: reversed }));
+  expect(digest({ queue: forward })).not.toBe(digest({ queue: reversed }));
+  expect(digest({ bag: forward }, new Set())).not.toBe(digest({ bag: reversed }, new Set()));
   expect(digest({ bag: new Set([1, 2]) })).toBe(digest({ bag: new Set([2, 1]) }));
   expect(digest({ list: [1, 2] })).not.toBe(digest({ list: [2, 1] }));
 });
@@ -36,13 +42,13 @@ test.each<[string, object, object]>([
   ["a map key", { a: new Map([["k", 1]]) }, { a: new Map([["l", 1]]) }],
 ])("the state digest changes when %s differs", (_, one, other) => {
   expect(digest(one)).not.toBe(digest(other));
-  expect(stateCopy(known(one))).not.toEqual(stateCopy(known(other)));
+  expect(copyState(inspectable(one))).not.toEqual(copyState(inspectable(other)));
 });
 
 test("shuffling unordered collections changes neither the state digest nor the order of queues", () => {
   const state = { bag: new Map(entries), deep: [{ bag: new Set([1, 2, 3, 4, 5]) }], queue: new Map(entries) };
   const before = digest(state);
-  disorder(known(state), keyed("order"));
+  shuffleUnorderedCollections(inspectable(state), keyedPrng("order"));
   expect([...state.bag.keys()]).not.toEqual(entries.map(([key]) => key));
   expect([...state.queue.keys()]).toEqual(entries.map(([key]) => key));
   expect(state.deep[0]?.bag.size).toBe(5);

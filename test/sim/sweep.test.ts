@@ -6,77 +6,89 @@ import { describe, expect, test } from "vitest";
 import type { FileName, Handle } from "../../kernel/storage/call.ts";
 import { bytesOf, type ByteString } from "../../kernel/text.ts";
 import { type CrashModel, type SimDisk } from "../../sim/disk/disk.ts";
-import { everyCut, keyOf } from "../../sim/sweep/cuts.ts";
-import { findBugs } from "../../sim/sweep/faults.ts";
-import { STORIES, type Story } from "../../sim/sweep/stories.ts";
-import { IMAGES, newDisk } from "../../sim/sweep/uploads.ts";
-import { sweepKills, sweepStory } from "../../sim/sweep/sweep.ts";
+import { enumerateCrashStates, hashDiskImage } from "../../sim/sweep/cuts.ts";
+import { findSyncMutants } from "../../sim/sweep/faults.ts";
+import { SWEEP_SCENARIOS, type SweepScenario } from "../../sim/sweep/stories.ts";
+import { IMAGES_ROOT, createSweepDisk } from "../../sim/sweep/uploads.ts";
+import { sweepKills, sweepScenario } from "../../sim/sweep/sweep.ts";
 
 const bytes = (text: string): Uint8Array => bytesOf(text as ByteString);
 
 /** Scenarios whose images contain symlinks, empty files and directories. */
-const VARIED = ["varied upload", "varied replace"];
+const VARIED_SCENARIOS = ["varied upload", "varied replace"];
 
-function storyOf(name: string): Story {
-  const found = STORIES.find((story) => story.name === name);
+function findScenario(name: string): SweepScenario {
+  const found = SWEEP_SCENARIOS.find((story) => story.name === name);
   if (found === undefined) throw new Error(name);
   return found;
 }
 
 describe("disk states after a power cut", () => {
-  const namesLeft = (disk: SimDisk, how: CrashModel): readonly string[] => {
-    const seen = [...everyCut(disk, how, "test")].map((image) => {
-      const left = newDisk(how);
+  const survivingStates = (disk: SimDisk, model: CrashModel): readonly string[] => {
+    const seen = [...enumerateCrashStates(disk, model, "test")].map((image) => {
+      const left = createSweepDisk(model);
       left.restore(image);
-      return [...left.tree(IMAGES)]
+      return [...left.tree(IMAGES_ROOT)]
         .map(([path, each]) => (each.kind === "file" ? `${path}=${[...each.bytes].join(".")}` : path))
         .join(" ");
     });
     return [...new Set(seen)].toSorted();
   };
   const create = (disk: SimDisk, ...names: readonly string[]): readonly Handle[] => {
-    const dir = disk.perform({ call: "root", root: IMAGES, isPinned: false }) as Handle;
+    const dir = disk.perform({ call: "root", root: IMAGES_ROOT, isPinned: false }) as Handle;
     return names.map((name) => disk.perform({ call: "create_file", dir, name: name as FileName }) as Handle);
   };
 
   test("any subset of unsynced file names survives in the weak model, and any prefix in the ordered model", () => {
-    const weak = newDisk("weak");
+    const weak = createSweepDisk("weak");
     create(weak, "a", "b", "c");
-    expect(namesLeft(weak, "weak")).toEqual(["", "a=", "a= b=", "a= b= c=", "a= c=", "b=", "b= c=", "c="]);
+    expect(survivingStates(weak, "weak")).toEqual([
+      "",
+      "a=",
+      "a= b=",
+      "a= b= c=",
+      "a= c=",
+      "b=",
+      "b= c=",
+      "c=",
+    ]);
     expect(weak.unsynced()).toBe(3);
-    expect(namesLeft(weak, "ordered")).toEqual(["", "a=", "a= b=", "a= b= c="]);
+    expect(survivingStates(weak, "ordered")).toEqual(["", "a=", "a= b=", "a= b= c="]);
   });
 
   test("an unsynced file may be empty, partly written, zeroed or complete, but a synced file is always complete", () => {
-    const disk = newDisk("weak");
+    const disk = createSweepDisk("weak");
     const [handle] = create(disk, "a");
     if (handle === undefined) throw new Error("no file");
     disk.perform({
       call: "sync",
-      handle: disk.perform({ call: "root", root: IMAGES, isPinned: false }) as Handle,
+      handle: disk.perform({ call: "root", root: IMAGES_ROOT, isPinned: false }) as Handle,
     });
     disk.perform({ call: "write", handle, offset: 0, bytes: bytes("\u0007") });
     disk.perform({ call: "write", handle, offset: 1, bytes: bytes("\u0008") });
-    expect(namesLeft(disk, "weak")).toEqual(["a=", "a=0.0", "a=7", "a=7.8"]);
+    expect(survivingStates(disk, "weak")).toEqual(["a=", "a=0.0", "a=7", "a=7.8"]);
     disk.perform({ call: "sync", handle });
-    expect(namesLeft(disk, "weak")).toEqual(["a=7.8"]);
+    expect(survivingStates(disk, "weak")).toEqual(["a=7.8"]);
     expect(disk.unsynced()).toBe(0);
   });
 
   test("enumerating crash states leaves the disk unchanged, and gives each state a distinct key", () => {
-    const disk = newDisk("weak");
+    const disk = createSweepDisk("weak");
     create(disk, "a", "b");
-    const keys = new Set([...everyCut(disk, "weak", "test")].map(keyOf));
+    const keys = new Set([...enumerateCrashStates(disk, "weak", "test")].map(hashDiskImage));
     expect(keys.size).toBe(4);
-    expect([...disk.tree(IMAGES).keys()]).toEqual(["a", "b"]);
+    expect([...disk.tree(IMAGES_ROOT).keys()]).toEqual(["a", "b"]);
   });
 });
 
-describe.each(["weak", "ordered"] as const)("crash-point sweep with %s directory semantics", (how) => {
+describe.each(["weak", "ordered"] as const)("crash-point sweep with %s directory semantics", (model) => {
   test.each(["upload", "removal"])(
     "%s recovers from a power cut at every point, and from a second one during recovery",
     (name) => {
-      const { points, covered, subsets, states, again, unanswered, wrong } = sweepStory(storyOf(name), how);
+      const { points, covered, subsets, states, again, unanswered, wrong } = sweepScenario(
+        findScenario(name),
+        model,
+      );
       expect(wrong).toEqual([]);
       expect(covered).toBe(points);
       expect(points).toBeGreaterThan(30);
@@ -86,10 +98,12 @@ describe.each(["weak", "ordered"] as const)("crash-point sweep with %s directory
     },
   );
 
-  test.each(["append", "replace", ...VARIED, "foreign tree"])(
+  test.each(["append", "replace", ...VARIED_SCENARIOS, "foreign tree"])(
     "%s recovers from sampled power cuts, including during recovery",
     (name) => {
-      const { points, covered, again, unanswered, wrong } = sweepStory(storyOf(name), how, { draws: 2 });
+      const { points, covered, again, unanswered, wrong } = sweepScenario(findScenario(name), model, {
+        draws: 2,
+      });
       expect(wrong).toEqual([]);
       expect(covered).toBe(points);
       expect(again.states).toBeGreaterThan(0);
@@ -98,10 +112,10 @@ describe.each(["weak", "ordered"] as const)("crash-point sweep with %s directory
   );
 });
 
-test.each(VARIED)(
+test.each(VARIED_SCENARIOS)(
   "%s survives a process kill before each disk change, followed by a restart and a power cut",
   (name) => {
-    const { points, wrong } = sweepKills(storyOf(name), "weak");
+    const { points, wrong } = sweepKills(findScenario(name), "weak");
     expect(wrong).toEqual([]);
     expect(points).toBeGreaterThan(40);
   },
@@ -109,7 +123,7 @@ test.each(VARIED)(
 
 // Passing any `fault`, even a no-op, turns off the second power cut during recovery.
 test("an update that reuses a spare tree survives a power cut at every point", { timeout: 120_000 }, () => {
-  const { points, covered, wrong } = sweepStory(storyOf("made of a spare"), "ordered", {
+  const { points, covered, wrong } = sweepScenario(findScenario("made of a spare"), "ordered", {
     fault: (disk) => disk,
   });
   expect(wrong).toEqual([]);
@@ -119,8 +133,10 @@ test("an update that reuses a spare tree survives a power cut at every point", {
 test("the sweep detects every omitted sync and every swap of two ordered steps in some scenario", {
   timeout: 240_000,
 }, () => {
-  const stories = STORIES.filter(({ name, isLarge }) => isLarge !== true || VARIED.includes(name));
-  const found = findBugs(stories, undefined, { draws: 10 });
+  const scenarios = SWEEP_SCENARIOS.filter(
+    ({ name, isLarge }) => isLarge !== true || VARIED_SCENARIOS.includes(name),
+  );
+  const found = findSyncMutants(scenarios, undefined, { draws: 10 });
   const missed = [...found].filter(([, by]) => by === null).map(([bug]) => bug);
   // An empty directory has no entries to lose, so this sync has no observable effect.
   expect(missed).toEqual(["without sync of /images/group/.tmp.app/in/side/empty"]);

@@ -1,13 +1,13 @@
 /** Builds inputs for unit tests of individual oracle checkers. By default they come from a fault-free server n1. */
-import type { Said, Step } from "../../sim/oracle/judge.ts";
-import type { Site } from "../../sim/oracle/trees.ts";
+import type { ObservedTraceEvent, ObservedStep } from "../../sim/oracle/judge.ts";
+import type { CheckedServer } from "../../sim/oracle/trees.ts";
 
-const USUAL = { host: "n1", server: { host: "n1" } as Site, time: 0, mayBeCorrupt: false };
+const DEFAULTS = { host: "n1", server: { host: "n1" } as CheckedServer, time: 0, mayBeCorrupt: false };
 
-export function saidOf(mark: string, more: Partial<Said>): Said {
-  return { ...USUAL, mark, fields: {}, path: "", image: "", reason: "", latest: 0, ...more };
+export function makeTraceInput(mark: string, overrides: Partial<ObservedTraceEvent>): ObservedTraceEvent {
+  return { ...DEFAULTS, mark, fields: {}, path: "", image: "", reason: "", latest: 0, ...overrides };
 }
 
-export function stepOf(more: Partial<Step>): Step {
-  return { ...USUAL, event: { kind: "wake" }, effects: [], isHostile: false, ...more };
+export function makeStepInput(overrides: Partial<ObservedStep>): ObservedStep {
+  return { ...DEFAULTS, event: { kind: "wake" }, effects: [], isHostile: false, ...overrides };
 }

@@ -3,7 +3,7 @@ import type { Machine } from "../../adapters/port.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { Address, MonoMs, Now, OpId, VPath } from "../../kernel/ids.ts";
-import type { FileName, RootName, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FileName, RootName, StorageRoutine } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import type { Host, HostSpec, Process } from "../../sim/world/host-types.ts";
@@ -17,37 +17,43 @@ export const addressOf = (host: string): Address => `10.0.0.${host.slice(1)}:247
 export const bytes = (text: string): Uint8Array<ArrayBuffer> => Uint8Array.from(Buffer.from(text));
 export const textOf = (of: Uint8Array): string => Buffer.from(of).toString();
 
-export type Heard = { readonly at: Now; readonly event: Event };
-export type Reaction = (event: Event, now: Now) => readonly Effect[];
+export type ReceivedEvent = { readonly at: Now; readonly event: Event };
+export type EventHandler = (event: Event, now: Now) => readonly Effect[];
 
 /**
- * Creates a state machine that handles events with `react`, records them in `heard`, and asks to be woken at `wakeAt`.
+ * Creates a state machine that handles events with `react`, records them in `received`, and asks to be woken at `wakeAt`.
  */
-export function toy(react: Reaction, heard: Heard[] = [], wakeAt: () => MonoMs = () => NEVER): Machine {
+export function createToyMachine(
+  react: EventHandler,
+  received: ReceivedEvent[] = [],
+  wakeAt: () => MonoMs = () => NEVER,
+): Machine {
   return {
     step(event, now) {
-      heard.push({ at: now, event });
+      received.push({ at: now, event });
       return react(event, now);
     },
     wakeAt,
   };
 }
 
-export function processOf(machine: Machine, more: Partial<Process> = {}): Process {
-  return { machine, programOf: counterProgram, events: [], listens: "at_once", ...more };
+export function createToyProcess(machine: Machine, more: Partial<Process> = {}): Process {
+  return { machine, programOf: counterRoutine, events: [], listens: "at_once", ...more };
 }
 
 /**
  * A storage routine for a counter on disk. `save_transfer` and `delete_old` increment it, and any other request reads
  * it. Both return its bytes.
  */
-export function counterProgram(request: DiskRequest): StorageProgram<DiskResult> {
-  return request.kind === "save_transfer" || request.kind === "delete_old" ? add() : answer();
+export function counterRoutine(request: DiskRequest): StorageRoutine<DiskResult> {
+  return request.kind === "save_transfer" || request.kind === "delete_old"
+    ? incrementCounter()
+    : readCounter();
 }
 
 const NAME = "count" as FileName;
 
-function* add(): StorageProgram<DiskResult> {
+function* incrementCounter(): StorageRoutine<DiskResult> {
   const root = yield* calls.root(ROOT);
   const old = yield* calls.unless("missing", readWhole(root, NAME, 100));
   const next = Number(old === null ? 0 : textOf(old)) + 1;
@@ -55,19 +61,19 @@ function* add(): StorageProgram<DiskResult> {
   return { ok: true, value: { kind: "bytes", bytes: bytes(String(next)) } };
 }
 
-function* answer(): StorageProgram<DiskResult> {
+function* readCounter(): StorageRoutine<DiskResult> {
   const root = yield* calls.root(ROOT);
   return { ok: true, value: { kind: "bytes", bytes: yield* readWhole(root, NAME, 100) } };
 }
 
 const ZERO = { bytes: 0, blocks: 0 };
-export const COUNT: DiskRequest = {
+export const INCREMENT_REQUEST: DiskRequest = {
   kind: "save_transfer",
   transfer: { fetched: ZERO, reused: ZERO, linked: ZERO, served: ZERO },
 };
 
 /** Returns a request that increments the counter while locking a path of its own. */
-export const countAt = (number: number): DiskRequest => ({
+export const incrementRequestAt = (number: number): DiskRequest => ({
   kind: "delete_old",
   place: { path: `/key/${number}` as VPath, root: ROOT },
   stage: "s",
@@ -75,7 +81,7 @@ export const countAt = (number: number): DiskRequest => ({
 
 export const op = (number: number): OpId => number as OpId;
 
-export function addToy(
+export function addToyHost(
   world: World,
   name: string,
   boot: HostSpec["boot"],
@@ -86,5 +92,7 @@ export function addToy(
   return host;
 }
 
-export const ofKind = <K extends Event["kind"]>(heard: readonly Heard[], kind: K) =>
-  heard.filter((each): each is { at: Now; event: Extract<Event, { kind: K }> } => each.event.kind === kind);
+export const ofKind = <K extends Event["kind"]>(received: readonly ReceivedEvent[], kind: K) =>
+  received.filter(
+    (each): each is { at: Now; event: Extract<Event, { kind: K }> } => each.event.kind === kind,
+  );

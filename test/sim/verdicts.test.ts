@@ -1,23 +1,23 @@
 /** Tests the checker for a server's decisions to accept, supersede or reject uploads. */
 import { expect, test } from "vitest";
-import { createLedger } from "../../sim/oracle/ledger.ts";
-import type { Site, Trees } from "../../sim/oracle/trees.ts";
-import { createVerdicts } from "../../sim/oracle/verdicts.ts";
-import { saidOf } from "./told.ts";
+import { createUploadLedger } from "../../sim/oracle/ledger.ts";
+import type { CheckedServer, PublishedTreeChecker } from "../../sim/oracle/trees.ts";
+import { createAdmissionChecker } from "../../sim/oracle/verdicts.ts";
+import { makeTraceInput } from "./told.ts";
 
 const PATH = "/site/current";
-const SITE = { host: "n1", append: false, keys: ["known"], levels: 1 } as unknown as Site;
+const SITE = { host: "n1", append: false, keys: ["known"], levels: 1 } as unknown as CheckedServer;
 const EMPTY_DISK = {
   shownAt: () => ({ ids: [], spoilt: false }),
   hasLost: () => false,
-} as unknown as Trees;
+} as unknown as PublishedTreeChecker;
 
 /**
  * Returns a function that reports that the download of an image signed at 2,000 was superseded by an image signed at
  * `timestamp`.
  */
 function supersededBy(timestamp: number): () => void {
-  const ledger = createLedger();
+  const ledger = createUploadLedger();
   const images = [
     { id: 1, image: "aa", timestamp: 2_000 },
     { id: 2, image: "bb", timestamp },
@@ -27,21 +27,29 @@ function supersededBy(timestamp: number): () => void {
     ledger.note({ kind: "signed", upload: id, timestamp: signed, image });
   }
   ledger.note({ kind: "accepted", upload: 1, host: "n1", fresh: true });
-  const verdicts = createVerdicts(
+  const verdicts = createAdmissionChecker(
     ledger,
     EMPTY_DISK,
     () => false,
     () => 0,
     () => [],
   );
-  const say = (mark: string, image: string): void =>
+  const report = (mark: string, image: string): void =>
     verdicts.said(
-      saidOf(mark, { server: SITE, path: PATH, image, reason: "", time: 5, latest: 9_000, mayBeCorrupt: false }),
+      makeTraceInput(mark, {
+        server: SITE,
+        path: PATH,
+        image,
+        reason: "",
+        time: 5,
+        latest: 9_000,
+        mayBeCorrupt: false,
+      }),
     );
   return () => {
-    say("download_started", "aa");
-    say("download_superseded", "aa");
-    say("upload_accepted", "bb");
+    report("download_started", "aa");
+    report("download_superseded", "aa");
+    report("upload_accepted", "bb");
   };
 }
 
@@ -55,19 +63,23 @@ test("a download may be superseded by a newer image, but never by an older one",
  * unfinished download exited.
  */
 function refusedAfter(later: number, isWhole: boolean): () => void {
-  const ledger = createLedger();
+  const ledger = createUploadLedger();
   for (const [id, image] of ["aa", "bb"].entries()) {
     ledger.expect({ id, path: PATH, content: new Map(), key: "known", mode: "append", old: null });
     ledger.note({ kind: "signed", upload: id, timestamp: 2_000 + id, image });
   }
-  const trees = { ...EMPTY_DISK, wasEverComplete: () => isWhole, isBlocked: () => false } as unknown as Trees;
+  const trees = {
+    ...EMPTY_DISK,
+    wasEverComplete: () => isWhole,
+    isBlocked: () => false,
+  } as unknown as PublishedTreeChecker;
   const [none, ended] = [() => [], () => 0];
-  const verdicts = createVerdicts(ledger, trees, () => false, ended, none, ended);
+  const verdicts = createAdmissionChecker(ledger, trees, () => false, ended, none, ended);
   const reason = "already_uploading_different_version";
   const about = { path: PATH, reason, latest: 9_000, mayBeCorrupt: false };
   return () => {
-    verdicts.said(saidOf("download_started", { server: SITE, ...about, image: "aa", time: 5 }));
-    verdicts.said(saidOf("upload_refused", { server: SITE, ...about, image: "bb", time: later }));
+    verdicts.said(makeTraceInput("download_started", { server: SITE, ...about, image: "aa", time: 5 }));
+    verdicts.said(makeTraceInput("upload_refused", { server: SITE, ...about, image: "bb", time: later }));
   };
 }
 

@@ -5,24 +5,24 @@ import { kernelCast } from "../../sim/run/cast.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
 import { contentBytes, contentOf } from "../../sim/disk/content.ts";
-import { linesOf } from "../../sim/view/lines.ts";
+import { traceAsJsonLines } from "../../sim/view/lines.ts";
 import { parseScript } from "../../sim/script/parse.ts";
-import { planScript } from "../../sim/plan/plan.ts";
+import { generateScript } from "../../sim/plan/plan.ts";
 import { runScript } from "../../sim/run/run.ts";
 import type { Script } from "../../sim/script/script.ts";
-import { diagramOf } from "../../sim/view/diagram.ts";
-import { faultLanesOf } from "../../sim/view/fault-lanes.ts";
-import { flatten } from "../../sim/view/flatten.ts";
-import { flowsUntil } from "../../sim/view/flow.ts";
-import { lanesThatFit, layRows, ROW_HEIGHT, TIME_WIDTH } from "../../sim/view/layout.ts";
-import { differenceOf, tableAt } from "../../sim/view/moment.ts";
+import { drawTextDiagram } from "../../sim/view/diagram.ts";
+import { computeFaultLanes } from "../../sim/view/fault-lanes.ts";
+import { flattenState } from "../../sim/view/flatten.ts";
+import { sumTransfersUntil } from "../../sim/view/flow.ts";
+import { lanesThatFit, layOutRows, ROW_HEIGHT, TIME_WIDTH } from "../../sim/view/layout.ts";
+import { diffSnapshots, snapshotAt } from "../../sim/view/moment.ts";
 import { recordRun } from "../../sim/view/record.ts";
-import type { Change, Entry, Recording } from "../../sim/view/recording.ts";
-import { lanesOf, type Row, rowsOf } from "../../sim/view/rows.ts";
-import { treeOf } from "../../sim/view/tree.ts";
+import type { SnapshotChange, RecordingEntry, RunRecording } from "../../sim/view/recording.ts";
+import { chooseLanes, type DiagramRow, buildDiagramRows } from "../../sim/view/rows.ts";
+import { buildDiskTree } from "../../sim/view/tree.ts";
 
 const crypto = createCrypto(await createFastCrypto());
-const record = (script: Script): Recording => recordRun(script, kernelCast, { crypto, states: "all" });
+const record = (script: Script): RunRecording => recordRun(script, kernelCast, { crypto, states: "all" });
 
 function scriptOf(text: string): Script {
   const parsed = parseScript(text);
@@ -39,7 +39,7 @@ at 1500ms start n2
 
 describe("recording a run for the viewer", () => {
   test("recording a run does not change its digest", () => {
-    for (const script of [planScript(5), SMALL]) {
+    for (const script of [generateScript(5), SMALL]) {
       expect(record(script).digest).toBe(runScript(script, kernelCast, { crypto }).digest);
     }
   });
@@ -74,11 +74,11 @@ describe("recording a run for the viewer", () => {
     const at = (text: string): number =>
       entries.findLastIndex((entry) => entry.kind === "fault" && entry.text === text);
     const list = states["n2"] ?? [];
-    expect(tableAt(list, at("crash n2 weak")).get("process")).toBe("running");
-    expect(tableAt(list, at("crash n2 weak") + 1).get("process")).toBe("down");
-    expect(tableAt(list, at("crash n2 weak") + 1).has("life.phase")).toBe(false);
-    expect(tableAt(list, entries.length).get("life.phase")).toBe("running");
-    const disk = tableAt(disks["n2"] ?? [], entries.length);
+    expect(snapshotAt(list, at("crash n2 weak")).get("process")).toBe("running");
+    expect(snapshotAt(list, at("crash n2 weak") + 1).get("process")).toBe("down");
+    expect(snapshotAt(list, at("crash n2 weak") + 1).has("life.phase")).toBe(false);
+    expect(snapshotAt(list, entries.length).get("life.phase")).toBe("running");
+    const disk = snapshotAt(disks["n2"] ?? [], entries.length);
     expect(disk.get("/srv/site/current/number")).toMatch(/^\w+ file 1$/);
   });
 
@@ -94,11 +94,11 @@ describe("recording a run for the viewer", () => {
     // Each server received at least the whole image. A server that crashed may have fetched some blocks twice.
     const all = contentBytes(contentOf(7, 3, 40_000));
     for (const server of ["n1", "n2"]) expect(sums.get(server)).toBeGreaterThanOrEqual(all);
-    const flows = flowsUntil(blocks, entries.length);
+    const flows = sumTransfersUntil(blocks, entries.length);
     expect(flows.reduce((sum, { bytes }) => sum + bytes, 0)).toBe(
       blocks.reduce((sum, { bytes }) => sum + bytes, 0),
     );
-    expect(flowsUntil(blocks, (blocks[0]?.entry ?? 0) - 1)).toEqual([]);
+    expect(sumTransfersUntil(blocks, (blocks[0]?.entry ?? 0) - 1)).toEqual([]);
   });
 });
 
@@ -106,7 +106,7 @@ test("the NDJSON trace lists the same entries as the recording, and links each n
   const script = scriptOf(
     "seed 3\ncluster 2 levels=1 append=no disk=weak\nlink *>* loss=1/4\nat 3s crash n1 disk=weak\n",
   );
-  const lines = linesOf(script, kernelCast, crypto).map(
+  const lines = traceAsJsonLines(script, kernelCast, crypto).map(
     (line) => JSON.parse(line) as Record<string, unknown>,
   );
   const { entries, steps, digest } = record(script);
@@ -130,10 +130,10 @@ test("applying the difference between two snapshots to the first yields the seco
   const change = fc.tuple(fc.nat(20), fc.constantFrom("a", "b", "c"), fc.option(fc.constantFrom("1", "2")));
   fc.assert(
     fc.property(fc.array(change), fc.nat(20), fc.nat(20), (all, one, other) => {
-      const changes: readonly Change[] = all.toSorted((a, b) => a[0] - b[0]);
-      const [before, after] = [tableAt(changes, one), tableAt(changes, other)];
+      const changes: readonly SnapshotChange[] = all.toSorted((a, b) => a[0] - b[0]);
+      const [before, after] = [snapshotAt(changes, one), snapshotAt(changes, other)];
       const table = new Map(before);
-      for (const { key, before: was, after: is } of differenceOf(before, after)) {
+      for (const { key, before: was, after: is } of diffSnapshots(before, after)) {
         expect(table.get(key) ?? null).toBe(was);
         if (is === null) table.delete(key);
         else table.set(key, is);
@@ -156,7 +156,7 @@ test("flattens state into fields, showing shared objects once and omitting secre
     bytes: new Uint8Array(7),
     nothing: null,
   };
-  expect([...flatten(state)].map(([key, value]) => `${key} = ${value}`)).toEqual([
+  expect([...flattenState(state)].map(([key, value]) => `${key} = ${value}`)).toEqual([
     "phase = running",
     "id = 01234567\u2026",
     "views.n1.heard = 5",
@@ -179,7 +179,7 @@ test("shows a disk as a tree with directories before their contents, and flags n
     ["/srv/a.y", "name_volatile file 1"],
     ["/srv/a/z", "bytes_volatile file 9"],
   ]);
-  const shown = treeOf(before, now).map(({ depth, name, durability, change }) => [
+  const shown = buildDiskTree(before, now).map(({ depth, name, durability, change }) => [
     depth,
     name,
     durability,
@@ -193,10 +193,15 @@ test("shows a disk as a tree with directories before their contents, and flags n
   ]);
 });
 
-const fault = (text: string, host: string | null = null): Entry => ({ kind: "fault", time: 0, host, text });
+const fault = (text: string, host: string | null = null): RecordingEntry => ({
+  kind: "fault",
+  time: 0,
+  host,
+  text,
+});
 
 test("shows each fault as a span from its start to its end, in a lane for its kind", () => {
-  const entries: readonly Entry[] = [
+  const entries: readonly RecordingEntry[] = [
     fault("link *>* loss=1/10"),
     fault("cut n1 n2"),
     fault("cut n2>n3"),
@@ -208,7 +213,7 @@ test("shows each fault as a span from its start to its end, in a lane for its ki
     fault("crash n3 kept"),
     { kind: "end", time: 0, host: null, text: "" },
   ];
-  const shown = faultLanesOf(entries).map(({ name, spans }) => [
+  const shown = computeFaultLanes(entries).map(({ name, spans }) => [
     name,
     ...spans.map(({ from, to }) => `${from}-${to}`),
   ]);
@@ -228,7 +233,7 @@ const row = fc.record({
   peer: fc.option(fc.constantFrom(...HOSTS)),
   text: fc.string({ maxLength: 90 }),
   fate: fc.constant(null),
-}) as fc.Arbitrary<Row>;
+}) as fc.Arbitrary<DiagramRow>;
 
 describe("sequence diagram layout", () => {
   test("labels never overlap or leave the drawing, for any width and set of lanes", () => {
@@ -238,7 +243,10 @@ describe("sequence diagram layout", () => {
         fc.subarray(HOSTS, { minLength: 1 }),
         fc.integer({ min: 280, max: 1600 }),
         (rows, lanes, width) => {
-          const drawn = layRows(rows, lanes.slice(0, lanesThatFit(width)), width, { top: 0, height: 10_000 });
+          const drawn = layOutRows(rows, lanes.slice(0, lanesThatFit(width)), width, {
+            top: 0,
+            height: 10_000,
+          });
           expect(drawn.length).toBe(rows.length);
           for (const [at, { label, top, arrow }] of drawn.entries()) {
             expect(label.x).toBeGreaterThanOrEqual(TIME_WIDTH - 1);
@@ -257,16 +265,16 @@ describe("sequence diagram layout", () => {
   });
 
   test("lays out only the visible rows of a very long diagram", () => {
-    const rows = Array.from({ length: 200_000 }, (_, entry): Row => {
+    const rows = Array.from({ length: 200_000 }, (_, entry): DiagramRow => {
       return { entry, time: entry, kind: "mark", host: "n1", peer: null, text: "x", fate: null };
     });
-    const drawn = layRows(rows, ["n1"], 800, { top: 150_000 * ROW_HEIGHT, height: 400 });
+    const drawn = layOutRows(rows, ["n1"], 800, { top: 150_000 * ROW_HEIGHT, height: 400 });
     expect(drawn.length).toBeLessThan(20);
     expect(drawn.map(({ row: { entry } }) => entry)).toContain(150_005);
   });
 });
 
-const FAILED: Recording = {
+const FAILED: RunRecording = {
   ...record(scriptOf("seed 1\ncluster 1 levels=1 append=no disk=weak\n")),
   hosts: ["n1", "n2", "n3"],
   entries: [
@@ -309,7 +317,7 @@ const FAILED: Recording = {
 
 describe("plain-text sequence diagram", () => {
   test("draws a lane for each host, with faults, lost messages and the final result", () => {
-    expect(diagramOf(FAILED, 60)).toEqual([
+    expect(drawTextDiagram(FAILED, 60)).toEqual([
       "           n1              n2              n3",
       "      1ms ! cut n1 n2",
       "      2ms │──────────────\u2717│ BaseDirs: partitioned",
@@ -322,18 +330,18 @@ describe("plain-text sequence diagram", () => {
 
   test("fits the given width, and lists the hosts that were left out", () => {
     const hosts = Array.from({ length: 40 }, (_, at) => `n${at + 1}`);
-    const lines = diagramOf({ ...FAILED, hosts }, 60);
+    const lines = drawTextDiagram({ ...FAILED, hosts }, 60);
     for (const line of lines) expect(line.length).toBeLessThanOrEqual(60);
     expect(lines.at(-1)).toMatch(/^without n\d+, .* and \d+ more$/);
-    for (const line of diagramOf(record(SMALL), 80)) expect(line.length).toBeLessThanOrEqual(80);
+    for (const line of drawTextDiagram(record(SMALL), 80)) expect(line.length).toBeLessThanOrEqual(80);
   });
 });
 
 test("gives lanes to explicitly requested hosts, or else to the hosts involved in the failure", () => {
   const hosts = Array.from({ length: 120 }, (_, at) => `n${at + 1}`);
   const recording = { ...FAILED, hosts: [...hosts, "c1"] };
-  const rows = rowsOf(recording, "story");
-  expect(lanesOf(recording, rows, 3)).toEqual(["n1", "n2", "n3"]);
-  expect(lanesOf(recording, rows, 5, ["c*", "n99"])).toEqual(["n99", "c1"]);
-  expect(rowsOf(recording, "all").some(({ text }) => text === "wake")).toBe(true);
+  const rows = buildDiagramRows(recording, "story");
+  expect(chooseLanes(recording, rows, 3)).toEqual(["n1", "n2", "n3"]);
+  expect(chooseLanes(recording, rows, 5, ["c*", "n99"])).toEqual(["n99", "c1"]);
+  expect(buildDiagramRows(recording, "all").some(({ text }) => text === "wake")).toBe(true);
 });

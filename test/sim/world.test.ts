@@ -3,30 +3,30 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import type { MonoMs } from "../../kernel/ids.ts";
-import { below, keyed } from "../../kernel/prng.ts";
-import { createHeap } from "../../sim/world/heap.ts";
+import { randomBelow, keyedPrng } from "../../kernel/prng.ts";
+import { createEventHeap } from "../../sim/world/heap.ts";
 import { MachineFailure } from "../../sim/world/failure.ts";
 import { MILLISECOND, SECOND } from "../../sim/world/timeline.ts";
 import { createWorld, type World } from "../../sim/world/world.ts";
 import {
   addressOf,
-  addToy,
+  addToyHost,
   bytes,
-  COUNT,
-  countAt,
-  type Heard,
+  INCREMENT_REQUEST,
+  incrementRequestAt,
+  type ReceivedEvent,
   NEVER,
   ofKind,
   op,
-  processOf,
+  createToyProcess,
   textOf,
-  toy,
+  createToyMachine,
 } from "./toys.ts";
 
 test("the event heap pops in time order, and in insertion order for equal times", () => {
   fc.assert(
     fc.property(fc.array(fc.nat(9)), (times) => {
-      const heap = createHeap();
+      const heap = createEventHeap();
       const out: [number, number][] = [];
       for (const [at, time] of times.entries()) heap.push(time, () => out.push([time, at]));
       while (heap.pop()) heap.run();
@@ -38,18 +38,18 @@ test("the event heap pops in time order, and in insertion order for equal times"
 });
 
 /** Builds a world in which n1 sends a numbered datagram every 10 ms, and n2 records what it receives. */
-function pings(
+function createPingWorld(
   seed: string,
   change: (world: World) => void = () => {},
   counted = false,
-): { world: World; received: Heard[] } {
+): { world: World; received: ReceivedEvent[] } {
   const world = createWorld({ seed, counted });
-  const heard: Heard[] = [];
-  addToy(world, "n1", () => {
+  const received: ReceivedEvent[] = [];
+  addToyHost(world, "n1", () => {
     let sent = 0;
     let due = 10;
-    return processOf(
-      toy(
+    return createToyProcess(
+      createToyMachine(
         (event, now) => {
           if (event.kind !== "wake" || now.mono < due) return [];
           due += 10;
@@ -61,14 +61,14 @@ function pings(
       ),
     );
   });
-  addToy(world, "n2", () => processOf(toy(() => [], heard)));
+  addToyHost(world, "n2", () => createToyProcess(createToyMachine(() => [], received)));
   change(world);
   for (const host of world.hosts()) host.start();
-  return { world, received: heard };
+  return { world, received };
 }
 
-const numbers = (heard: readonly Heard[]) =>
-  ofKind(heard, "datagram").map(({ event }) => Number(textOf(event.bytes)));
+const numbers = (received: readonly ReceivedEvent[]) =>
+  ofKind(received, "datagram").map(({ event }) => Number(textOf(event.bytes)));
 
 const lossy = (world: World) =>
   world.network.addRule("*", "*", {
@@ -78,9 +78,9 @@ const lossy = (world: World) =>
   });
 
 const run = (seed: string) => {
-  const { world, received: heard } = pings(seed, lossy);
+  const { world, received } = createPingWorld(seed, lossy);
   world.runUntil(5 * SECOND);
-  return { digest: world.digest(), heard: numbers(heard) };
+  return { digest: world.digest(), heard: numbers(received) };
 };
 
 describe("determinism", () => {
@@ -90,7 +90,7 @@ describe("determinism", () => {
   });
 
   test("a run without hashing produces the same events, but has no digest", () => {
-    const [hashed, counted] = [pings("7", lossy), pings("7", lossy, true)];
+    const [hashed, counted] = [createPingWorld("7", lossy), createPingWorld("7", lossy, true)];
     for (const { world } of [hashed, counted]) world.runUntil(5 * SECOND);
     expect(counted.received).toEqual(hashed.received);
     expect(counted.world.trace.steps()).toBe(hashed.world.trace.steps());
@@ -98,19 +98,19 @@ describe("determinism", () => {
   });
 
   test("running the simulation in many small steps gives the same digest as a single step", () => {
-    const { world } = pings("7", lossy);
+    const { world } = createPingWorld("7", lossy);
     for (let time = 0; time <= 5 * SECOND; time += 37_003) world.runUntil(time);
     world.runUntil(5 * SECOND);
     expect(world.digest()).toBe(run("7").digest);
   });
 
   test("a state machine fails if it reads the real clock or calls Math.random", () => {
-    for (const ask of [() => Date.now(), () => Math.random(), () => performance.now()]) {
+    for (const forbiddenCall of [() => Date.now(), () => Math.random(), () => performance.now()]) {
       const world = createWorld({ seed: "1" });
-      const host = addToy(world, "n1", () =>
-        processOf(
-          toy((event) => {
-            if (event.kind === "stop") ask();
+      const host = addToyHost(world, "n1", () =>
+        createToyProcess(
+          createToyMachine((event) => {
+            if (event.kind === "stop") forbiddenCall();
             return [];
           }),
         ),
@@ -124,12 +124,12 @@ describe("determinism", () => {
 });
 
 const withNoise = (faulty: boolean) => {
-  const { world, received: heard } = pings("3", (made) => {
+  const { world, received } = createPingWorld("3", (made) => {
     made.network.addRule("n1", "n2", { loss: { hits: 1, outOf: 4 } });
-    const noise: Heard[] = [];
-    addToy(made, "n3", () =>
-      processOf(
-        toy(
+    const noise: ReceivedEvent[] = [];
+    addToyHost(made, "n3", () =>
+      createToyProcess(
+        createToyMachine(
           (event) =>
             event.kind === "wake"
               ? Array.from(
@@ -144,37 +144,37 @@ const withNoise = (faulty: boolean) => {
     if (faulty) made.network.addRule("n3", "n2", { loss: { hits: 1, outOf: 2 }, dup: { hits: 1, outOf: 2 } });
   });
   world.runUntil(3 * SECOND);
-  return ofKind(heard, "datagram").filter(({ event }) => event.from === addressOf("n1"));
+  return ofKind(received, "datagram").filter(({ event }) => event.from === addressOf("n1"));
 };
 
 describe("datagrams", () => {
   test("without loss, every datagram arrives, although delayed and out of order", () => {
-    const { world, received: heard } = pings("1", ({ network }) =>
+    const { world, received } = createPingWorld("1", ({ network }) =>
       network.addRule("*", "*", { delayMax: 45 * MILLISECOND }),
     );
     world.runUntil(2 * SECOND);
-    const got = numbers(heard);
-    expect(got.length).toBeGreaterThan(190);
-    expect(got.toSorted((a, b) => a - b)).toEqual(got.map((_, at) => at + 1));
-    expect(got).not.toEqual(got.toSorted((a, b) => a - b));
+    const arrived = numbers(received);
+    expect(arrived.length).toBeGreaterThan(190);
+    expect(arrived.toSorted((a, b) => a - b)).toEqual(arrived.map((_, at) => at + 1));
+    expect(arrived).not.toEqual(arrived.toSorted((a, b) => a - b));
   });
 
   test("a loss rate of 1 in 10 drops about 10 % of datagrams", () => {
-    const { world, received: heard } = pings("1", ({ network }) =>
+    const { world, received } = createPingWorld("1", ({ network }) =>
       network.addRule("n1", "*", { loss: { hits: 1, outOf: 10 } }),
     );
     world.runUntil(20 * SECOND);
-    expect(numbers(heard).length).toBeGreaterThan(1_700);
-    expect(numbers(heard).length).toBeLessThan(1_900);
+    expect(numbers(received).length).toBeGreaterThan(1_700);
+    expect(numbers(received).length).toBeLessThan(1_900);
   });
 
   test("a duplicated datagram can arrive seconds after the original", () => {
-    const { world, received: heard } = pings("1", ({ network }) =>
+    const { world, received } = createPingWorld("1", ({ network }) =>
       network.addRule("*", "*", { dup: { hits: 1, outOf: 50 }, late: 60 * SECOND }),
     );
     world.runUntil(70 * SECOND);
     const times = new Map<number, number[]>();
-    for (const { at, event } of ofKind(heard, "datagram")) {
+    for (const { at, event } of ofKind(received, "datagram")) {
       const name = Number(textOf(event.bytes));
       times.set(name, [...(times.get(name) ?? []), at.mono]);
     }
@@ -188,10 +188,10 @@ describe("datagrams", () => {
 
   test("drops a datagram that exceeds the maximum UDP size", () => {
     const world = createWorld({ seed: "1" });
-    const heard: Heard[] = [];
-    addToy(world, "n1", () =>
-      processOf(
-        toy((event) =>
+    const received: ReceivedEvent[] = [];
+    addToyHost(world, "n1", () =>
+      createToyProcess(
+        createToyMachine((event) =>
           event.kind === "wake"
             ? [65_507, 65_508].map((size) => ({
                 kind: "send_datagram",
@@ -202,20 +202,20 @@ describe("datagrams", () => {
         ),
       ),
     );
-    addToy(world, "n2", () => processOf(toy(() => [], heard)));
+    addToyHost(world, "n2", () => createToyProcess(createToyMachine(() => [], received)));
     for (const host of world.hosts().toReversed()) host.start();
     world.runUntil(SECOND);
-    expect(ofKind(heard, "datagram").map(({ event }) => event.bytes.length)).toEqual([65_507]);
+    expect(ofKind(received, "datagram").map(({ event }) => event.bytes.length)).toEqual([65_507]);
     expect(world.network.counts.tooLong).toBe(1);
   });
 
   test("a slow link queues datagrams, and drops those that would wait too long", () => {
     const sizes = Array.from({ length: 100 }, () => 1_000);
     const world = createWorld({ seed: "1" });
-    const heard: Heard[] = [];
-    const sender = addToy(world, "n1", () =>
-      processOf(
-        toy((event) =>
+    const received: ReceivedEvent[] = [];
+    const sender = addToyHost(world, "n1", () =>
+      createToyProcess(
+        createToyMachine((event) =>
           event.kind === "wake"
             ? sizes.map((size) => ({
                 kind: "send_datagram",
@@ -227,60 +227,60 @@ describe("datagrams", () => {
       ),
     );
     sender.station.up.bitsPerSecond = 1_000_000; // Each datagram takes about 8 ms.
-    addToy(world, "n2", () => processOf(toy(() => [], heard)));
+    addToyHost(world, "n2", () => createToyProcess(createToyMachine(() => [], received)));
     for (const host of world.hosts().toReversed()) host.start();
     world.runUntil(SECOND);
-    const got = ofKind(heard, "datagram");
-    expect(got.length).toBeGreaterThan(20);
-    expect(got.length).toBeLessThan(30);
-    expect(got.at(-1)!.at.mono).toBeGreaterThan(190);
+    const arrived = ofKind(received, "datagram");
+    expect(arrived.length).toBeGreaterThan(20);
+    expect(arrived.length).toBeLessThan(30);
+    expect(arrived.at(-1)!.at.mono).toBeGreaterThan(190);
   });
 });
 
 describe("network partitions", () => {
   test("a partition blocks only one direction, and ends when it is healed", () => {
-    const { world, received: heard } = pings("1", ({ network }) => network.cut([["n2", "n1"]]));
+    const { world, received } = createPingWorld("1", ({ network }) => network.cut([["n2", "n1"]]));
     world.runUntil(SECOND);
-    expect(numbers(heard).length).toBeGreaterThan(90);
+    expect(numbers(received).length).toBeGreaterThan(90);
     world.network.cut([["n1", "n2"]]);
     world.runUntil(2 * SECOND);
-    const before = numbers(heard).length;
+    const before = numbers(received).length;
     world.network.heal([["*", "*"]]);
     world.runUntil(3 * SECOND);
     expect(before).toBeLessThanOrEqual(101);
-    expect(numbers(heard).length).toBeGreaterThan(before + 90);
+    expect(numbers(received).length).toBeGreaterThan(before + 90);
   });
 
   test("datagrams sent while a host is down are lost, even after it restarts", () => {
-    const { world, received: heard } = pings("1");
+    const { world, received } = createPingWorld("1");
     world.timeline.at(SECOND, () => world.host("n2")?.crash("weak"));
     world.timeline.at(2 * SECOND, () => world.host("n2")?.start());
     world.runUntil(3 * SECOND);
-    const got = numbers(heard);
-    expect(got.length).toBeGreaterThan(190);
-    expect(got.filter((each) => each > 102 && each < 198)).toEqual([]);
+    const arrived = numbers(received);
+    expect(arrived.length).toBeGreaterThan(190);
+    expect(arrived.filter((each) => each > 102 && each < 198)).toEqual([]);
   });
 
   test("a paused host receives all queued datagrams when it resumes", () => {
-    const { world, received: heard } = pings("1");
+    const { world, received } = createPingWorld("1");
     world.timeline.at(SECOND, () => world.host("n2")?.pause());
     world.timeline.at(2 * SECOND, () => world.host("n2")?.resume());
     world.runUntil(1_900 * MILLISECOND);
-    expect(numbers(heard).length).toBeLessThan(101);
+    expect(numbers(received).length).toBeLessThan(101);
     world.runUntil(3 * SECOND);
-    expect(numbers(heard).length).toBeGreaterThan(290);
+    expect(numbers(received).length).toBeGreaterThan(290);
   });
 });
 
 /** A state machine that increments the on-disk counter in an endless loop, and records each acknowledged value. */
-const counter = (answers: string[]) => () =>
-  processOf(
-    toy((event) => {
+const counter = (responses: string[]) => () =>
+  createToyProcess(
+    createToyMachine((event) => {
       if (event.kind === "disk_done" && event.result.ok && event.result.value.kind === "bytes") {
-        answers.push(textOf(event.result.value.bytes));
+        responses.push(textOf(event.result.value.bytes));
       }
       return event.kind === "wake" || event.kind === "disk_done"
-        ? [{ kind: "disk", op: op(1), request: COUNT }]
+        ? [{ kind: "disk", op: op(1), request: INCREMENT_REQUEST }]
         : [];
     }),
   );
@@ -292,19 +292,19 @@ describe("disks and clocks", () => {
         fc.nat(),
         fc.integer({ min: 1_000, max: 400_000 }),
         fc.constantFrom("weak" as const, "ordered" as const, "kept" as const),
-        (seed, at, how) => {
+        (seed, at, crashModel) => {
           const world = createWorld({ seed: String(seed) });
-          const answers: string[] = [];
-          const host = addToy(world, "n1", counter(answers));
+          const responses: string[] = [];
+          const host = addToyHost(world, "n1", counter(responses));
           host.start();
           world.runUntil(at);
-          host.crash(how);
+          host.crash(crashModel);
           world.runUntil(at + SECOND);
-          const sure = Number(answers.at(-1) ?? 0);
+          const acknowledged = Number(responses.at(-1) ?? 0);
           const entry = host.disk.tree("/db" as never).get("count");
           const found = entry?.kind === "file" ? Number(textOf(entry.bytes)) : 0;
-          expect(found).toBeGreaterThanOrEqual(sure);
-          expect(found).toBeLessThanOrEqual(sure + 1);
+          expect(found).toBeGreaterThanOrEqual(acknowledged);
+          expect(found).toBeLessThanOrEqual(acknowledged + 1);
         },
       ),
       { numRuns: 200 },
@@ -315,9 +315,9 @@ describe("disks and clocks", () => {
     const calls = new Set<number>();
     for (let seed = 0; seed < 300; seed++) {
       const world = createWorld({ seed: String(seed) });
-      const host = addToy(world, "n1", counter([]));
+      const host = addToyHost(world, "n1", counter([]));
       host.start();
-      world.runUntil(below(keyed(seed), seed % 2 === 0 ? 120 : 30_000));
+      world.runUntil(randomBelow(keyedPrng(seed), seed % 2 === 0 ? 120 : 30_000));
       host.crash("weak");
       calls.add(host.disk.callCount());
       const before = host.disk.callCount();
@@ -336,11 +336,11 @@ describe("disks and clocks", () => {
         performed: (_host, call) => order.push(`${call.call}${"handle" in call ? call.handle : ""}`),
       },
     });
-    const host = addToy(world, "n1", () =>
-      processOf(
-        toy((event) =>
+    const host = addToyHost(world, "n1", () =>
+      createToyProcess(
+        createToyMachine((event) =>
           event.kind === "wake"
-            ? [1, 2, 3].map((at) => ({ kind: "disk", op: op(at), request: countAt(at) }))
+            ? [1, 2, 3].map((at) => ({ kind: "disk", op: op(at), request: incrementRequestAt(at) }))
             : [],
         ),
       ),
@@ -353,8 +353,8 @@ describe("disks and clocks", () => {
 
   test("a paused host makes no file-system calls", () => {
     const world = createWorld({ seed: "1" });
-    const answers: string[] = [];
-    const host = addToy(world, "n1", counter(answers));
+    const responses: string[] = [];
+    const host = addToyHost(world, "n1", counter(responses));
     host.start();
     world.runUntil(100 * MILLISECOND);
     host.pause();
@@ -369,17 +369,17 @@ describe("disks and clocks", () => {
 
   test("the monotonic clock drifts but never goes backwards when the wall clock jumps, and resets on restart", () => {
     const world = createWorld({ seed: "1" });
-    const heard: Heard[] = [];
+    const received: ReceivedEvent[] = [];
     let due = 100;
-    const host = addToy(world, "n1", () => {
+    const host = addToyHost(world, "n1", () => {
       due = 100;
-      return processOf(
-        toy(
+      return createToyProcess(
+        createToyMachine(
           (_event, now) => {
             if (now.mono >= due) due = now.mono + 100;
             return [];
           },
-          heard,
+          received,
           () => due as MonoMs,
         ),
       );
@@ -388,31 +388,31 @@ describe("disks and clocks", () => {
     world.timeline.at(2 * SECOND, () => host.clock.stepWall(-3_600_000));
     world.timeline.at(3_050 * MILLISECOND, () => host.clock.setDrift(100_000));
     world.runUntil(5_050 * MILLISECOND);
-    const wakes = heard.slice(1);
+    const wakes = received.slice(1);
     expect(wakes.every(({ at }, index) => index === 0 || at.mono > wakes[index - 1]!.at.mono)).toBe(true);
     expect(wakes.map(({ at }) => at.mono)).toEqual(wakes.map((_, index) => (index + 1) * 100));
     expect(wakes.at(-1)!.at.mono).toBe(5_200); // The last 2 s ran 10 % fast.
     expect(wakes.at(-1)!.at.wall).toBe(1_700_000_000_000 - 3_600_000 + 5_200);
     host.crash("kept");
     host.start();
-    expect(heard.at(-1)!.at.mono).toBe(0);
+    expect(received.at(-1)!.at.mono).toBe(0);
   });
 
   test("simulated time still advances when a state machine keeps asking to be woken in the past", () => {
     const world = createWorld({ seed: "1" });
-    const heard: Heard[] = [];
-    addToy(world, "n1", () =>
-      processOf(
-        toy(
+    const received: ReceivedEvent[] = [];
+    addToyHost(world, "n1", () =>
+      createToyProcess(
+        createToyMachine(
           () => [],
-          heard,
+          received,
           () => 0 as MonoMs,
         ),
       ),
     ).start();
-    addToy(world, "n2", () =>
-      processOf(
-        toy(
+    addToyHost(world, "n2", () =>
+      createToyProcess(
+        createToyMachine(
           () => [],
           [],
           () => NEVER,
@@ -420,15 +420,15 @@ describe("disks and clocks", () => {
       ),
     ).start();
     world.runUntil(SECOND);
-    expect(heard.length).toBeLessThan(1_100);
+    expect(received.length).toBeLessThan(1_100);
   });
 
   test("hash, signature, DNS and HTTP results arrive asynchronously, and never reach a restarted process from its predecessor", () => {
     const world = createWorld({ seed: "1" });
-    const heard: Heard[] = [];
-    const host = addToy(world, "n1", () =>
-      processOf(
-        toy((event): readonly Effect[] => {
+    const received: ReceivedEvent[] = [];
+    const host = addToyHost(world, "n1", () =>
+      createToyProcess(
+        createToyMachine((event): readonly Effect[] => {
           if (event.kind !== "wake") return [];
           return [
             { kind: "digest", op: op(1), bytes: bytes("") },
@@ -442,12 +442,12 @@ describe("disks and clocks", () => {
             { kind: "resolve", op: op(3), name: "n2" },
             { kind: "http_get", op: op(4), address: addressOf("n2"), path: "/base-dirs/" },
           ];
-        }, heard),
+        }, received),
       ),
     );
-    addToy(world, "n2", () =>
-      processOf(
-        toy(() => []),
+    addToyHost(world, "n2", () =>
+      createToyProcess(
+        createToyMachine(() => []),
         { page: (path) => bytes(`page ${path}`) },
       ),
     ).start();
@@ -455,17 +455,17 @@ describe("disks and clocks", () => {
     host.crash("kept");
     host.start();
     world.runUntil(SECOND);
-    const answers = heard.filter(({ event }) => event.kind !== "wake");
-    expect(answers.map(({ event }) => event.kind).toSorted((a, b) => (a < b ? -1 : 1))).toEqual([
+    const responses = received.filter(({ event }) => event.kind !== "wake");
+    expect(responses.map(({ event }) => event.kind).toSorted((a, b) => (a < b ? -1 : 1))).toEqual([
       "digested",
       "http_got",
       "resolved",
       "verified",
     ]);
-    const digested = ofKind(heard, "digested")[0];
+    const digested = ofKind(received, "digested")[0];
     expect(digested?.event.digest).toBe("0e5751c026e543b2e8ab2eb06099daa1d1e5df47778f7787faab45cdf12fe3a8");
-    expect(ofKind(heard, "verified")[0]?.event.holds).toEqual([false]);
-    expect(ofKind(heard, "resolved")[0]?.event.addresses).toEqual([addressOf("n2")]);
-    expect(textOf(ofKind(heard, "http_got")[0]?.event.body ?? bytes(""))).toBe("page /base-dirs/");
+    expect(ofKind(received, "verified")[0]?.event.holds).toEqual([false]);
+    expect(ofKind(received, "resolved")[0]?.event.addresses).toEqual([addressOf("n2")]);
+    expect(textOf(ofKind(received, "http_got")[0]?.event.body ?? bytes(""))).toBe("page /base-dirs/");
   });
 });

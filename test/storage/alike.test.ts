@@ -1,11 +1,11 @@
 /** Tests the detection of names that could collide on some file system, against the runtime's Unicode tables. */
 import { expect, test } from "vitest";
-import { alikeOf } from "../../kernel/storage/alike.ts";
+import { groupCollidingNames } from "../../kernel/storage/alike.ts";
 import type { FileName } from "../../kernel/storage/call.ts";
 
 const nameOf = (text: string) => Buffer.from(text).toString("latin1") as FileName;
-const isAlike = (a: string, b: string) => alikeOf([nameOf(a), nameOf(b)]).length === 1;
-const ASCII_SIGN = /[ -/:-@[-`{-~]/;
+const mayCollide = (a: string, b: string) => groupCollidingNames([nameOf(a), nameOf(b)]).length === 1;
+const ASCII_PUNCTUATION = /[ -/:-@[-`{-~]/;
 const CANONICAL = ["NFC", "NFD"] as const;
 const COMPATIBLE = ["NFKC", "NFKD"] as const;
 
@@ -21,10 +21,10 @@ test("groups each character with its canonical forms, and with compatibility for
     if (text.normalize("NFKD") === text && text.normalize("NFC") === text) continue; // the character has only one form
     for (const form of [...CANONICAL, ...COMPATIBLE]) {
       const other = text.normalize(form);
-      const isSign = form.startsWith("NFK") && ASCII_SIGN.test(other);
-      if (other === text || isSign || other.includes("/")) continue;
+      const isPunctuation = form.startsWith("NFK") && ASCII_PUNCTUATION.test(other);
+      if (other === text || isPunctuation || other.includes("/")) continue;
       tried += 1;
-      if (!isAlike(text, other)) missed.push(`${form} of U+${each.codePointAt(0)?.toString(16)}`);
+      if (!mayCollide(text, other)) missed.push(`${form} of U+${each.codePointAt(0)?.toString(16)}`);
     }
   }
   expect(tried).toBeGreaterThan(30_000);
@@ -35,7 +35,7 @@ test("groups each character with its upper-case and lower-case forms", () => {
   const missed: string[] = [];
   for (const each of characters)
     for (const other of [each.toUpperCase(), each.toLowerCase()])
-      if (other !== each && !isAlike(`a${each}b`, `a${other}b`)) missed.push(`${each} ${other}`);
+      if (other !== each && !mayCollide(`a${each}b`, `a${other}b`)) missed.push(`${each} ${other}`);
   expect(missed).toEqual([]);
 });
 
@@ -45,12 +45,12 @@ test.each([
   ["distinct names in other scripts", ["ключ", "ключи", "鍵", "鎖", "키", "열쇠", "κλειδί", "κλειδα"]],
   ["names that are not UTF-8", ["\xff", "\xfe"]],
 ])("does not group %s", (_, names) => {
-  expect(alikeOf(names.map(nameOf))).toEqual([]);
+  expect(groupCollidingNames(names.map(nameOf))).toEqual([]);
 });
 
 test("ignores invisible characters, and keeps each group in input order", () => {
   const names = ["A", "B", "a", "b", "foo", "fo\u200do", "c"].map(nameOf);
-  const groups = alikeOf(names);
+  const groups = groupCollidingNames(names);
   expect(groups).toContainEqual([
     nameOf("A"),
     nameOf("B"),
@@ -60,7 +60,7 @@ test("ignores invisible characters, and keeps each group in input order", () => 
     nameOf("fo\u200do"),
     nameOf("c"),
   ]);
-  expect(alikeOf(["A", "B", "a", "b", "c"].map(nameOf))).toEqual([
+  expect(groupCollidingNames(["A", "B", "a", "b", "c"].map(nameOf))).toEqual([
     ["A", "a"],
     ["B", "b"],
   ]);

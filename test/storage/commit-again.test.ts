@@ -5,57 +5,59 @@
 import { expect, test } from "vitest";
 import { stateFile } from "../../kernel/storage/names.ts";
 import {
-  below,
-  belowOf,
-  codeOf,
-  failing,
-  type Garden,
-  grown,
-  put,
-  run,
-  sealedOf,
-  simWorld,
-  upToCommit,
-  worlds,
+  entriesBelow,
+  createSeededRandom,
+  resultCodeOf,
+  withFailingCalls,
+  type TreeSpec,
+  expectedEntriesOf,
+  uploadTree,
+  runDiskRequest,
+  sealTree,
+  createSimWorld,
+  uploadUntilCommit,
+  STORAGE_WORLDS,
 } from "./world.ts";
 
-const OLD: Garden = { same: "1", tool: "old" };
-const NEW: Garden = { same: "1", tool: { run: "new" }, "sub/empty": "", empty: "", link: { to: "same" } };
+const OLD: TreeSpec = { same: "1", tool: "old" };
+const NEW: TreeSpec = { same: "1", tool: { run: "new" }, "sub/empty": "", empty: "", link: { to: "same" } };
 const STAGE = "group/.tmp.app.s2";
 
-test.each(worlds)(
+test.each(STORAGE_WORLDS)(
   "a retried commit leaves the replaced tree unchanged for its readers: $world",
   async ({ make }) => {
     const world = await make();
-    put(world, OLD);
-    const commit = upToCommit(world, { sealed: sealedOf(world, NEW), stage: "s2", mode: "replace" });
+    uploadTree(world, OLD);
+    const commit = uploadUntilCommit(world, { sealed: sealTree(world, NEW), stage: "s2", mode: "replace" });
     let [isExchanged, syncs] = [false, 0];
-    const once = failing(world, (call) => {
+    const failingOnce = withFailingCalls(world, (call) => {
       isExchanged ||= call.call === "rename" && call.mode === "exchange";
       return isExchanged && call.call === "sync" && ++syncs === 1;
     });
-    expect(codeOf(run(once, commit))).toBe("io");
-    expect(below(world.tree(world.roots.images), STAGE)).toEqual(grown(OLD));
-    expect(codeOf(run(world, { ...commit, again: true }))).toBe("fine");
-    expect(below(world.tree(world.roots.images), STAGE)).toEqual(grown(OLD));
-    expect(below(world.tree(world.roots.images), "group/app")).toEqual(grown(NEW));
+    expect(resultCodeOf(runDiskRequest(failingOnce, commit))).toBe("io");
+    expect(entriesBelow(world.tree(world.roots.images), STAGE)).toEqual(expectedEntriesOf(OLD));
+    expect(resultCodeOf(runDiskRequest(world, { ...commit, again: true }))).toBe("fine");
+    expect(entriesBelow(world.tree(world.roots.images), STAGE)).toEqual(expectedEntriesOf(OLD));
+    expect(entriesBelow(world.tree(world.roots.images), "group/app")).toEqual(expectedEntriesOf(NEW));
     world.end();
   },
 );
 
 test("a retried commit makes the state file and the floor durable after their first sync failed", () => {
   for (let seed = 0; seed < 20; seed++) {
-    const world = simWorld("weak");
-    const commit = upToCommit(world, { sealed: sealedOf(world, OLD) });
-    let isNamed = false;
-    const last = failing(world, (call) => {
-      isNamed ||= call.call === "rename" && call.to === stateFile("app");
-      return isNamed && call.call === "sync";
+    const world = createSimWorld("weak");
+    const commit = uploadUntilCommit(world, { sealed: sealTree(world, OLD) });
+    let isStateRenamed = false;
+    const failingFinalSync = withFailingCalls(world, (call) => {
+      isStateRenamed ||= call.call === "rename" && call.to === stateFile("app");
+      return isStateRenamed && call.call === "sync";
     });
-    expect(codeOf(run(last, commit))).toBe("io");
-    expect(codeOf(run(world, { ...commit, again: true }))).toBe("fine");
-    world.disk.crash(belowOf(seed));
-    const left = [...world.tree(world.roots.db).keys()].map((path) => path.slice(path.lastIndexOf("/") + 1));
-    expect(left).toEqual(expect.arrayContaining(["app.floor", "app.state"]));
+    expect(resultCodeOf(runDiskRequest(failingFinalSync, commit))).toBe("io");
+    expect(resultCodeOf(runDiskRequest(world, { ...commit, again: true }))).toBe("fine");
+    world.disk.crash(createSeededRandom(seed));
+    const remaining = [...world.tree(world.roots.db).keys()].map((path) =>
+      path.slice(path.lastIndexOf("/") + 1),
+    );
+    expect(remaining).toEqual(expect.arrayContaining(["app.floor", "app.state"]));
   }
 });

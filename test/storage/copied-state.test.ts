@@ -2,15 +2,23 @@
 import { copyFileSync } from "node:fs";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
-import { placeAt, put, realWorld, restarted, run, started, type World } from "./world.ts";
+import {
+  locationAt,
+  uploadTree,
+  createRealWorld,
+  restartAndRecover,
+  runDiskRequest,
+  runStartup,
+  type StorageWorld,
+} from "./world.ts";
 
 const [A, B] = ["/key/group/a", "/key/group/b"] as VPath[] as [VPath, VPath];
 
-let world: World;
+let world: StorageWorld;
 beforeEach(async () => {
-  world = await realWorld();
+  world = await createRealWorld();
   for (const path of [A, B]) {
-    put(world, { file: path }, { place: placeAt(world, path) });
+    uploadTree(world, { file: path }, { place: locationAt(world, path) });
   }
   world.restart();
 });
@@ -29,9 +37,9 @@ test.each(["b.state", "c.state", "c.new.state"])(
   (name) => {
     const trees = world.tree(world.roots.images);
     copy("a.state", name);
-    const { found, problems, complete } = started(world);
-    const kept = found.filter(({ committed, promised }) => committed !== null || promised !== null);
-    expect(kept.map(({ path }) => path)).toEqual(name === "b.state" ? [A] : [A, B]);
+    const { found, problems, complete } = runStartup(world);
+    const recovered = found.filter(({ committed, promised }) => committed !== null || promised !== null);
+    expect(recovered.map(({ path }) => path)).toEqual(name === "b.state" ? [A] : [A, B]);
     expect(problems).toEqual([expect.stringMatching(`${name} belongs to ${A}; kept as .${name}.backup.r1`)]);
     expect(complete).toBe(false);
     expect(world.tree(world.roots.images)).toEqual(trees);
@@ -39,10 +47,12 @@ test.each(["b.state", "c.state", "c.new.state"])(
 );
 
 test("detects a copied state file that was rewritten with new signatures", () => {
-  const { found } = started(world);
+  const { found } = runStartup(world);
   const state = found[0]?.committed;
   if (state === undefined || state === null) throw new Error("expected a committed image");
-  expect(run(world, { kind: "put_state", place: placeAt(world, A), state, supersedes: null }).ok).toBe(true);
+  expect(
+    runDiskRequest(world, { kind: "put_state", place: locationAt(world, A), state, supersedes: null }).ok,
+  ).toBe(true);
   copy("a.state", "b.state");
-  expect(restarted(world, "r2").problems).toHaveLength(1);
+  expect(restartAndRecover(world, "r2").problems).toHaveLength(1);
 });

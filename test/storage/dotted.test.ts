@@ -4,25 +4,25 @@
  */
 import { expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
-import { below, plant, started, uploadedTo } from "./world.ts";
+import { entriesBelow, populateTree, runStartup, createWorldWithImages } from "./world.ts";
 
 const PATHS = ["/key/.tmp.probe.x/v1", "/key/.well-known/v1"] as VPath[];
 
 test("recovers images below dot directories, even if the name looks like a temporary file", () => {
-  const { world, image } = uploadedTo(PATHS);
-  const { found, problems, complete } = started(world);
+  const { world, image } = createWorldWithImages(PATHS);
+  const { found, problems, complete } = runStartup(world);
   expect(found).toMatchObject(PATHS.map((path) => ({ path, committed: { image }, missing: false })));
   expect({ problems, complete }).toEqual({ problems: [], complete: true });
   for (const path of PATHS)
-    expect(below(world.tree(world.roots.images), path.slice("/key/".length))).toEqual(
+    expect(entriesBelow(world.tree(world.roots.images), path.slice("/key/".length))).toEqual(
       new Map([["file", "644 1"]]),
     );
 });
 
 test("reports a state file without a tree in a dot directory as a possible copy, and does not download it", () => {
-  const { world } = uploadedTo(PATHS);
-  plant(world, world.roots.images, {});
-  const { found, problems, complete } = started(world);
+  const { world } = createWorldWithImages(PATHS);
+  populateTree(world, world.roots.images, {});
+  const { found, problems, complete } = runStartup(world);
   expect({ found, complete }).toEqual({ found: [], complete: false });
   expect(problems).toEqual(
     PATHS.map((path) => expect.stringContaining(`${path}: this state file has no version`)),

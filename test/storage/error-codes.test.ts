@@ -9,15 +9,15 @@ import { type FsCall, type FsCode, FsFailure } from "../../kernel/storage/call.t
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import {
   adoptRequest,
-  placeAt,
-  put,
+  locationAt,
+  uploadTree,
   recoverRequest,
-  requestsOf,
-  run,
-  sealedOf,
-  simWorld,
-  watched,
-  type World,
+  uploadRequestsOf,
+  runDiskRequest,
+  sealTree,
+  createSimWorld,
+  withCallObserver,
+  type StorageWorld,
 } from "./world.ts";
 
 const CODES = new Set(Array.from({ length: 134 }, (_, errno) => codeOfErrno(errnoName(errno))));
@@ -26,16 +26,16 @@ const CODES = new Set(Array.from({ length: 134 }, (_, errno) => codeOfErrno(errn
  * Replaces a version as the client and server do, deletes the old tree, and restarts. A failed request aborts only the
  * upload.
  */
-function replaceAndRestart(perform: (world: World, request: DiskRequest) => DiskResult): void {
-  const world = simWorld("ordered");
-  const old = put(world, { same: "1", "dir/changed": "2" });
-  const sealed = sealedOf(world, { same: "1", "dir/changed": "3", link: { to: "same" } });
+function replaceAndRestart(perform: (world: StorageWorld, request: DiskRequest) => DiskResult): void {
+  const world = createSimWorld("ordered");
+  const old = uploadTree(world, { same: "1", "dir/changed": "2" });
+  const sealed = sealTree(world, { same: "1", "dir/changed": "3", link: { to: "same" } });
   const attempt = (request: DiskRequest): DiskResult => perform(world, request);
-  const [place, root, tree] = [placeAt(world), world.roots.source, sealed.index];
+  const [place, root, tree] = [locationAt(world), world.roots.source, sealed.index];
   attempt({ kind: "walk", root });
   attempt({ kind: "digest_files", root, tree, from: 0, to: tree.entryCount });
   const sources = [{ path: place.path, image: old.index.image }];
-  const requests = requestsOf(world, { sealed, stage: "s2", mode: "replace", sources });
+  const requests = uploadRequestsOf(world, { sealed, stage: "s2", mode: "replace", sources });
   for (let next = requests.next(); next.done !== true; ) {
     const result = attempt(next.value);
     if (!result.ok) break;
@@ -47,9 +47,9 @@ function replaceAndRestart(perform: (world: World, request: DiskRequest) => Disk
   attempt(adoptRequest(world));
 }
 
-function resultOf(world: World, request: DiskRequest, before: (call: FsCall) => void): DiskResult {
+function resultOf(world: StorageWorld, request: DiskRequest, before: (call: FsCall) => void): DiskResult {
   try {
-    return run(watched(world, before), request);
+    return runDiskRequest(withCallObserver(world, before), request);
   } catch (error) {
     if (!(error instanceof FsFailure)) throw error;
     return { ok: false, code: error.code, detail: error.message };
@@ -68,7 +68,7 @@ test("no error code in any kind of call does more than fail its request", () => 
      * Repeats a request with the next error code for as long as it makes the targeted call, which avoids building a new
      * disk for each code.
      */
-    const perform = (world: World, request: DiskRequest): DiskResult => {
+    const perform = (world: StorageWorld, request: DiskRequest): DiskResult => {
       let code: FsCode | undefined;
       const result = resultOf(world, request, ({ call }) => {
         if (`${request.kind} ${call}` === pair) code ??= codes.pop();

@@ -4,41 +4,41 @@
  */
 import { describe, expect, test } from "vitest";
 import {
-  codeOf,
-  done,
-  failing,
-  freshWorld,
-  type Garden,
-  prepareOf,
-  run,
-  sealedOf,
-  upToCommit,
-  worlds,
+  resultCodeOf,
+  mustRun,
+  withFailingCalls,
+  useFreshWorld,
+  type TreeSpec,
+  prepareStageRequest,
+  runDiskRequest,
+  sealTree,
+  uploadUntilCommit,
+  STORAGE_WORLDS,
 } from "./world.ts";
 
-const GARDEN: Garden = { some: "1", "sub/more": "22" };
+const TREE_SPEC: TreeSpec = { some: "1", "sub/more": "22" };
 const STAGE = "group/.tmp.app.s1/some";
 
-describe.each(worlds)("$world", ({ make }) => {
-  const world = freshWorld(make);
+describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
+  const world = useFreshWorld(make);
 
   test("reports stage_unsynced when the stage cannot be deleted either, and discards it on a fresh preparation", () => {
-    const commit = upToCommit(world, { sealed: sealedOf(world, GARDEN) });
-    const prepare = prepareOf(commit.place, commit.image, "s1");
+    const commit = uploadUntilCommit(world, { sealed: sealTree(world, TREE_SPEC) });
+    const prepare = prepareStageRequest(commit.place, commit.image, "s1");
     // The disk also refuses to delete the stage.
-    const refusing = failing(world, ({ call }) => ["sync", "rename", "unlink"].includes(call));
-    expect(codeOf(run(refusing, commit))).toBe("stage_unsynced");
+    const failingDisk = withFailingCalls(world, ({ call }) => ["sync", "rename", "unlink"].includes(call));
+    expect(resultCodeOf(runDiskRequest(failingDisk, commit))).toBe("stage_unsynced");
     expect(world.tree(world.roots.images).has(STAGE)).toBe(true);
-    expect([...done(world, "stage", prepare).stored]).toEqual([0b11]);
-    expect([...done(world, "stage", { ...prepare, afresh: true }).stored]).toEqual([0]);
+    expect([...mustRun(world, "stage", prepare).stored]).toEqual([0b11]);
+    expect([...mustRun(world, "stage", { ...prepare, afresh: true }).stored]).toEqual([0]);
     expect(world.tree(world.roots.images).has(STAGE)).toBe(false);
     expect(world.openHandles()).toBe(0);
   });
 
   test("deletes a stage immediately when its sync fails", () => {
-    const commit = upToCommit(world, { sealed: sealedOf(world, GARDEN) });
-    const unsynced = failing(world, ({ call }) => call === "sync");
-    expect(codeOf(run(unsynced, commit))).toBe("io");
+    const commit = uploadUntilCommit(world, { sealed: sealTree(world, TREE_SPEC) });
+    const failingSync = withFailingCalls(world, ({ call }) => call === "sync");
+    expect(resultCodeOf(runDiskRequest(failingSync, commit))).toBe("io");
     expect(world.tree(world.roots.images).has(STAGE)).toBe(false);
   });
 });

@@ -8,46 +8,49 @@ import type { FoundImage } from "../../kernel/storage/request.ts";
 import { bytesOf, type ByteString } from "../../kernel/text.ts";
 import { decodeFloor, encodeFloor } from "../../kernel/wire/floor-file.ts";
 import {
-  codeOf,
-  failing,
+  resultCodeOf,
+  withFailingCalls,
   fileName,
-  freshWorld,
-  inFolder,
+  useFreshWorld,
+  inDirectory,
   PATH,
-  placeAt,
-  put,
-  restarted,
-  run,
-  stateOf,
-  type World,
-  worlds,
+  locationAt,
+  uploadTree,
+  restartAndRecover,
+  runDiskRequest,
+  signedStateOf,
+  type StorageWorld,
+  STORAGE_WORLDS,
 } from "./world.ts";
 
 const [OLD, NEW] = [{ file: "old ".repeat(90) }, { file: "new ".repeat(99) }];
 const OTHER = "ab".repeat(32) as ImageId;
 
-function start(world: World, tag = "r1"): { own: FoundImage | undefined; problems: readonly string[] } {
-  const { found, problems } = restarted(world, tag);
+function restart(
+  world: StorageWorld,
+  tag = "r1",
+): { own: FoundImage | undefined; problems: readonly string[] } {
+  const { found, problems } = restartAndRecover(world, tag);
   return { own: found.find(({ path }) => path === PATH), problems };
 }
 
 /** Writes a file in the state directory as an operator would, or deletes it if `bytes` is null. */
-function hand(world: World, name: string, bytes: Uint8Array | null): void {
-  inFolder(world, world.roots.db, "signatures/key/group", function* (dir) {
+function editStateFile(world: StorageWorld, name: string, bytes: Uint8Array | null): void {
+  inDirectory(world, world.roots.db, "signatures/key/group", function* (dir) {
     if (bytes === null) yield* calls.unlink(dir, fileName(name));
     else yield* calls.durableReplace(dir, fileName(name), bytes, "hand");
   });
 }
 
-describe.each(worlds)("$world", ({ make }) => {
-  const world = freshWorld(make);
+describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
+  const world = useFreshWorld(make);
 
   test("a commit writes the high-water mark, and a newer commit raises it", () => {
-    const old = put(world, OLD);
-    expect(start(world).own?.published).toEqual({ timestamp: 7, image: old.index.image });
-    const young = put(world, NEW, { stage: "s2", mode: "replace" });
-    const { own, problems } = start(world);
-    expect(own).toMatchObject({ published: { timestamp: 8, image: young.index.image }, floor: null });
+    const old = uploadTree(world, OLD);
+    expect(restart(world).own?.published).toEqual({ timestamp: 7, image: old.index.image });
+    const newer = uploadTree(world, NEW, { stage: "s2", mode: "replace" });
+    const { own: entry, problems } = restart(world);
+    expect(entry).toMatchObject({ published: { timestamp: 8, image: newer.index.image }, floor: null });
     expect(problems).toEqual([]);
   });
 
@@ -55,38 +58,43 @@ describe.each(worlds)("$world", ({ make }) => {
     ["lost", null],
     ["corrupted", bytesOf("x" as ByteString)],
   ] as const)("keeps the high-water mark and reports no image when the state file is %s", (_, bytes) => {
-    const { index } = put(world, OLD);
-    hand(world, "app.state", bytes);
-    const { own } = start(world);
-    expect(own).toMatchObject({
+    const { index } = uploadTree(world, OLD);
+    editStateFile(world, "app.state", bytes);
+    const { own: entry } = restart(world);
+    expect(entry).toMatchObject({
       committed: null,
       promised: null,
       published: { timestamp: 7, image: index.image },
     });
-    expect(start(world, "r2").own).toEqual(own);
+    expect(restart(world, "r2").own).toEqual(entry);
   });
 
   test("a new signature raises the high-water mark, and committing an older image does not lower it", () => {
-    const { index } = put(world, OLD);
+    const { index } = uploadTree(world, OLD);
     const { image } = index;
-    run(world, { kind: "put_state", place: placeAt(world), state: stateOf(image, 50), supersedes: null });
-    expect(start(world).own?.published).toEqual({ timestamp: 50, image });
-    hand(world, "app.state", null); // otherwise the older image would be rejected
-    const young = put(world, NEW, { stage: "s2", mode: "replace" });
-    const { own } = start(world);
-    expect(own?.committed?.image).toBe(young.index.image);
-    expect(own?.published).toEqual({ timestamp: 50, image });
+    runDiskRequest(world, {
+      kind: "put_state",
+      place: locationAt(world),
+      state: signedStateOf(image, 50),
+      supersedes: null,
+    });
+    expect(restart(world).own?.published).toEqual({ timestamp: 50, image });
+    editStateFile(world, "app.state", null); // otherwise the older image would be rejected
+    const newer = uploadTree(world, NEW, { stage: "s2", mode: "replace" });
+    const { own: entry } = restart(world);
+    expect(entry?.committed?.image).toBe(newer.index.image);
+    expect(entry?.published).toEqual({ timestamp: 50, image });
   });
 
   test("a removal preserves the high-water mark, and a failed removal reverts the tombstone", () => {
-    const { index } = put(world, OLD);
-    const [published, place] = [{ timestamp: 7, image: index.image }, placeAt(world)];
-    const stuck = failing(world, (call) => call.call === "rename" && call.from === "app");
+    const { index } = uploadTree(world, OLD);
+    const [published, place] = [{ timestamp: 7, image: index.image }, locationAt(world)];
+    const failingRename = withFailingCalls(world, (call) => call.call === "rename" && call.from === "app");
     const remove = { kind: "remove", place, floor: published, stage: "r1" } as const;
-    expect(codeOf(run(stuck, remove))).toBe("io");
-    expect(start(world).own).toMatchObject({ floor: null, published });
-    expect(run(world, remove)).toMatchObject({ ok: true });
-    expect(start(world).own).toEqual({
+    expect(resultCodeOf(runDiskRequest(failingRename, remove))).toBe("io");
+    expect(restart(world).own).toMatchObject({ floor: null, published });
+    expect(runDiskRequest(world, remove)).toMatchObject({ ok: true });
+    expect(restart(world).own).toEqual({
       path: PATH,
       committed: null,
       missing: false,
@@ -98,21 +106,21 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("does not mistake a published image without a state file for a half-finished removal", () => {
-    const { index } = put(world, OLD);
-    hand(world, "app.state", null);
+    const { index } = uploadTree(world, OLD);
+    editStateFile(world, "app.state", null);
     const floor = { timestamp: 7, image: index.image };
-    expect(codeOf(run(world, { kind: "remove", place: placeAt(world), floor, stage: "r1" }))).toBe(
-      "state_changed",
-    );
+    expect(
+      resultCodeOf(runDiskRequest(world, { kind: "remove", place: locationAt(world), floor, stage: "r1" })),
+    ).toBe("state_changed");
     expect([...world.tree(world.roots.images).keys()]).toContain("group/app/file");
   });
 
   test("recovers a database that has no floor file, and writes one at the next commit", () => {
-    put(world, OLD);
-    hand(world, "app.floor", null);
-    expect(start(world)).toMatchObject({ own: { published: null, committed: {} }, problems: [] });
-    const { index } = put(world, NEW, { stage: "s2", mode: "replace" });
-    expect(start(world).own?.published?.image).toBe(index.image);
+    uploadTree(world, OLD);
+    editStateFile(world, "app.floor", null);
+    expect(restart(world)).toMatchObject({ own: { published: null, committed: {} }, problems: [] });
+    const { index } = uploadTree(world, NEW, { stage: "s2", mode: "replace" });
+    expect(restart(world).own?.published?.image).toBe(index.image);
   });
 });
 

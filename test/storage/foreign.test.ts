@@ -7,71 +7,75 @@ import { describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import { FsFailure } from "../../kernel/storage/call.ts";
 import {
-  below,
-  type Garden,
-  grown,
-  placeAt,
-  plant,
-  put,
-  requestsOf,
-  restarted,
-  run,
-  type Sealed,
-  sealedOf,
-  simWorld,
-  watched,
-  type World,
+  entriesBelow,
+  type TreeSpec,
+  expectedEntriesOf,
+  locationAt,
+  populateTree,
+  uploadTree,
+  uploadRequestsOf,
+  restartAndRecover,
+  runDiskRequest,
+  type SealedSource,
+  sealTree,
+  createSimWorld,
+  withCallObserver,
+  type StorageWorld,
 } from "./world.ts";
 
-const THEIRS: Garden = { file: "theirs ".repeat(300), "in/side": { run: "tool" } };
-const OURS: Garden = { file: "ours", other: "ours, too" };
-const shown = (map: Map<string, string>): string =>
+const FOREIGN_TREE: TreeSpec = { file: "theirs ".repeat(300), "in/side": { run: "tool" } };
+const UPLOADED_TREE: TreeSpec = { file: "ours", other: "ours, too" };
+const serialise = (map: Map<string, string>): string =>
   JSON.stringify([...map].toSorted(([a], [b]) => (a < b ? -1 : 1)));
-const [WANT_THEIRS, WANT_OURS] = [shown(grown(THEIRS)), shown(grown(OURS))];
+const [FOREIGN_TEXT, UPLOADED_TEXT] = [
+  serialise(expectedEntriesOf(FOREIGN_TREE)),
+  serialise(expectedEntriesOf(UPLOADED_TREE)),
+];
 
-function begin(): { readonly world: World; readonly sealed: Sealed } {
-  const world = simWorld("weak");
-  const sealed = sealedOf(world, OURS);
-  plant(world, world.roots.images, THEIRS, ["group", "app"]);
+function begin(): { readonly world: StorageWorld; readonly sealed: SealedSource } {
+  const world = createSimWorld("weak");
+  const sealed = sealTree(world, UPLOADED_TREE);
+  populateTree(world, world.roots.images, FOREIGN_TREE, ["group", "app"]);
   return { world, sealed };
 }
 
-const atName = (world: World): string => shown(below(world.tree(world.roots.images), "group/app"));
+const treeAtPath = (world: StorageWorld): string =>
+  serialise(entriesBelow(world.tree(world.roots.images), "group/app"));
 
 /**
  * Runs a replace in which call number `failed` fails, and checks the path after each rename. Returns the number of
  * calls made.
  */
-function replace(world: World, sealed: Sealed, stage: string, failed = -1): number {
+function replace(world: StorageWorld, sealed: SealedSource, stage: string, failed = -1): number {
   let [calls, isRenamed] = [0, false];
-  const seen = watched(world, ({ call }) => {
-    if (isRenamed) expect([WANT_THEIRS, WANT_OURS], `call ${calls}`).toContain(atName(world));
+  const observed = withCallObserver(world, ({ call }) => {
+    if (isRenamed) expect([FOREIGN_TEXT, UPLOADED_TEXT], `call ${calls}`).toContain(treeAtPath(world));
     isRenamed = call === "rename";
     if (calls++ === failed && call !== "close") throw new FsFailure("io", call, "EIO");
   });
-  const requests = requestsOf(world, { sealed, stage, mode: "replace" });
+  const requests = uploadRequestsOf(world, { sealed, stage, mode: "replace" });
   for (let next = requests.next(); next.done !== true; ) {
-    const result = run(next.value.kind === "read_source" ? world : seen, next.value);
+    const result = runDiskRequest(next.value.kind === "read_source" ? world : observed, next.value);
     if (!result.ok) return calls;
     next = requests.next(result);
   }
-  run(seen, { kind: "delete_old", place: placeAt(world), stage });
+  runDiskRequest(observed, { kind: "delete_old", place: locationAt(world), stage });
   return calls;
 }
 
 /** Returns true if the foreign tree is intact, either at the path or set aside next to the new image. */
-function isKept(world: World): boolean {
-  if (atName(world) !== WANT_OURS) return atName(world) === WANT_THEIRS;
+function isForeignTreePreserved(world: StorageWorld): boolean {
+  if (treeAtPath(world) !== UPLOADED_TEXT) return treeAtPath(world) === FOREIGN_TEXT;
   const tree = world.tree(world.roots.images);
   const aside = [...tree.keys()].filter((path) => /^group\/\.tmp\.foreign\.[^/]+$/.test(path));
-  return aside.some((path) => shown(below(tree, path)) === WANT_THEIRS);
+  return aside.some((path) => serialise(entriesBelow(tree, path)) === FOREIGN_TEXT);
 }
 
 describe("replacing a tree that has no state file", () => {
   test("sets the foreign tree aside and never leaves the path empty", () => {
     const { world, sealed } = begin();
     replace(world, sealed, "s1");
-    expect([atName(world), isKept(world)]).toEqual([WANT_OURS, true]);
+    expect([treeAtPath(world), isForeignTreePreserved(world)]).toEqual([UPLOADED_TEXT, true]);
   });
 
   test("preserves the foreign tree whichever call fails, even after a second upload", () => {
@@ -79,18 +83,18 @@ describe("replacing a tree that has no state file", () => {
       const { world, sealed } = begin();
       calls = replace(world, sealed, "s1", failed);
       replace(world, sealed, "s2");
-      run(world, { kind: "delete_old", place: placeAt(world), stage: "s1" });
-      expect(isKept(world), `call ${failed}`).toBe(true);
+      runDiskRequest(world, { kind: "delete_old", place: locationAt(world), stage: "s1" });
+      expect(isForeignTreePreserved(world), `call ${failed}`).toBe(true);
     }
   });
 });
 
 test("leaves nothing behind when it replaces an image whose name starts with `foreign.`", () => {
-  const world = simWorld("weak");
-  const place = placeAt(world, "/key/group/foreign.app" as VPath);
-  put(world, { file: "old" }, { place });
-  put(world, { more: "new" }, { place, stage: "s2", mode: "replace" });
-  restarted(world);
+  const world = createSimWorld("weak");
+  const place = locationAt(world, "/key/group/foreign.app" as VPath);
+  uploadTree(world, { file: "old" }, { place });
+  uploadTree(world, { more: "new" }, { place, stage: "s2", mode: "replace" });
+  restartAndRecover(world);
   const names = [...world.tree(world.roots.images).keys()].filter((path) => /^group\/[^/]*$/.test(path));
   expect(names).toEqual(["group/foreign.app"]);
 });

@@ -5,16 +5,25 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import type { ImageId, MonoMs, UnixMs, VPath } from "../../kernel/ids.ts";
-import type { FileName, Handle, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FileName, Handle, StorageRoutine } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import type { Shelf } from "../../kernel/storage/known-digests.ts";
+import type { ScanCacheLocation } from "../../kernel/storage/known-digests.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import { createUploader, step, UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
-import { done, freshWorld, type Garden, inFolder, plant, run, watched, worlds } from "./world.ts";
+import {
+  mustRun,
+  useFreshWorld,
+  type TreeSpec,
+  inDirectory,
+  populateTree,
+  runDiskRequest,
+  withCallObserver,
+  STORAGE_WORLDS,
+} from "./world.ts";
 
 const FILES = 300;
-const GARDEN: Garden = Object.fromEntries(
+const TREE_SPEC: TreeSpec = Object.fromEntries(
   Array.from({ length: FILES }, (_, at) => [`${at % 3}/${at}`, at === 7 ? "" : `file ${at}`]),
 );
 const NOW = { mono: 0 as MonoMs, wall: 1_800_000_000_000 as UnixMs };
@@ -25,22 +34,25 @@ const NOW = { mono: 0 as MonoMs, wall: 1_800_000_000_000 as UnixMs };
 beforeAll(() => vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 }));
 afterAll(() => vi.useRealTimers());
 
-describe.each(worlds)("$world: digest cache", ({ make }) => {
-  const world = freshWorld(make);
-  let shelf: Shelf;
+describe.each(STORAGE_WORLDS)("$world: digest cache", ({ make }) => {
+  const world = useFreshWorld(make);
+  let cache: ScanCacheLocation;
   /** Number of directories that the last scan listed, including the cache directory. */
   let listed = 0;
   beforeEach(() => {
-    plant(world, world.roots.source, GARDEN);
-    shelf = { folder: world.roots.db, file: "one.digests" as FileName };
+    populateTree(world, world.roots.source, TREE_SPEC);
+    cache = { folder: world.roots.db, file: "one.digests" as FileName };
   });
   afterEach(() => expect(world.openHandles()).toBe(0));
 
   /** Scans the source as a client does. Returns the image ID and the number of files that were hashed. */
-  function scan(on: Shelf | null = shelf): { readonly image: ImageId; readonly digested: number } {
+  function scan(scanCache: ScanCacheLocation | null = cache): {
+    readonly image: ImageId;
+    readonly digested: number;
+  } {
     let digested = 0;
     listed = 0;
-    const counted = watched(world, (call) => {
+    const counted = withCallObserver(world, (call) => {
       if (call.call === "digest_names") digested += call.names.length;
       if (call.call === "list") listed += 1;
       if (call.call === "digest_blocks") digested += 1;
@@ -57,8 +69,9 @@ describe.each(worlds)("$world: digest cache", ({ make }) => {
     for (let effect = effects.shift(); effect !== undefined; effect = effects.shift()) {
       if (effect.kind !== "disk") continue;
       const { op, request } = effect;
-      const asked: DiskRequest = request.kind === "walk" && on !== null ? { ...request, shelf: on } : request;
-      const result = run(counted, asked);
+      const cachedRequest: DiskRequest =
+        request.kind === "walk" && scanCache !== null ? { ...request, shelf: scanCache } : request;
+      const result = runDiskRequest(counted, cachedRequest);
       if (!result.ok) throw new Error(`${request.kind} ${result.code}: ${result.detail}`);
       effects.push(...step(client, { kind: "disk_done", op, result }, NOW));
     }
@@ -67,40 +80,41 @@ describe.each(worlds)("$world: digest cache", ({ make }) => {
     return { image: index.image, digested };
   }
 
-  const onShelf = (use: (dir: Handle) => StorageProgram<void>) => inFolder(world, shelf.folder, "", use);
-  const inSource = (path: string, use: (dir: Handle) => StorageProgram<void>) =>
-    inFolder(world, world.roots.source, path, use);
-  const names = () => [...world.tree(shelf.folder).keys()];
+  const inCacheDirectory = (use: (dir: Handle) => StorageRoutine<void>) =>
+    inDirectory(world, cache.folder, "", use);
+  const inSource = (path: string, use: (dir: Handle) => StorageRoutine<void>) =>
+    inDirectory(world, world.roots.source, path, use);
+  const names = () => [...world.tree(cache.folder).keys()];
 
   test("rehashes only changed files, and produces the same image as an uncached scan", () => {
     expect(scan().digested).toBe(FILES);
     expect(scan().digested).toBe(0);
-    for (const [folder, name, text] of [
+    for (const [directory, name, text] of [
       ["1", "100", "other"],
       ["1", "new", "new"],
       ["", "large", "l".repeat(2 ** 21)],
     ] as const)
-      inSource(folder, function* (dir) {
+      inSource(directory, function* (dir) {
         yield* calls.unless("missing", calls.unlink(dir, name as FileName));
         yield* calls.using(calls.createFile(dir, name as FileName), (file) =>
           calls.write(file, 0, Buffer.from(text)),
         );
       });
-    const again = scan();
-    expect(again.digested).toBe(3);
-    expect(scan(null)).toEqual({ image: again.image, digested: FILES + 2 });
-    expect(scan()).toEqual({ image: again.image, digested: 0 });
+    const rescan = scan();
+    expect(rescan.digested).toBe(3);
+    expect(scan(null)).toEqual({ image: rescan.image, digested: FILES + 2 });
+    expect(scan()).toEqual({ image: rescan.image, digested: 0 });
   });
 
   /** Returns the result of a directory walk, without the digests. */
-  function walked(on: Shelf | null): unknown {
+  function walkResult(scanCache: ScanCacheLocation | null): unknown {
     const root = world.roots.source;
     const {
       tree,
       known: _,
       observed: _observed,
       ...names
-    } = done(world, "tree", { kind: "walk", root, ...(on === null ? {} : { shelf: on }) });
+    } = mustRun(world, "tree", { kind: "walk", root, ...(scanCache === null ? {} : { shelf: scanCache }) });
     return { ...names, tree: { ...tree, hashes: null } };
   }
   const name = (text: string) => text as FileName;
@@ -120,7 +134,7 @@ describe.each(worlds)("$world: digest cache", ({ make }) => {
   test("produces the same tree and warnings as an uncached walk after each kind of change", () => {
     const chmod = (file: string, mode: number) => (dir: Handle) =>
       calls.using(calls.openFile(dir, name(file)), (handle) => calls.setMode(handle, mode));
-    const changes: readonly ((dir: Handle) => StorageProgram<void>)[] = [
+    const changes: readonly ((dir: Handle) => StorageRoutine<void>)[] = [
       chmod("1", 0o600),
       chmod("4", 0o4755),
       (dir) => calls.makeLink(dir, name("link"), "one" as ByteString),
@@ -137,20 +151,20 @@ describe.each(worlds)("$world: digest cache", ({ make }) => {
     scan();
     for (const change of changes) {
       inSource("1", change);
-      const fresh = walked(null);
-      expect(walked(shelf)).toEqual(fresh);
+      const fresh = walkResult(null);
+      expect(walkResult(cache)).toEqual(fresh);
       expect(scan().image).toBe(scan(null).image);
-      expect(walked(shelf)).toEqual(fresh);
+      expect(walkResult(cache)).toEqual(fresh);
     }
-    expect(walked(shelf)).toMatchObject({ closed: ["/1/1"], privileged: ["/1/4"] });
+    expect(walkResult(cache)).toMatchObject({ closed: ["/1/1"], privileged: ["/1/4"] });
   });
 
   test("ignores the digest cache when it is corrupted or truncated", () => {
     const { image } = scan();
-    const length = (world.tree(shelf.folder).get(shelf.file) ?? "").length - "600 ".length;
+    const length = (world.tree(cache.folder).get(cache.file) ?? "").length - "600 ".length;
     for (const at of [0, 4, 17, 21, 30, 200, length - 1]) {
-      onShelf(function* (dir) {
-        const file = yield* calls.openForWrite(dir, shelf.file);
+      inCacheDirectory(function* (dir) {
+        const file = yield* calls.openForWrite(dir, cache.file);
         const [byte = 0] = yield* calls.read(file, at, 1);
         yield* calls.write(file, at, Uint8Array.of(byte ^ 1));
         yield* calls.close(file);
@@ -158,30 +172,34 @@ describe.each(worlds)("$world: digest cache", ({ make }) => {
       expect(scan()).toEqual({ image, digested: FILES });
       expect(scan().digested).toBe(0);
     }
-    onShelf((dir) => calls.using(calls.openForWrite(dir, shelf.file), (file) => calls.truncate(file, 100)));
+    inCacheDirectory((dir) =>
+      calls.using(calls.openForWrite(dir, cache.file), (file) => calls.truncate(file, 100)),
+    );
     expect(scan()).toEqual({ image, digested: FILES });
   });
 
   test("ignores a cache file that other users can write, and tolerates a missing cache directory", () => {
     const { image } = scan();
-    onShelf((dir) => calls.using(calls.openFile(dir, shelf.file), (file) => calls.setMode(file, 0o622)));
+    inCacheDirectory((dir) =>
+      calls.using(calls.openFile(dir, cache.file), (file) => calls.setMode(file, 0o622)),
+    );
     expect(scan()).toEqual({ image, digested: FILES });
-    expect(world.tree(shelf.folder).get(shelf.file)?.slice(0, 4)).toBe("600 ");
-    const nowhere = { ...shelf, folder: `${shelf.folder}/none` as Shelf["folder"] };
+    expect(world.tree(cache.folder).get(cache.file)?.slice(0, 4)).toBe("600 ");
+    const nowhere = { ...cache, folder: `${cache.folder}/none` as ScanCacheLocation["folder"] };
     expect(scan(nowhere)).toEqual({ image, digested: FILES });
     expect(scan(nowhere)).toEqual({ image, digested: FILES });
   });
 
   test("evicts the oldest cache files beyond 32, and leaves other entries alone", () => {
-    onShelf((dir) => calls.makeDirectory(dir, "other" as FileName));
-    for (let at = 0; at < 40; at++) scan({ ...shelf, file: `${at}.digests` as FileName });
+    inCacheDirectory((dir) => calls.makeDirectory(dir, "other" as FileName));
+    for (let at = 0; at < 40; at++) scan({ ...cache, file: `${at}.digests` as FileName });
     expect(names().filter((name) => name.endsWith(".digests"))).toHaveLength(32);
     expect(names()).toContain("39.digests");
     expect(names()).toContain("other");
   });
 
   test("writes no cache file for a source with few files", () => {
-    plant(world, world.roots.source, { one: "1", two: "2" });
+    populateTree(world, world.roots.source, { one: "1", two: "2" });
     expect(scan().digested).toBe(2);
     expect(scan().digested).toBe(2);
     expect(names()).toEqual([]);

@@ -5,26 +5,26 @@ import { addDirectory, addFile, build, createBuilder } from "../../kernel/index/
 import { BLOCK_BYTES, KIND_DIRECTORY, type PackedIndex } from "../../kernel/index/packed.ts";
 import { kindOf, pathOf } from "../../kernel/index/view.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import type { FileName, Handle, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FileName, Handle, StorageRoutine } from "../../kernel/storage/call.ts";
 import { removeTree } from "../../kernel/storage/remove-tree.ts";
 import type { ByteString } from "../../kernel/text.ts";
-import { TIMES_ENTRIES } from "../../kernel/wire/limits.ts";
+import { MTIMES_PER_RESPONSE } from "../../kernel/wire/limits.ts";
 import {
-  done,
+  mustRun,
   fileName,
-  freshWorld,
-  type Garden,
-  inFolder,
-  placeAt,
-  put,
-  run,
-  simWorld,
-  type World,
-  worlds,
+  useFreshWorld,
+  type TreeSpec,
+  inDirectory,
+  locationAt,
+  uploadTree,
+  runDiskRequest,
+  createSimWorld,
+  type StorageWorld,
+  STORAGE_WORLDS,
 } from "./world.ts";
 
 const MANY = Object.fromEntries(Array.from({ length: 150 }, (_, at) => [`many/${at}`, `${at}`]));
-const GARDEN: Garden = {
+const TREE_SPEC: TreeSpec = {
   file: "1",
   run: { run: "2" },
   link: { to: "file" },
@@ -34,16 +34,16 @@ const GARDEN: Garden = {
   ...MANY,
 };
 
-describe.each(worlds)("$world", ({ make }) => {
-  const world = freshWorld(make);
+describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
+  const world = useFreshWorld(make);
   let index: PackedIndex;
   beforeEach(() => {
-    const sealed = put(world, GARDEN);
+    const sealed = uploadTree(world, TREE_SPEC);
     ({ index } = sealed);
-    const dates = [...index.kinds.keys()].filter(
+    const entriesToDate = [...index.kinds.keys()].filter(
       (at) => kindOf(index, at) !== KIND_DIRECTORY && at % 3 === 0,
     );
-    for (const at of dates)
+    for (const at of entriesToDate)
       inImage(world, pathOf(index, at), function* (dir, name) {
         if ((yield* calls.statName(dir, name)).kind === "file")
           yield* calls.using(calls.openFile(dir, name), (file) =>
@@ -64,18 +64,18 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("returns the matching suffix of the full list for every start index", () => {
-    const whole = list();
-    for (let from = 0; from <= index.entryCount; from++) expect(list(from)).toEqual(whole.slice(from));
+    const fullList = list();
+    for (let from = 0; from <= index.entryCount; from++) expect(list(from)).toEqual(fullList.slice(from));
     expect(list(index.entryCount + 1)).toEqual([]);
   });
 
   test("returns zero for missing entries and the real mtime for the others", () => {
-    const whole = list();
+    const fullList = list();
     inImage(world, "/many/77", (dir, name) => calls.unlink(dir, name));
     inImage(world, "/sub", (dir, name) => removeTree(dir, name));
     const isGone = (at: number): boolean => /^\/(many\/77|sub\/.*)$/.test(pathOf(index, at));
     const [, ...rest] = list(); // skip the root, whose mtime the removal changed
-    expect(rest).toEqual(whole.slice(1).map((time, at) => (isGone(at + 1) ? 0 : time)));
+    expect(rest).toEqual(fullList.slice(1).map((time, at) => (isGone(at + 1) ? 0 : time)));
   });
 
   test.each([
@@ -83,35 +83,38 @@ describe.each(worlds)("$world", ({ make }) => {
     ["the wrong mode", "/file", (file: Handle) => calls.setMode(file, 0o755)],
   ])("fails when a file has %s", (_, path, change) => {
     inImage(world, path, (dir, name) => calls.using(calls.openForWrite(dir, name), change));
-    expect(run(world, requestFor(world, index.image))).toMatchObject({ ok: false });
+    expect(runDiskRequest(world, requestFor(world, index.image))).toMatchObject({ ok: false });
     expect(world.openHandles()).toBe(0);
   });
 
   test("fails when the tree is missing", () => {
     inImage(world, "", (dir, name) => removeTree(dir, name));
-    expect(run(world, requestFor(world, index.image))).toMatchObject({ ok: false, code: "missing" });
+    expect(runDiskRequest(world, requestFor(world, index.image))).toMatchObject({
+      ok: false,
+      code: "missing",
+    });
   });
 });
 
 test("limits the entries per response, and continues from the next index", () => {
-  const world = simWorld("weak");
-  put(world, { file: "1" });
+  const world = createSimWorld("weak");
+  uploadTree(world, { file: "1" });
   const builder = createBuilder("blake2b/256", BLOCK_BYTES);
   addDirectory(builder, "/" as ByteString);
-  for (let at = 0; at < TIMES_ENTRIES + 9; at++)
+  for (let at = 0; at < MTIMES_PER_RESPONSE + 9; at++)
     addFile(builder, String(at).padStart(6, "0") as ByteString, false, 0);
-  const { index, text } = done(world, "sealed", { kind: "seal_index", tree: build(builder) });
-  done(world, "index", { kind: "store_index", image: index.image, text });
-  expect(timesIn(world, index.image, 0)).toHaveLength(TIMES_ENTRIES);
-  expect(timesIn(world, index.image, TIMES_ENTRIES)).toHaveLength(10);
+  const { index, text } = mustRun(world, "sealed", { kind: "seal_index", tree: build(builder) });
+  mustRun(world, "index", { kind: "store_index", image: index.image, text });
+  expect(timesIn(world, index.image, 0)).toHaveLength(MTIMES_PER_RESPONSE);
+  expect(timesIn(world, index.image, MTIMES_PER_RESPONSE)).toHaveLength(10);
 });
 
-function requestFor(world: World, image: ImageId, from = 0) {
-  return { kind: "list_times", place: placeAt(world), image, from } as const;
+function requestFor(world: StorageWorld, image: ImageId, from = 0) {
+  return { kind: "list_times", place: locationAt(world), image, from } as const;
 }
 
-function timesIn(world: World, image: ImageId, from: number): readonly number[] {
-  const { bytes } = done(world, "bytes", requestFor(world, image, from));
+function timesIn(world: StorageWorld, image: ImageId, from: number): readonly number[] {
+  const { bytes } = mustRun(world, "bytes", requestFor(world, image, from));
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   return Array.from({ length: bytes.length / 8 }, (_, at) => Number(view.getBigUint64(8 * at, true)));
 }
@@ -120,12 +123,16 @@ function timesIn(world: World, image: ImageId, from: number): readonly number[] 
  * Calls `use` with the parent directory and the name of an entry. `path` is relative to the image, and empty for its
  * root.
  */
-function inImage<T>(world: World, path: string, use: (dir: Handle, name: FileName) => StorageProgram<T>): T {
+function inImage<T>(
+  world: StorageWorld,
+  path: string,
+  use: (dir: Handle, name: FileName) => StorageRoutine<T>,
+): T {
   const parts = `group/app${path}`.split("/").filter((part) => part !== "");
   const name = fileName(parts.pop() ?? "");
-  return inFolder(world, world.roots.images, parts.join("/"), (dir) => use(dir, name));
+  return inDirectory(world, world.roots.images, parts.join("/"), (dir) => use(dir, name));
 }
 
-function modifiedAt(world: World, path: string): number {
+function modifiedAt(world: StorageWorld, path: string): number {
   return Math.floor(inImage(world, path, (dir, name) => calls.statName(dir, name)).modifiedMs);
 }

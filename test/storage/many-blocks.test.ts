@@ -1,25 +1,25 @@
 /** Tests the disk requests that read, write or copy several blocks at once. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { hashOfBlock, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
+import { hashOfBlock, pathOf, locateBlock } from "../../kernel/index/view.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { type ByteString, equalBytes, fromHex } from "../../kernel/text.ts";
 import {
-  below,
-  done,
-  freshWorld,
-  grown,
-  placeAt,
-  plant,
-  prepareOf,
-  run,
-  type Sealed,
-  sealedOf,
-  stateOf,
-  WALL,
-  worlds,
+  entriesBelow,
+  mustRun,
+  useFreshWorld,
+  expectedEntriesOf,
+  locationAt,
+  populateTree,
+  prepareStageRequest,
+  runDiskRequest,
+  type SealedSource,
+  sealTree,
+  signedStateOf,
+  FUTURE_WALL_MS,
+  STORAGE_WORLDS,
 } from "./world.ts";
 
-const GARDEN = {
+const TREE_SPEC = {
   "a/one": "1",
   "a/two": "22",
   "a/large": `${"l".repeat(32_768)}end`,
@@ -27,42 +27,48 @@ const GARDEN = {
   four: "4444",
 };
 
-function blocksOf({ index }: Sealed, count = index.blockCount) {
-  const places = Array.from({ length: count }, (_, block) => placeOfBlock(index, block));
+function blocksOf({ index }: SealedSource, count = index.blockCount) {
+  const blockRefs = Array.from({ length: count }, (_, block) => locateBlock(index, block));
   return {
-    files: places.map(({ entry }) => pathOf(index, entry)),
-    offsets: places.map(({ offset }) => offset),
-    lengths: places.map(({ length }) => length),
-    hashes: Uint8Array.from(places.flatMap((_, block) => [...fromHex(hashOfBlock(index, block))])),
+    files: blockRefs.map(({ entry }) => pathOf(index, entry)),
+    offsets: blockRefs.map(({ offset }) => offset),
+    lengths: blockRefs.map(({ length }) => length),
+    hashes: Uint8Array.from(blockRefs.flatMap((_, block) => [...fromHex(hashOfBlock(index, block))])),
   };
 }
 
-describe.each(worlds)("$world: block batches", ({ make }) => {
-  const world = freshWorld(make);
-  let sealed: Sealed;
+describe.each(STORAGE_WORLDS)("$world: block batches", ({ make }) => {
+  const world = useFreshWorld(make);
+  let sealed: SealedSource;
   beforeEach(() => {
-    sealed = sealedOf(world, GARDEN);
+    sealed = sealTree(world, TREE_SPEC);
   });
   afterEach(() => expect(world.openHandles()).toBe(0));
 
-  const place = () => placeAt(world);
-  const bytesOf = (request: DiskRequest) => done(world, "bytes", request).bytes;
-  const sources = (count?: number) =>
+  const place = () => locationAt(world);
+  const bytesOf = (request: DiskRequest) => mustRun(world, "bytes", request).bytes;
+  const readSourceBlocks = (count?: number) =>
     bytesOf({ kind: "read_sources", root: world.roots.source, unchecked: false, ...blocksOf(sealed, count) });
 
   function begin(): void {
     const { index, text } = sealed;
     const { image } = index;
-    run(world, { kind: "put_promise", place: place(), stage: "s", mode: "append", state: stateOf(image, 7) });
-    run(world, { kind: "store_index", image, text });
-    run(world, prepareOf(place(), image, "s"));
+    runDiskRequest(world, {
+      kind: "put_promise",
+      place: place(),
+      stage: "s",
+      mode: "append",
+      state: signedStateOf(image, 7),
+    });
+    runDiskRequest(world, { kind: "store_index", image, text });
+    runDiskRequest(world, prepareStageRequest(place(), image, "s"));
   }
   const write = (bytes: Uint8Array) =>
-    run(world, { kind: "write_blocks", place: place(), stage: "s", bytes, ...blocksOf(sealed) });
+    runDiskRequest(world, { kind: "write_blocks", place: place(), stage: "s", bytes, ...blocksOf(sealed) });
 
   test("reads a batch from the source, writes it to a stage, and reads it from the stage and the image", () => {
     begin();
-    const bytes = sources();
+    const bytes = readSourceBlocks();
     expect(bytes.length).toBe(sealed.index.totalBytes);
     expect(write(bytes)).toMatchObject({ ok: true });
     const staged = { kind: "read_blocks", place: place(), stage: "s", ...blocksOf(sealed) } as const;
@@ -76,14 +82,14 @@ describe.each(worlds)("$world: block batches", ({ make }) => {
       mode: "append",
       again: false,
     } as const;
-    expect(run(world, { ...commit, wall: WALL })).toMatchObject({ ok: true });
+    expect(runDiskRequest(world, { ...commit, wall: FUTURE_WALL_MS })).toMatchObject({ ok: true });
     expect(equalBytes(bytesOf({ ...staged, stage: null }), bytes)).toBe(true);
-    expect(below(world.tree(world.roots.images), "group/app")).toEqual(grown(GARDEN));
+    expect(entriesBelow(world.tree(world.roots.images), "group/app")).toEqual(expectedEntriesOf(TREE_SPEC));
   });
 
   test("writes no block of a batch when one has the wrong hash", () => {
     begin();
-    const bytes = sources().slice();
+    const bytes = readSourceBlocks().slice();
     bytes[bytes.length - 1] = 0;
     expect(write(bytes)).toMatchObject({ ok: false, code: "block_hash_mismatch" });
     const { files, offsets, lengths } = blocksOf(sealed, 1);
@@ -92,9 +98,9 @@ describe.each(worlds)("$world: block batches", ({ make }) => {
   });
 
   test("copies a staged block to the other locations that have the same content", () => {
-    sealed = sealedOf(world, { one: "same", "b/two": "same", three: "3" });
+    sealed = sealTree(world, { one: "same", "b/two": "same", three: "3" });
     begin();
-    write(sources());
+    write(readSourceBlocks());
     const [hashes] = [blocksOf(sealed).hashes];
     const at = blocksOf(sealed).files.indexOf("/one" as ByteString);
     const copy = {
@@ -108,21 +114,21 @@ describe.each(worlds)("$world: block batches", ({ make }) => {
       counts: [2],
       to: { files: ["/b/two", "/new/four"] as ByteString[], offsets: [0, 2] },
     } as const;
-    expect(run(world, copy)).toMatchObject({ ok: true });
+    expect(runDiskRequest(world, copy)).toMatchObject({ ok: true });
     const four = { files: ["/new/four" as ByteString], offsets: [0], lengths: [6] };
     const staged = { kind: "read_blocks", place: place(), stage: "s", ...four } as const;
     expect(Buffer.from(bytesOf(staged)).toString()).toBe("\0\0same");
     const other = { ...copy, files: ["/three" as ByteString], lengths: [1] };
-    expect(run(world, other)).toMatchObject({ ok: false, code: "block_hash_mismatch" });
+    expect(runDiskRequest(world, other)).toMatchObject({ ok: false, code: "block_hash_mismatch" });
   });
 
   test("ends a source read before the first block that has changed", () => {
-    const before = sources(2);
-    plant(world, world.roots.source, { ...GARDEN, "a/two": "2x" });
+    const before = readSourceBlocks(2);
+    populateTree(world, world.roots.source, { ...TREE_SPEC, "a/two": "2x" });
     const [first = 0] = blocksOf(sealed).lengths;
     const at = blocksOf(sealed).files.findIndex((file) => file === "/a/two");
-    const whole = blocksOf(sealed, at).lengths.reduce((sum, length) => sum + length, 0);
-    expect(sources()).toHaveLength(whole);
-    expect(sources(1)).toEqual(before.subarray(0, first));
+    const intactBytes = blocksOf(sealed, at).lengths.reduce((sum, length) => sum + length, 0);
+    expect(readSourceBlocks()).toHaveLength(intactBytes);
+    expect(readSourceBlocks(1)).toEqual(before.subarray(0, first));
   });
 });

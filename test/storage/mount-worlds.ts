@@ -4,9 +4,9 @@ import { dirname, join } from "node:path";
 import { afterEach, beforeEach, describe } from "vitest";
 import { createMountGuard, type MountGuard } from "../../adapters/disk/mount-guard.ts";
 import { bindMount, canMountVolumes, unmountBelow } from "../rig/volumes.ts";
-import { realWorld, simWorld, type World } from "./world.ts";
+import { createRealWorld, createSimWorld, type StorageWorld } from "./world.ts";
 
-export type MountWorld = World & {
+export type MountWorld = StorageWorld & {
   /**
    * Bind-mounts a volume from the same file system. A directory volume contains the files `upload` and
    * `uploads/upload`.
@@ -16,8 +16,8 @@ export type MountWorld = World & {
   areVolumesIntact(): boolean;
 };
 
-function simulated(): MountWorld {
-  const world = simWorld("weak");
+function createSimMountWorld(): MountWorld {
+  const world = createSimWorld("weak");
   const { disk, roots } = world;
   return {
     ...world,
@@ -30,8 +30,8 @@ function simulated(): MountWorld {
   };
 }
 
-async function real(guard?: MountGuard): Promise<MountWorld> {
-  const world = await realWorld(guard);
+async function createRealMountWorld(guard?: MountGuard): Promise<MountWorld> {
+  const world = await createRealWorld(guard);
   const home = dirname(world.roots.images);
   const volumes = new Map<string, string>();
   return {
@@ -72,10 +72,10 @@ export function describeWithMounts(suite: (world: MountWorld) => void): void {
     afterEach(() => world.end());
     suite(world);
   };
-  describe("simulated disk", run(simulated));
-  describe.runIf(canMountVolumes)("real mounts (needs root)", run(real));
+  describe("simulated disk", run(createSimMountWorld));
+  describe.runIf(canMountVolumes)("real mounts (needs root)", run(createRealMountWorld));
   describe.runIf(canMountVolumes)(
     "real mounts before Linux 5.8 (needs root)",
-    run(() => real(createMountGuard(() => null, 0))),
+    run(() => createRealMountWorld(createMountGuard(() => null, 0))),
   );
 }

@@ -3,57 +3,63 @@ import { expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import { rename } from "../../kernel/storage/calls.ts";
 import {
-  codeOf,
-  done,
+  resultCodeOf,
+  mustRun,
   fileName,
-  inFolder,
+  inDirectory,
   PATH,
-  placeAt,
-  put,
-  run,
-  simWorld,
-  started,
-  stateOf,
-  WALL,
+  locationAt,
+  uploadTree,
+  runDiskRequest,
+  createSimWorld,
+  runStartup,
+  signedStateOf,
+  FUTURE_WALL_MS,
 } from "./world.ts";
 
 const OTHER = "ab".repeat(32) as ImageId;
-const PROMISE = "signatures/key/group/app.new.state";
+const UPLOAD_RECORD = "signatures/key/group/app.new.state";
 
 test("re-signing the committed image deletes only the upload record that it supersedes", () => {
-  const world = simWorld("weak");
-  const sealed = put(world, { file: "1" });
-  const place = placeAt(world);
-  done(world, "done", { kind: "put_promise", place, state: stateOf(OTHER, 8), stage: "s2", mode: "replace" });
-  const state = stateOf(sealed.index.image, 9);
-  done(world, "done", { kind: "put_state", place, state, supersedes: "s1" });
-  expect(world.tree(world.roots.db).has(PROMISE)).toBe(true);
-  done(world, "done", { kind: "put_state", place, state, supersedes: "s2" });
-  expect(world.tree(world.roots.db).has(PROMISE)).toBe(false);
+  const world = createSimWorld("weak");
+  const sealed = uploadTree(world, { file: "1" });
+  const place = locationAt(world);
+  mustRun(world, "done", {
+    kind: "put_promise",
+    place,
+    state: signedStateOf(OTHER, 8),
+    stage: "s2",
+    mode: "replace",
+  });
+  const state = signedStateOf(sealed.index.image, 9);
+  mustRun(world, "done", { kind: "put_state", place, state, supersedes: "s1" });
+  expect(world.tree(world.roots.db).has(UPLOAD_RECORD)).toBe(true);
+  mustRun(world, "done", { kind: "put_state", place, state, supersedes: "s2" });
+  expect(world.tree(world.roots.db).has(UPLOAD_RECORD)).toBe(false);
   world.disk.crash(() => 0);
-  const { found } = started(world);
+  const { found } = runStartup(world);
   expect(found).toMatchObject([{ path: PATH, committed: state, promised: null }]);
-  const late = run(world, {
+  const late = runDiskRequest(world, {
     kind: "commit",
     place,
     image: OTHER,
     stage: "s2",
     mode: "replace",
     again: false,
-    wall: WALL,
+    wall: FUTURE_WALL_MS,
   });
-  expect(codeOf(late)).toBe("index_missing");
+  expect(resultCodeOf(late)).toBe("index_missing");
 });
 
 test("rejects an older upload while the committed tree exists, and accepts it once the tree is gone", () => {
-  const world = simWorld("weak");
-  put(world, { file: "1" });
-  const place = placeAt(world);
-  const state = stateOf(OTHER, 6);
-  const smaller = { kind: "put_promise", place, state, stage: "s2", mode: "replace" } as const;
-  expect(codeOf(run(world, smaller))).toBe("older_than_present");
-  inFolder(world, world.roots.images, "group", (dir) =>
+  const world = createSimWorld("weak");
+  uploadTree(world, { file: "1" });
+  const place = locationAt(world);
+  const state = signedStateOf(OTHER, 6);
+  const olderUpload = { kind: "put_promise", place, state, stage: "s2", mode: "replace" } as const;
+  expect(resultCodeOf(runDiskRequest(world, olderUpload))).toBe("older_than_present");
+  inDirectory(world, world.roots.images, "group", (dir) =>
     rename(dir, fileName("app"), dir, fileName("elsewhere"), "keep"),
   );
-  expect(codeOf(run(world, smaller))).toBe("fine");
+  expect(resultCodeOf(runDiskRequest(world, olderUpload))).toBe("fine");
 });

@@ -3,14 +3,23 @@ import { describe, expect, test } from "vitest";
 import { FsFailure } from "../../kernel/storage/call.ts";
 import { removeTree } from "../../kernel/storage/remove-tree.ts";
 import { describeWithMounts } from "./mount-worlds.ts";
-import { failing, fileName, freshWorld, inFolder, isCall, plant, type World, worlds } from "./world.ts";
+import {
+  withFailingCalls,
+  fileName,
+  useFreshWorld,
+  inDirectory,
+  isCall,
+  populateTree,
+  type StorageWorld,
+  STORAGE_WORLDS,
+} from "./world.ts";
 
 const TREE = { "t/a/1": "x", "t/m/covered": "x", "t/m.conf": "x", "t/z/deep/1": "x", "t/z/2": "x" };
 
 /** Removes the tree `t`. Returns null on success, or else the error message with paths relative to the root. */
-function remove(world: World): string | null {
+function remove(world: StorageWorld): string | null {
   try {
-    inFolder(world, world.roots.images, "", (dir) => removeTree(dir, fileName("t")));
+    inDirectory(world, world.roots.images, "", (dir) => removeTree(dir, fileName("t")));
     return null;
   } catch (failure) {
     if (!(failure instanceof FsFailure)) throw failure;
@@ -20,7 +29,8 @@ function remove(world: World): string | null {
   }
 }
 
-const remaining = (world: World): readonly string[] => [...world.tree(world.roots.images).keys()].toSorted();
+const remaining = (world: StorageWorld): readonly string[] =>
+  [...world.tree(world.roots.images).keys()].toSorted();
 
 describeWithMounts((world) => {
   test.each([
@@ -28,31 +38,31 @@ describeWithMounts((world) => {
     ["a read-only directory", "t/m", true, ["t", "t/m", "t/m/covered"]],
     ["a file", "t/m.conf", false, ["t", "t/m.conf"]],
     ["a nested directory", "t/z/deep", false, ["t", "t/z", "t/z/deep", "t/z/deep/1"]],
-  ])("stops at a mount on %s, and removes the rest", (_, path, isReadOnly, left) => {
-    plant(world, world.roots.images, TREE);
+  ])("stops at a mount on %s, and removes the rest", (_, path, isReadOnly, expectedRemaining) => {
+    populateTree(world, world.roots.images, TREE);
     world.mount(path, isReadOnly);
     expect(remove(world)).toMatch(new RegExp(`^other_device: \\w+: mount point at ${path}$`));
     expect(world.areVolumesIntact()).toBe(true);
     world.unmountAll();
-    expect(remaining(world)).toEqual(left);
+    expect(remaining(world)).toEqual(expectedRemaining);
     expect(remove(world)).toBeNull();
     expect(remaining(world)).toEqual([]);
   });
 
   test("removes nothing if the top of the tree is a mount point", () => {
-    plant(world, world.roots.images, TREE);
+    populateTree(world, world.roots.images, TREE);
     world.mount("t");
     expect(remove(world)).toBe("other_device: open_directory: mount point at t");
     expect(world.areVolumesIntact()).toBe(true);
   });
 });
 
-describe.each(worlds)("$world", ({ make }) => {
-  const world = freshWorld(make);
+describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
+  const world = useFreshWorld(make);
 
   test("continues past entries that cannot be removed, and reports one per directory", () => {
-    plant(world, world.roots.images, { ...TREE, "t/z/1": "x", "t/a/new\nline/1": "x" });
-    const denied = failing(
+    populateTree(world, world.roots.images, { ...TREE, "t/z/1": "x", "t/a/new\nline/1": "x" });
+    const denied = withFailingCalls(
       world,
       (call) => isCall("unlink", "1")(call) || isCall("unlink", "2")(call),
       "not_permitted",
@@ -64,8 +74,8 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("empties a directory whose parent is not writable", () => {
-    plant(world, world.roots.images, TREE);
-    const denied = failing(
+    populateTree(world, world.roots.images, TREE);
+    const denied = withFailingCalls(
       world,
       (call) => isCall("unlink", "z")(call) || isCall("remove_directory", "z")(call),
       "not_permitted",
@@ -75,8 +85,8 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("removes an empty directory that it cannot open", () => {
-    plant(world, world.roots.images, { "t/closed": null });
-    expect(remove(failing(world, isCall("open_directory", "closed"), "not_permitted"))).toBeNull();
+    populateTree(world, world.roots.images, { "t/closed": null });
+    expect(remove(withFailingCalls(world, isCall("open_directory", "closed"), "not_permitted"))).toBeNull();
     expect(remaining(world)).toEqual([]);
   });
 });

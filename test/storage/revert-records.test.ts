@@ -5,22 +5,32 @@
 import { expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
-import { done, failing, placeAt, put, run, type SimWorld, simWorld, started, stateOf } from "./world.ts";
+import {
+  mustRun,
+  withFailingCalls,
+  locationAt,
+  uploadTree,
+  runDiskRequest,
+  type SimStorageWorld,
+  createSimWorld,
+  runStartup,
+  signedStateOf,
+} from "./world.ts";
 
 const PENDING_IMAGE = "ab".repeat(32) as ImageId;
 const REFUSED_IMAGE = "cd".repeat(32) as ImageId;
-const PENDING = { state: stateOf(PENDING_IMAGE, 8), stage: "s2", mode: "replace" } as const;
+const PENDING = { state: signedStateOf(PENDING_IMAGE, 8), stage: "s2", mode: "replace" } as const;
 
 /** Creates a committed image signed at time 7, optionally with a pending download signed at time 8. */
 function setUp(hasDownload: boolean) {
-  const world = simWorld("weak");
-  const { image } = put(world, { file: "1" }).index;
-  const place = placeAt(world);
-  if (hasDownload) done(world, "done", { kind: "put_promise", place, ...PENDING });
+  const world = createSimWorld("weak");
+  const { image } = uploadTree(world, { file: "1" }).index;
+  const place = locationAt(world);
+  if (hasDownload) mustRun(world, "done", { kind: "put_promise", place, ...PENDING });
   const revert: DiskRequest<"revert_records"> = {
     kind: "revert_records",
     place,
-    committed: { state: stateOf(image, 7) },
+    committed: { state: signedStateOf(image, 7) },
     pending: hasDownload ? PENDING : null,
     published: { timestamp: 7, image },
     refusedStages: ["s3"],
@@ -29,9 +39,9 @@ function setUp(hasDownload: boolean) {
   return { world, image, place, revert };
 }
 
-function recordsAfterPowerCut(world: SimWorld) {
+function recordsAfterPowerCut(world: SimStorageWorld) {
   world.disk.crash(() => 0);
-  return started(world).found.map(({ committed, promised, published }) => ({
+  return runStartup(world).found.map(({ committed, promised, published }) => ({
     committed,
     promised,
     published,
@@ -42,20 +52,20 @@ const WRITES: Record<string, (fixture: ReturnType<typeof setUp>) => DiskRequest>
   "a new signature of the committed image": ({ place, image }) => ({
     kind: "put_state",
     place,
-    state: stateOf(image, 9),
+    state: signedStateOf(image, 9),
     supersedes: "s2",
   }),
   "an upload of another image": ({ place }) => ({
     kind: "put_promise",
     place,
-    state: stateOf(REFUSED_IMAGE, 9),
+    state: signedStateOf(REFUSED_IMAGE, 9),
     stage: "s3",
     mode: "replace",
   }),
   "a new signature of the download": ({ place, revert }) => ({
     kind: "put_promise",
     place,
-    state: stateOf(PENDING_IMAGE, 9),
+    state: signedStateOf(PENDING_IMAGE, 9),
     stage: revert.pending?.stage ?? "s3",
     mode: "replace",
   }),
@@ -72,10 +82,10 @@ test.each(CASES)("reverts $name whichever call failed (download: $hasDownload)",
     const fixture = setUp(hasDownload);
     let calls = 0;
     // The disk keeps failing, so the routine cannot clean up after itself.
-    const broken = failing(fixture.world, ({ call }) => call !== "close" && calls++ >= firstFailing);
-    if (run(broken, write(fixture)).ok) break;
+    const broken = withFailingCalls(fixture.world, ({ call }) => call !== "close" && calls++ >= firstFailing);
+    if (runDiskRequest(broken, write(fixture)).ok) break;
     failures += 1;
-    done(fixture.world, "done", fixture.revert);
+    mustRun(fixture.world, "done", fixture.revert);
     expect(recordsAfterPowerCut(fixture.world), `failing from call ${firstFailing}`).toEqual(expected);
   }
   expect(failures).toBeGreaterThan(5);
@@ -83,17 +93,17 @@ test.each(CASES)("reverts $name whichever call failed (download: $hasDownload)",
 
 test("does not touch records that the rejected upload did not write", () => {
   const { world, image, place, revert } = setUp(false);
-  done(world, "done", { kind: "put_state", place, state: stateOf(image, 9), supersedes: null });
-  done(world, "done", { kind: "put_promise", place, ...PENDING, state: stateOf(PENDING_IMAGE, 10) });
-  done(world, "done", { ...revert, resignedImages: [REFUSED_IMAGE] });
+  mustRun(world, "done", { kind: "put_state", place, state: signedStateOf(image, 9), supersedes: null });
+  mustRun(world, "done", { kind: "put_promise", place, ...PENDING, state: signedStateOf(PENDING_IMAGE, 10) });
+  mustRun(world, "done", { ...revert, resignedImages: [REFUSED_IMAGE] });
   expect(recordsAfterPowerCut(world)).toMatchObject([
-    { committed: stateOf(image, 9), promised: { stage: "s2" }, published: { timestamp: 9 } },
+    { committed: signedStateOf(image, 9), promised: { stage: "s2" }, published: { timestamp: 9 } },
   ]);
 });
 
 test("does not recreate an upload record that a commit has renamed to the state file", () => {
   const { world, revert } = setUp(false);
-  const { image } = put(world, { file: "2" }, { timestamp: 8, stage: "s2" }).index;
-  done(world, "done", { ...revert, pending: { ...PENDING, state: stateOf(image, 8) } });
+  const { image } = uploadTree(world, { file: "2" }, { timestamp: 8, stage: "s2" }).index;
+  mustRun(world, "done", { ...revert, pending: { ...PENDING, state: signedStateOf(image, 8) } });
   expect([...world.tree(world.roots.db).keys()].filter((name) => name.endsWith(".new.state"))).toEqual([]);
 });

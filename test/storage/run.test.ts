@@ -1,14 +1,14 @@
 /** Tests how the interpreter runs nested storage routines that are started with `apart`. */
 import { expect, test } from "vitest";
-import { type FsCall, FsFailure, type FsValue, type StorageProgram } from "../../kernel/storage/call.ts";
+import { type FsCall, FsFailure, type FsValue, type StorageRoutine } from "../../kernel/storage/call.ts";
 import { apart, checkpoint, orElse } from "../../kernel/storage/calls.ts";
-import { driven, resume, runProgram } from "../../kernel/storage/run.ts";
+import { flattenRoutine, resumeRoutine, runRoutine } from "../../kernel/storage/run.ts";
 
 const sync: FsCall = { call: "sync", handle: 3 as never };
 const digest: FsCall = { call: "digest", algorithm: "blake2b/256", bytes: new Uint8Array(1) };
 
 /** Returns a fake file system that records the name of each call and fails every sync. */
-function told(): { readonly calls: string[]; perform(call: FsCall): FsValue } {
+function createRecordingFileSystem(): { readonly calls: string[]; perform(call: FsCall): FsValue } {
   const calls: string[] = [];
   return {
     calls,
@@ -20,7 +20,7 @@ function told(): { readonly calls: string[]; perform(call: FsCall): FsValue } {
   };
 }
 
-function* digests(count: number): StorageProgram<number> {
+function* digests(count: number): StorageRoutine<number> {
   let sum = 0;
   for (let at = 0; at < count; at++) {
     const value = yield digest;
@@ -30,7 +30,7 @@ function* digests(count: number): StorageProgram<number> {
   return sum;
 }
 
-function* failing(notes: string[]): StorageProgram<void> {
+function* failingRoutine(notes: string[]): StorageRoutine<void> {
   try {
     yield sync;
   } finally {
@@ -40,31 +40,31 @@ function* failing(notes: string[]): StorageProgram<void> {
 }
 
 test("a nested routine receives the results of its calls and returns its value to the caller", () => {
-  const fs = told();
-  const both = function* (): StorageProgram<number> {
+  const fs = createRecordingFileSystem();
+  const both = function* (): StorageRoutine<number> {
     const inner = yield* apart(digests(2));
     return inner * 10 + (yield* apart(apart(digests(1))));
   };
-  expect(runProgram(fs, both())).toBe(33);
+  expect(runRoutine(fs, both())).toBe(33);
   expect(fs.calls).toEqual(["digest", "digest", "digest"]);
 });
 
 test("a failure runs the nested routine's cleanup and then propagates to the caller", () => {
   const notes: string[] = [];
-  const fs = told();
-  const above = function* (): StorageProgram<string> {
-    const answer = yield* orElse("failed", apart(failing(notes)));
+  const fs = createRecordingFileSystem();
+  const caller = function* (): StorageRoutine<string> {
+    const result = yield* orElse("failed", apart(failingRoutine(notes)));
     yield digest;
-    return answer ?? "done";
+    return result ?? "done";
   };
-  expect(runProgram(fs, above())).toBe("failed");
+  expect(runRoutine(fs, caller())).toBe("failed");
   expect(fs.calls).toEqual(["sync", "digest", "digest"]);
   expect(notes).toEqual(["closed"]);
-  expect(() => runProgram(fs, apart(failing(notes)))).toThrow(FsFailure);
+  expect(() => runRoutine(fs, apart(failingRoutine(notes)))).toThrow(FsFailure);
 });
 
 test("the interpreter pauses at the checkpoints of a nested routine", () => {
-  const fs = told();
-  const steps = driven(apart(digests(2)));
-  expect([1, 2, 3].map(() => resume(fs, steps).kind)).toEqual(["paused", "paused", "ended"]);
+  const fs = createRecordingFileSystem();
+  const steps = flattenRoutine(apart(digests(2)));
+  expect([1, 2, 3].map(() => resumeRoutine(fs, steps).kind)).toEqual(["paused", "paused", "ended"]);
 });

@@ -3,33 +3,33 @@
  * linking or downloading.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import type { FsCall, Handle, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FsCall, Handle, StorageRoutine } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import { type Descent, NOTHING_INHERITED, type Spare } from "../../kernel/storage/descent.ts";
+import { type FileGenerations, NOTHING_INHERITED, type SpareTree } from "../../kernel/storage/descent.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import {
   adoptRequest,
-  below,
-  done,
-  failing,
+  entriesBelow,
+  mustRun,
+  withFailingCalls,
   fileName,
-  freshWorld,
-  type Garden,
-  grown,
-  inFolder,
+  useFreshWorld,
+  type TreeSpec,
+  expectedEntriesOf,
+  inDirectory,
   PATH,
-  placeAt,
+  locationAt,
   recoverRequest,
-  requestsOf,
-  run,
-  type Sealed,
-  sealedOf,
-  upload,
-  watched,
-  worlds,
+  uploadRequestsOf,
+  runDiskRequest,
+  type SealedSource,
+  sealTree,
+  runUpload,
+  withCallObserver,
+  STORAGE_WORLDS,
 } from "./world.ts";
 
-const BASE: Garden = {
+const BASE: TreeSpec = {
   top: "top",
   "one/changed": "A",
   "one/same": "same in one",
@@ -40,15 +40,15 @@ const BASE: Garden = {
   "two/deep/same": "same in deep",
   "two/nothing": null,
 };
-const withOne = (text: string): Garden => ({ ...BASE, "one/changed": text });
-const without = (garden: Garden, name: string): Garden =>
-  Object.fromEntries(Object.entries(garden).filter(([each]) => each !== name));
+const withChangedFile = (text: string): TreeSpec => ({ ...BASE, "one/changed": text });
+const without = (treeSpec: TreeSpec, name: string): TreeSpec =>
+  Object.fromEntries(Object.entries(treeSpec).filter(([each]) => each !== name));
 
-describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
-  const world = freshWorld(make);
-  let versions: { readonly sealed: Sealed; readonly descent: Descent }[];
+describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
+  const world = useFreshWorld(make);
+  let versions: { readonly sealed: SealedSource; readonly descent: FileGenerations }[];
   /** File-system calls of the last upload. `isFailing` selects calls that fail. */
-  let seen: FsCall[];
+  let recordedCalls: FsCall[];
   let isFailing: (call: FsCall) => boolean;
   beforeEach(() => {
     versions = [];
@@ -64,83 +64,104 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
   /**
    * Returns the spare tree of a version, counted from 0. A replaced tree is named after the stage of the next version.
    */
-  function spareOf(version: number): Spare {
+  function spareOf(version: number): SpareTree {
     const stamps = versions[version]?.descent.stamps ?? new Float64Array(0);
     return { stage: `s${version + 1}`, behind: versions.length - 1 - version, stamps };
   }
 
-  function trimmed(version: number): Spare {
+  function trimSpare(version: number): SpareTree {
     const spare = spareOf(version);
-    const request = { kind: "trim_spare", place: placeAt(world), spare, present: present() } as DiskRequest;
-    return { ...spare, stamps: done(world, "trimmed", request).stamps };
+    const request = {
+      kind: "trim_spare",
+      place: locationAt(world),
+      spare,
+      present: present(),
+    } as DiskRequest;
+    return { ...spare, stamps: mustRun(world, "trimmed", request).stamps };
   }
 
-  function put(garden: Garden, spare: Spare | null = null): void {
-    const sealed = sealedOf(world, garden);
+  function uploadVersion(treeSpec: TreeSpec, spare: SpareTree | null = null): void {
+    const sealed = sealTree(world, treeSpec);
     const before = present();
     const sources = before === null ? [] : [{ path: PATH, image: before.image }];
     const nth = versions.length;
-    const asked = { place: placeAt(world), sealed, stage: `s${nth}`, mode: "replace", sources } as const;
-    const requests = requestsOf(world, { ...asked, timestamp: 8 + nth });
-    seen = [];
-    const busy = watched(failing(world, isFailing, "busy"), (call) => void seen.push(call));
+    const uploadSpec = {
+      place: locationAt(world),
+      sealed,
+      stage: `s${nth}`,
+      mode: "replace",
+      sources,
+    } as const;
+    const requests = uploadRequestsOf(world, { ...uploadSpec, timestamp: 8 + nth });
+    recordedCalls = [];
+    const busy = withCallObserver(
+      withFailingCalls(world, isFailing, "busy"),
+      (call) => void recordedCalls.push(call),
+    );
     let inherited = NOTHING_INHERITED;
     for (let next = requests.next(); next.done !== true; ) {
       let request = next.value;
       if (request.kind === "prepare_stage" && before !== null)
         request = { ...request, heritage: { present: before, spare } };
       if (request.kind === "commit") request = { ...request, inherited };
-      const result = run(request.kind === "read_source" ? world : busy, request);
+      const result = runDiskRequest(request.kind === "read_source" ? world : busy, request);
       if (!result.ok) throw new Error(`${request.kind} ${result.code}: ${result.detail}`);
       if (result.value.kind === "stage") inherited = result.value.inherited ?? inherited;
       if (result.value.kind === "committed") versions.push({ sealed, descent: result.value.descent });
       next = requests.next(result);
     }
-    expect(tree("app")).toEqual(grown(garden));
+    expect(tree("app")).toEqual(expectedEntriesOf(treeSpec));
   }
 
-  const at = <T>(path: string, use: (dir: Handle) => StorageProgram<T>): T =>
-    inFolder(world, world.roots.images, `group/${path}`, use);
-  const tree = (name: string) => below(world.tree(world.roots.images), `group/${name}`);
-  const look = (folder: string, name: string) => at(folder, (dir) => calls.statName(dir, fileName(name)));
-  const inodeOf = (folder: string): string => at(folder, calls.stat).identity;
-  const named = (kind: FsCall["call"]): readonly string[] =>
-    seen.flatMap((call) =>
+  const at = <T>(path: string, use: (dir: Handle) => StorageRoutine<T>): T =>
+    inDirectory(world, world.roots.images, `group/${path}`, use);
+  const tree = (name: string) => entriesBelow(world.tree(world.roots.images), `group/${name}`);
+  const statEntry = (directory: string, name: string) =>
+    at(directory, (dir) => calls.statName(dir, fileName(name)));
+  const inodeOf = (directory: string): string => at(directory, calls.stat).identity;
+  const namesPassedTo = (kind: FsCall["call"]): readonly string[] =>
+    recordedCalls.flatMap((call) =>
       call.call !== kind ? [] : "name" in call ? call.name : "from" in call ? call.from : [],
     );
-  const write = (open: typeof calls.createFile, folder: string, name: string): void =>
-    at(folder, (dir) =>
+  const write = (open: typeof calls.createFile, directory: string, name: string): void =>
+    at(directory, (dir) =>
       calls.using(open(dir, fileName(name)), (file) => calls.write(file, 0, Uint8Array.of(33))),
     );
 
   test("moves an unchanged directory whole, recreates a changed one, and opens no unchanged file", () => {
-    put(withOne("A"));
+    uploadVersion(withChangedFile("A"));
     const first = ["app", "app/one", "app/one/inner", "app/two"].map(inodeOf);
-    put(withOne("B"));
-    put(withOne("C"), trimmed(0));
+    uploadVersion(withChangedFile("B"));
+    uploadVersion(withChangedFile("C"), trimSpare(0));
     const isSame = ["app", "app/one", "app/one/inner", "app/two"].map(
       (each, nth) => inodeOf(each) === first[nth],
     );
     expect(isSame).toEqual([false, false, true, true]);
-    expect(named("rename").slice(2, 8)).toEqual(["top", "empty", "link", "same", "inner", "two"]);
-    expect(named("open_file").filter((name) => ["top", "same", "empty"].includes(name))).toEqual([]);
+    expect(namesPassedTo("rename").slice(2, 8)).toEqual(["top", "empty", "link", "same", "inner", "two"]);
+    expect(namesPassedTo("open_file").filter((name) => ["top", "same", "empty"].includes(name))).toEqual([]);
     expect([...tree(".tmp.app.s1").keys()]).toEqual(["one"]);
-    expect(tree(".tmp.app.s2")).toEqual(grown(withOne("B")));
+    expect(tree(".tmp.app.s2")).toEqual(expectedEntriesOf(withChangedFile("B")));
   });
 
   test("reuses the same unchanged directory across several versions", () => {
-    put(withOne("A"));
+    uploadVersion(withChangedFile("A"));
     const two = inodeOf("app/two");
-    put(withOne("B"));
-    for (const [nth, text] of ["C", "D", "E"].entries()) put(withOne(text), trimmed(nth));
+    uploadVersion(withChangedFile("B"));
+    for (const [nth, text] of ["C", "D", "E"].entries()) uploadVersion(withChangedFile(text), trimSpare(nth));
     expect(inodeOf("app/two")).toBe(two);
   });
 
   test("trimming leaves only the files that the current version also has", () => {
-    put({ ...BASE, "gone/secret": "secret", "two/secret": "secret", either: "file", "other/file": "file" });
-    put({ ...withOne("B"), "either/file": "file", other: "file" });
-    trimmed(0);
-    expect(tree(".tmp.app.s1")).toEqual(grown(without(BASE, "one/changed")));
+    uploadVersion({
+      ...BASE,
+      "gone/secret": "secret",
+      "two/secret": "secret",
+      either: "file",
+      "other/file": "file",
+    });
+    uploadVersion({ ...withChangedFile("B"), "either/file": "file", other: "file" });
+    trimSpare(0);
+    expect(tree(".tmp.app.s1")).toEqual(expectedEntriesOf(without(BASE, "one/changed")));
   });
 
   test.each([
@@ -151,96 +172,96 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     ["a file in place of a directory", { ...BASE, "two/nothing": "" }],
   ])(
     "recreates the directories affected by %s, whether in the new or an intermediate version",
-    (_, garden) => {
-      put(BASE);
-      put(withOne("B"));
+    (_, treeSpec) => {
+      uploadVersion(BASE);
+      uploadVersion(withChangedFile("B"));
       const inodes = [inodeOf(".tmp.app.s1/two"), inodeOf("app/two")];
-      put(garden, spareOf(0));
+      uploadVersion(treeSpec, spareOf(0));
       expect(inodes).not.toContain(inodeOf("app/two"));
-      put({ ...garden, top: "other" }, trimmed(1));
+      uploadVersion({ ...treeSpec, top: "other" }, trimSpare(1));
       expect(inodes).not.toContain(inodeOf("app/two"));
     },
   );
 
   test("a file that changes from A to B and back gets a later mtime each time, even with an older spare tree", () => {
-    const times = [withOne("A"), withOne("B"), withOne("A")].map((garden) => {
-      put(garden);
-      return look("app/one", "changed").modified;
+    const times = [withChangedFile("A"), withChangedFile("B"), withChangedFile("A")].map((treeSpec) => {
+      uploadVersion(treeSpec);
+      return statEntry("app/one", "changed").modified;
     });
-    put({ ...withOne("A"), top: "other" }, spareOf(0));
+    uploadVersion({ ...withChangedFile("A"), top: "other" }, spareOf(0));
     expect(times).toEqual([...new Set(times)].toSorted((a, b) => a - b));
-    expect(look("app/one", "changed").modified).toBe(times[2]);
+    expect(statEntry("app/one", "changed").modified).toBe(times[2]);
   });
 
   test("does not bring back a corrupted file that a later version downloaded again", () => {
-    put(withOne("A"));
+    uploadVersion(withChangedFile("A"));
     write(calls.openForWrite, "app/two/deep", "same");
-    put(withOne("B"));
-    put(withOne("C"), spareOf(0));
+    uploadVersion(withChangedFile("B"));
+    uploadVersion(withChangedFile("C"), spareOf(0));
   });
 
   test.each(["two", "two/deep", "one"])(
     "does not carry over an entry that another process added to %s in the spare tree",
-    (folder) => {
-      put(withOne("A"));
-      put(withOne("B"));
-      const spare = trimmed(0);
+    (directory) => {
+      uploadVersion(withChangedFile("A"));
+      uploadVersion(withChangedFile("B"));
+      const spare = trimSpare(0);
       // Linux timestamps advance only every few milliseconds, so write until the directory's mtime changes.
-      const before = at(`.tmp.app.s1/${folder}`, calls.stat).modifiedMs;
-      for (let nth = 0; at(`.tmp.app.s1/${folder}`, calls.stat).modifiedMs === before; nth++)
-        write(calls.createFile, `.tmp.app.s1/${folder}`, `cache${nth}`);
-      put(withOne("C"), spare);
+      const before = at(`.tmp.app.s1/${directory}`, calls.stat).modifiedMs;
+      for (let nth = 0; at(`.tmp.app.s1/${directory}`, calls.stat).modifiedMs === before; nth++)
+        write(calls.createFile, `.tmp.app.s1/${directory}`, `cache${nth}`);
+      uploadVersion(withChangedFile("C"), spare);
     },
   );
 
   test("does not move a file that another process replaced in the spare tree", () => {
-    put(withOne("A"));
-    put(withOne("B"));
+    uploadVersion(withChangedFile("A"));
+    uploadVersion(withChangedFile("B"));
     at(".tmp.app.s1/one", (dir) => calls.unlink(dir, fileName("same")));
     write(calls.createFile, ".tmp.app.s1/one", "same");
-    put(withOne("C"), trimmed(0));
+    uploadVersion(withChangedFile("C"), trimSpare(0));
   });
 
   test("falls back to hard links when an entry cannot be moved or the spare tree is gone", () => {
-    put(withOne("A"));
-    put(withOne("B"));
+    uploadVersion(withChangedFile("A"));
+    uploadVersion(withChangedFile("B"));
     isFailing = (call) => call.call === "rename" && ["two", "same"].includes(call.from);
-    put(withOne("C"), trimmed(0));
-    expect(named("link").filter((name) => name === "same")).toHaveLength(2);
-    done(world, "done", { kind: "delete_old", place: placeAt(world), stage: "s2" });
-    put(withOne("D"), spareOf(1));
+    uploadVersion(withChangedFile("C"), trimSpare(0));
+    expect(namesPassedTo("link").filter((name) => name === "same")).toHaveLength(2);
+    mustRun(world, "done", { kind: "delete_old", place: locationAt(world), stage: "s2" });
+    uploadVersion(withChangedFile("D"), spareOf(1));
   });
 
   test("probes names that may collide only in directories that have changed", () => {
-    const alike = { "two/Name": "1", "two/name": "2" };
-    put({ ...withOne("A"), ...alike });
-    put({ ...withOne("B"), ...alike });
-    expect(named("create_file")).not.toContain("Name");
-    put({ ...withOne("B"), ...alike, "two/NAME": "3" }, trimmed(0));
-    expect(named("create_file")).toContain("Name");
+    const colliding = { "two/Name": "1", "two/name": "2" };
+    uploadVersion({ ...withChangedFile("A"), ...colliding });
+    uploadVersion({ ...withChangedFile("B"), ...colliding });
+    expect(namesPassedTo("create_file")).not.toContain("Name");
+    uploadVersion({ ...withChangedFile("B"), ...colliding, "two/NAME": "3" }, trimSpare(0));
+    expect(namesPassedTo("create_file")).toContain("Name");
   });
 });
 
-describe.each(worlds.slice(0, 2))("startup on $world", ({ make }) => {
-  const world = freshWorld(make);
+describe.each(STORAGE_WORLDS.slice(0, 2))("startup on $world", ({ make }) => {
+  const world = useFreshWorld(make);
 
   test("defers the deletion of a large replaced tree, and deletes a small one immediately", () => {
-    const place = placeAt(world);
-    for (const [nth, garden] of [BASE, { small: "small" }, BASE].entries())
-      upload(world, {
+    const place = locationAt(world);
+    for (const [nth, treeSpec] of [BASE, { small: "small" }, BASE].entries())
+      runUpload(world, {
         place,
-        sealed: sealedOf(world, garden),
+        sealed: sealTree(world, treeSpec),
         stage: `s${nth}`,
         mode: "replace",
         timestamp: 8 + nth,
       });
     world.restart();
-    done(world, "recovered", recoverRequest());
+    mustRun(world, "recovered", recoverRequest());
     const leftOver = (leftEntriesMin: number) =>
-      done(world, "adopted", { ...adoptRequest(world), leftEntriesMin } as DiskRequest).left;
+      mustRun(world, "adopted", { ...adoptRequest(world), leftEntriesMin } as DiskRequest).left;
     expect(leftOver(10)).toEqual([{ path: PATH, stage: "s1" }]);
     expect(leftOver(1)).toEqual([{ path: PATH, stage: "s1" }]);
-    done(world, "done", { kind: "delete_old", place, stage: "s1" });
+    mustRun(world, "done", { kind: "delete_old", place, stage: "s1" });
     expect(leftOver(1)).toBeUndefined();
   });
 });

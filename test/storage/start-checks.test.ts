@@ -10,37 +10,37 @@ import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { CheckedProblem } from "../../kernel/storage/start-checks.ts";
 import {
   adoptRequest,
-  done,
-  failing,
+  mustRun,
+  withFailingCalls,
   fileName,
-  freshWorld,
-  inFolder,
+  useFreshWorld,
+  inDirectory,
   isCall,
-  placeAt,
-  plant,
-  put,
+  locationAt,
+  populateTree,
+  uploadTree,
   recoverRequest,
-  run,
-  type World,
-  worlds,
+  runDiskRequest,
+  type StorageWorld,
+  STORAGE_WORLDS,
 } from "./world.ts";
 
 /** Restarts the server, and returns the startup problems with their checks. */
-function start(world: World, numLevels = 2): readonly CheckedProblem[] {
+function restart(world: StorageWorld, numLevels = 2): readonly CheckedProblem[] {
   world.restart();
-  const database = done(world, "recovered", recoverRequest());
-  const directory = done(world, "adopted", adoptRequest(world, "r1", numLevels));
+  const database = mustRun(world, "recovered", recoverRequest());
+  const directory = mustRun(world, "adopted", adoptRequest(world, "r1", numLevels));
   const checks = [...(database.checks ?? []), ...(directory.checks ?? [])];
   const reported = [...database.problems, ...directory.problems, ...directory.unread.map(({ what }) => what)];
   expect(checks.map(({ what }) => what).toSorted()).toEqual(reported.toSorted());
   return checks;
 }
 
-const passes = (world: World, { check }: CheckedProblem): boolean =>
-  run(world, { kind: "check_start", check, tag: "c1" }).ok;
+const passes = (world: StorageWorld, { check }: CheckedProblem): boolean =>
+  runDiskRequest(world, { kind: "check_start", check, tag: "c1" }).ok;
 
-describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
-  const world = freshWorld(make);
+describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
+  const world = useFreshWorld(make);
   const leftovers = (): readonly string[] =>
     [world.roots.db, world.roots.images].flatMap((root) =>
       [...world.tree(root).keys()].filter((path) => /(^|\/)\.tmp\.[^/]*$/.test(path)),
@@ -54,12 +54,15 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
   ] as const)(
     "the sweep of %s/%s continues past an undeletable leftover, which the check deletes later",
     (root, directory) => {
-      put(world, { file: "1" });
+      uploadTree(world, { file: "1" });
       const names = directory.split("/").filter((name) => name !== "");
       for (const tree of [".tmp.a.1", ".tmp.b.1", ".tmp.c.1"])
-        plant(world, world.roots[root], { [tree === ".tmp.b.1" ? "stuck" : "file"]: "x" }, [...names, tree]);
-      const denied = failing(world, isCall("unlink", "stuck"), "not_permitted");
-      const [problem, ...others] = start(denied);
+        populateTree(world, world.roots[root], { [tree === ".tmp.b.1" ? "stuck" : "file"]: "x" }, [
+          ...names,
+          tree,
+        ]);
+      const denied = withFailingCalls(world, isCall("unlink", "stuck"), "not_permitted");
+      const [problem, ...others] = restart(denied);
       expect([problem?.what, others]).toEqual([expect.stringContaining(".tmp.b.1/stuck"), []]);
       expect(leftovers()).toEqual([[...names, ".tmp.b.1"].join("/")]);
       expect([denied, world].map((each) => passes(each, problem!))).toEqual([false, true]);
@@ -76,9 +79,9 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     ["the indexes are unreadable", isCall("open_directory", "indexes")],
     ["the clean-shutdown marker cannot be removed", isCall("unlink", "clean")],
   ])("the check fails only while %s", (_, fails) => {
-    put(world, { file: "1" });
-    const denied = failing(world, fails, "not_permitted");
-    const problems = start(denied);
+    uploadTree(world, { file: "1" });
+    const denied = withFailingCalls(world, fails, "not_permitted");
+    const problems = restart(denied);
     expect(problems).not.toEqual([]);
     for (const problem of problems)
       expect([denied, world].map((each) => passes(each, problem))).toEqual([false, true]);
@@ -89,15 +92,15 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     ["", "time"],
     ["", "transfer"],
   ])("the problem for a corrupted %s/%s persists until its backup is deleted", (directory, file) => {
-    put(world, { file: "1" });
-    inFolder(world, world.roots.db, directory, (dir) =>
+    uploadTree(world, { file: "1" });
+    inDirectory(world, world.roots.db, directory, (dir) =>
       calls.using(calls.createFile(dir, fileName(file)), (handle) =>
         calls.write(handle, 0, Uint8Array.of(1)),
       ),
     );
-    const [problem] = start(world);
+    const [problem] = restart(world);
     expect(passes(world, problem!)).toBe(false);
-    inFolder(world, world.roots.db, directory, (dir) => calls.unlink(dir, fileName(`.${file}.backup.r1`)));
+    inDirectory(world, world.roots.db, directory, (dir) => calls.unlink(dir, fileName(`.${file}.backup.r1`)));
     expect(passes(world, problem!)).toBe(true);
   });
 
@@ -105,20 +108,20 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     "with num-levels %i, the depth mismatch persists until all of the affected state files are gone",
     (numLevels) => {
       for (const group of ["one", "two"])
-        put(world, { file: "1" }, { place: placeAt(world, `/key/${group}/app` as VPath) });
-      const [problem] = start(world, numLevels);
+        uploadTree(world, { file: "1" }, { place: locationAt(world, `/key/${group}/app` as VPath) });
+      const [problem] = restart(world, numLevels);
       for (const group of ["one", "two"]) {
         expect(passes(world, problem!)).toBe(false);
-        inFolder(world, world.roots.db, "signatures/key", (dir) => removeTree(dir, fileName(group)));
+        inDirectory(world, world.roots.db, "signatures/key", (dir) => removeTree(dir, fileName(group)));
       }
       expect(passes(world, problem!)).toBe(true);
     },
   );
 
   test("startup defers a large, partly deleted tree to the garbage collection of its image", () => {
-    put(world, { file: "1" });
-    plant(world, world.roots.images, { a: "x", b: "x" }, ["group", ".tmp.old.app.s9"]);
-    const { left } = done(world, "adopted", { ...adoptRequest(world), leftEntriesMin: 2 } as DiskRequest);
+    uploadTree(world, { file: "1" });
+    populateTree(world, world.roots.images, { a: "x", b: "x" }, ["group", ".tmp.old.app.s9"]);
+    const { left } = mustRun(world, "adopted", { ...adoptRequest(world), leftEntriesMin: 2 } as DiskRequest);
     expect(left).toEqual([{ path: "/key/group/app", stage: "s9" }]);
   });
 });

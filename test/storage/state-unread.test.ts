@@ -5,46 +5,49 @@
 import { expect, test } from "vitest";
 import {
   adoptRequest,
-  done,
-  failing,
+  mustRun,
+  withFailingCalls,
   isCall,
   PowerCut,
-  put,
-  run,
-  sealedOf,
-  simWorld,
-  upload,
-  watched,
+  uploadTree,
+  runDiskRequest,
+  sealTree,
+  createSimWorld,
+  runUpload,
+  withCallObserver,
 } from "./world.ts";
 
 /**
  * Interrupts a replace after the atomic switch: the new tree is live, the old tree has the stage's name, and the state
  * file is still the old one.
  */
-function halfReplaced() {
-  const world = simWorld("weak");
-  const old = put(world, { file: "old ".repeat(50) });
-  const sealed = sealedOf(world, { file: "new ".repeat(50) });
-  const killing = watched(world, (call) => {
+function setUpInterruptedReplace() {
+  const world = createSimWorld("weak");
+  const oldImage = uploadTree(world, { file: "old ".repeat(50) });
+  const sealed = sealTree(world, { file: "new ".repeat(50) });
+  const crashing = withCallObserver(world, (call) => {
     if (call.call === "rename" && call.to === "app.state" && call.from === "app.new.state")
       throw new PowerCut();
   });
-  expect(() => upload(killing, { sealed, stage: "s2", mode: "replace" })).toThrow(PowerCut);
+  expect(() => runUpload(crashing, { sealed, stage: "s2", mode: "replace" })).toThrow(PowerCut);
   world.restart();
-  return { world, oldImage: old.index.image, newImage: sealed.index.image };
+  return { world, oldImage: oldImage.index.image, newImage: sealed.index.image };
 }
 
 test("changes nothing while the state file is unreadable, and finishes the commit on the next attempt", () => {
-  const { world, oldImage: old, newImage: young } = halfReplaced();
+  const { world, oldImage, newImage } = setUpInterruptedReplace();
   const names = () => [...world.tree(world.roots.images).keys()].filter((name) => !name.includes("/file"));
   const before = names();
-  const first = run(failing(world, isCall("open_file", "app.state"), "too_many_open"), adoptRequest(world));
+  const first = runDiskRequest(
+    withFailingCalls(world, isCall("open_file", "app.state"), "too_many_open"),
+    adoptRequest(world),
+  );
   expect(first).toMatchObject({ ok: true, value: { unread: [{ key: "key" }] } });
   expect(names()).toEqual(before);
-  const { found, unread, problems } = done(world, "adopted", adoptRequest(world, "r2"));
+  const { found, unread, problems } = mustRun(world, "adopted", adoptRequest(world, "r2"));
   expect({ unread, problems }).toEqual({ unread: [], problems: [] });
-  expect(found).toMatchObject([{ committed: { image: young }, promised: null }]);
+  expect(found).toMatchObject([{ committed: { image: newImage }, promised: null }]);
   expect(names()).toEqual(["group", "group/app"]);
-  expect(young).not.toBe(old);
-  expect(run(world, { kind: "load_index", image: young }).ok).toBe(true);
+  expect(newImage).not.toBe(oldImage);
+  expect(runDiskRequest(world, { kind: "load_index", image: newImage }).ok).toBe(true);
 });

@@ -11,7 +11,7 @@ import { createFileSystem } from "../../adapters/disk/file-system.ts";
 import type { MountGuard } from "../../adapters/disk/mount-guard.ts";
 import type { ImageId, UnixMs, VPath } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
-import { hashOfBlock, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
+import { hashOfBlock, pathOf, locateBlock } from "../../kernel/index/view.ts";
 import {
   type FileName,
   type FileSystem,
@@ -20,50 +20,50 @@ import {
   type FsValue,
   type Handle,
   type RootName,
-  type StorageProgram,
+  type StorageRoutine,
   parseFileName,
 } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import type { Commit } from "../../kernel/storage/commit.ts";
-import { type StorageContext, programOf } from "../../kernel/storage/program.ts";
+import type { CommitRequest } from "../../kernel/storage/commit.ts";
+import { type StorageContext, routineFor } from "../../kernel/storage/program.ts";
 import type {
   DiskRequest,
   DiskResult,
   DiskValue,
-  Inventory,
-  LastRun,
-  Place,
+  DirectoryInventory,
+  PreviousRunState,
+  ImageLocation,
 } from "../../kernel/storage/request.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
+import { runRoutine } from "../../kernel/storage/run.ts";
 import { isStored } from "../../kernel/storage/prepared.ts";
 import { removeTree } from "../../kernel/storage/remove-tree.ts";
 import { type ByteString, byteString } from "../../kernel/text.ts";
 import type { SignedState } from "../../kernel/wire/signed-state.ts";
-import { type Below, type CrashModel, type SimDisk, createSimDisk } from "../../sim/disk/disk.ts";
-import { valueOf } from "../../sim/sweep/uploads.ts";
+import { type RandomBelow, type CrashModel, type SimDisk, createSimDisk } from "../../sim/disk/disk.ts";
+import { expectDiskValue } from "../../sim/sweep/uploads.ts";
 
-export type Roots = { readonly db: RootName; readonly images: RootName; readonly source: RootName };
+export type StorageRoots = { readonly db: RootName; readonly images: RootName; readonly source: RootName };
 /** Text that describes one entry: `directory`, a symlink's target, or a file's mode and content. */
-export type Seen = string;
+export type EntryDescription = string;
 
-export type World = {
+export type StorageWorld = {
   readonly fs: FileSystem;
-  readonly roots: Roots;
+  readonly roots: StorageRoots;
   readonly context: StorageContext;
   openHandles(): number;
   /** Simulates the end of the process, which releases its handles and locks. */
   restart(): void;
-  tree(root: RootName): Map<string, Seen>;
+  tree(root: RootName): Map<string, EntryDescription>;
   identities(root: RootName): Map<string, string>;
   end(): void;
 };
 
-export async function realWorld(guard?: MountGuard): Promise<World> {
-  const folder = nodeFs.mkdtempSync(join(tmpdir(), "ciruela-storage-"));
+export async function createRealWorld(guard?: MountGuard): Promise<StorageWorld> {
+  const directory = nodeFs.mkdtempSync(join(tmpdir(), "ciruela-storage-"));
   const roots = {
-    db: join(folder, "db") as RootName,
-    images: join(folder, "images") as RootName,
-    source: join(folder, "source") as RootName,
+    db: join(directory, "db") as RootName,
+    images: join(directory, "images") as RootName,
+    source: join(directory, "source") as RootName,
   };
   for (const each of Object.values(roots)) nodeFs.mkdirSync(each);
   const inner = await createFileSystem(undefined, undefined, guard);
@@ -87,12 +87,15 @@ export async function realWorld(guard?: MountGuard): Promise<World> {
     },
     tree: (root) => realTree(root, (stat, content) => `${(stat.mode & 0o7777).toString(8)} ${content}`),
     identities: (root) => realTree(root, (stat) => `${stat.ino} ${stat.nlink}`),
-    end: () => nodeFs.rmSync(folder, { recursive: true, force: true }),
+    end: () => nodeFs.rmSync(directory, { recursive: true, force: true }),
   };
 }
 
-function realTree(root: string, show: (stat: nodeFs.Stats, content: string) => string): Map<string, Seen> {
-  const found = new Map<string, Seen>();
+function realTree(
+  root: string,
+  describeFile: (stat: nodeFs.Stats, content: string) => string,
+): Map<string, EntryDescription> {
+  const found = new Map<string, EntryDescription>();
   const visit = (dir: Buffer, prefix: string): void => {
     for (const name of nodeFs.readdirSync(dir, { encoding: "buffer" })) {
       const path = Buffer.concat([dir, Buffer.from("/"), name]);
@@ -103,7 +106,8 @@ function realTree(root: string, show: (stat: nodeFs.Stats, content: string) => s
       } else if (stat.isDirectory()) {
         found.set(key, "directory");
         visit(path, `${key}/`);
-      } else found.set(key, stat.isFile() ? show(stat, byteString(nodeFs.readFileSync(path))) : "other");
+      } else
+        found.set(key, stat.isFile() ? describeFile(stat, byteString(nodeFs.readFileSync(path))) : "other");
     }
   };
   visit(Buffer.from(root), "");
@@ -114,7 +118,7 @@ function realTree(root: string, show: (stat: nodeFs.Stats, content: string) => s
 export class PowerCut extends Error {}
 
 /** Returns a deterministic random number generator for a seed. */
-export function belowOf(seed: number): Below {
+export function createSeededRandom(seed: number): RandomBelow {
   let state = (seed * 2_654_435_761 + 12_345) >>> 0;
   return (bound) => {
     state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
@@ -122,9 +126,9 @@ export function belowOf(seed: number): Below {
   };
 }
 
-export type SimWorld = World & { readonly disk: SimDisk };
+export type SimStorageWorld = StorageWorld & { readonly disk: SimDisk };
 
-export function simWorld(model: CrashModel): SimWorld {
+export function createSimWorld(model: CrashModel): SimStorageWorld {
   const disk = createSimDisk(model);
   const roots = {
     db: "/db" as RootName,
@@ -154,26 +158,29 @@ export function simWorld(model: CrashModel): SimWorld {
 function simTree(
   disk: SimDisk,
   root: RootName,
-  show: (mode: number, content: string) => string,
-): Map<string, Seen> {
-  const found = new Map<string, Seen>();
+  describeFile: (mode: number, content: string) => string,
+): Map<string, EntryDescription> {
+  const found = new Map<string, EntryDescription>();
   for (const [path, each] of disk.tree(root)) {
     if (each.kind === "directory") found.set(path, "directory");
     else if (each.kind === "link") found.set(path, `-> ${each.target}`);
-    else found.set(path, show(each.mode, byteString(each.bytes)));
+    else found.set(path, describeFile(each.mode, byteString(each.bytes)));
   }
   return found;
 }
 
-export const worlds: readonly { readonly world: string; readonly make: () => Promise<World> }[] = [
-  { world: "real file system", make: realWorld },
-  { world: "simulated disk (weak crash model)", make: async () => simWorld("weak") },
-  { world: "simulated disk (ordered crash model)", make: async () => simWorld("ordered") },
+export const STORAGE_WORLDS: readonly {
+  readonly world: string;
+  readonly make: () => Promise<StorageWorld>;
+}[] = [
+  { world: "real file system", make: createRealWorld },
+  { world: "simulated disk (weak crash model)", make: async () => createSimWorld("weak") },
+  { world: "simulated disk (ordered crash model)", make: async () => createSimWorld("ordered") },
 ];
 
 /** Returns a world that is recreated before each test of a suite and cleaned up afterwards. */
-export function freshWorld(make: () => Promise<World>): World {
-  const world = {} as World;
+export function useFreshWorld(make: () => Promise<StorageWorld>): StorageWorld {
+  const world = {} as StorageWorld;
   beforeEach(async () => void Object.assign(world, await make()));
   afterEach(() => world.end());
   return world;
@@ -183,7 +190,7 @@ export function freshWorld(make: () => Promise<World>): World {
  * Returns a view of the world that calls `before` ahead of each file-system call. `before` may throw to prevent the
  * call.
  */
-export function watched(world: World, before: (call: FsCall) => void): World {
+export function withCallObserver(world: StorageWorld, before: (call: FsCall) => void): StorageWorld {
   const perform = (call: FsCall): FsValue => {
     before(call);
     return world.fs.perform(call);
@@ -192,12 +199,12 @@ export function watched(world: World, before: (call: FsCall) => void): World {
 }
 
 /** Returns a view of the world in which the calls selected by `fails` fail with `code`. */
-export function failing(
-  world: World,
+export function withFailingCalls(
+  world: StorageWorld,
   fails: (call: FsCall) => boolean,
   code: FsFailure["code"] = "io",
-): World {
-  return watched(world, (call) => {
+): StorageWorld {
+  return withCallObserver(world, (call) => {
     if (fails(call)) throw new FsFailure(code, call.call, "of a test");
   });
 }
@@ -211,16 +218,16 @@ export function isCall(kind: FsCall["call"], name: string): (call: FsCall) => bo
  * Runs a routine in a directory below a root, as another process would. `path` is like `a/b`, or empty for the root
  * itself.
  */
-export function inFolder<T>(
-  world: World,
+export function inDirectory<T>(
+  world: StorageWorld,
   root: RootName,
   path: string,
-  use: (dir: Handle) => StorageProgram<T>,
+  use: (dir: Handle) => StorageRoutine<T>,
 ): T {
   const parts = path.split("/").filter((part) => part !== "");
-  return runProgram(
+  return runRoutine(
     world.fs,
-    calls.usingPath(runProgram(world.fs, calls.root(root)), parts.map(fileName), use),
+    calls.usingPath(runRoutine(world.fs, calls.root(root)), parts.map(fileName), use),
   );
 }
 
@@ -228,9 +235,9 @@ export function inFolder<T>(
  * Specifies one entry: a file's content, an executable's content (`run`), a symlink's target (`to`), or null for a
  * directory.
  */
-export type Plant = string | { readonly run: string } | { readonly to: string } | null;
+export type EntrySpec = string | { readonly run: string } | { readonly to: string } | null;
 /** Specifies a directory tree as a map from relative paths to entries. */
-export type Garden = Readonly<Record<string, Plant>>;
+export type TreeSpec = Readonly<Record<string, EntrySpec>>;
 
 export const fileName = (text: string): FileName => {
   const name = parseFileName(text as ByteString);
@@ -243,26 +250,35 @@ const bytesOfText = (text: string) => Uint8Array.from(Buffer.from(text, "latin1"
 /**
  * Replaces the contents of a directory with the given tree. Paths are byte strings, and missing parents are created.
  */
-export function plant(world: World, root: RootName, garden: Garden, below: readonly string[] = []): void {
-  runProgram(world.fs, planted(root, garden, below));
+export function populateTree(
+  world: StorageWorld,
+  root: RootName,
+  treeSpec: TreeSpec,
+  subdirectory: readonly string[] = [],
+): void {
+  runRoutine(world.fs, populateTreeRoutine(root, treeSpec, subdirectory));
 }
 
-function* planted(root: RootName, garden: Garden, below: readonly string[]): StorageProgram<void> {
+function* populateTreeRoutine(
+  root: RootName,
+  treeSpec: TreeSpec,
+  subdirectory: readonly string[],
+): StorageRoutine<void> {
   const top = yield* calls.root(root);
-  yield* calls.usingMadePath(top, below.map(fileName), function* (dir) {
+  yield* calls.usingMadePath(top, subdirectory.map(fileName), function* (dir) {
     for (const name of yield* calls.list(dir)) yield* removeTree(dir, name);
-    for (const [path, what] of Object.entries(garden)) {
+    for (const [path, entry] of Object.entries(treeSpec)) {
       const parts = path.split("/").map(fileName);
-      const own = parts.pop() ?? fileName("none");
-      yield* calls.usingMadePath(dir, parts, function* (folder) {
-        if (what === null) yield* calls.makeDirectory(folder, own);
-        else if (typeof what === "object" && "to" in what) {
-          yield* calls.makeLink(folder, own, what.to as ByteString);
+      const entryName = parts.pop() ?? fileName("none");
+      yield* calls.usingMadePath(dir, parts, function* (directory) {
+        if (entry === null) yield* calls.makeDirectory(directory, entryName);
+        else if (typeof entry === "object" && "to" in entry) {
+          yield* calls.makeLink(directory, entryName, entry.to as ByteString);
         } else
-          yield* calls.using(calls.createFile(folder, own), function* (file) {
-            const content = typeof what === "string" ? what : what.run;
+          yield* calls.using(calls.createFile(directory, entryName), function* (file) {
+            const content = typeof entry === "string" ? entry : entry.run;
             if (content !== "") yield* calls.write(file, 0, bytesOfText(content));
-            if (typeof what === "object") yield* calls.setMode(file, 0o755);
+            if (typeof entry === "object") yield* calls.setMode(file, 0o755);
           });
       });
     }
@@ -270,59 +286,62 @@ function* planted(root: RootName, garden: Garden, below: readonly string[]): Sto
   yield* calls.syncFileSystem(top);
 }
 
-export function run(world: World, request: DiskRequest): DiskResult {
-  return runProgram(world.fs, programOf(request, world.context));
+export function runDiskRequest(world: StorageWorld, request: DiskRequest): DiskResult {
+  return runRoutine(world.fs, routineFor(request, world.context));
 }
 
 /** Runs a request that must succeed, and returns its value. */
-export function done<K extends DiskValue["kind"]>(
-  world: World,
+export function mustRun<K extends DiskValue["kind"]>(
+  world: StorageWorld,
   kind: K,
   request: DiskRequest,
 ): Extract<DiskValue, { kind: K }> {
-  return valueOf(kind, run(world, request));
+  return expectDiskValue(kind, runDiskRequest(world, request));
 }
 
-export function codeOf(result: DiskResult): string {
+export function resultCodeOf(result: DiskResult): string {
   return result.ok ? "fine" : result.code;
 }
 
-export type Sealed = { readonly index: PackedIndex; readonly text: Uint8Array };
+export type SealedSource = { readonly index: PackedIndex; readonly text: Uint8Array };
 
 /**
  * Builds the source's index as the uploader does: walks the tree, hashes it in two halves, and serialises the index.
  */
-export function seal(world: World): Sealed {
+export function sealSource(world: StorageWorld): SealedSource {
   const root = world.roots.source;
-  const { tree } = done(world, "tree", { kind: "walk", root });
+  const { tree } = mustRun(world, "tree", { kind: "walk", root });
   const half = tree.entryCount >> 1;
   for (const [from, to] of [
     [0, half],
     [half, tree.entryCount],
   ] as const) {
-    const { hashes } = done(world, "digests", { kind: "digest_files", root, tree, from, to });
+    const { hashes } = mustRun(world, "digests", { kind: "digest_files", root, tree, from, to });
     tree.hashes.set(hashes, (tree.firstBlocks[from] ?? 0) * 32);
   }
-  return done(world, "sealed", { kind: "seal_index", tree });
+  return mustRun(world, "sealed", { kind: "seal_index", tree });
 }
 
 /** Replaces the source with the given tree, and returns its index. */
-export function sealedOf(world: World, garden: Garden): Sealed {
-  plant(world, world.roots.source, garden);
-  return seal(world);
+export function sealTree(world: StorageWorld, treeSpec: TreeSpec): SealedSource {
+  populateTree(world, world.roots.source, treeSpec);
+  return sealSource(world);
 }
 
-export function stateOf(image: ImageId, timestamp: number): SignedState {
+export function signedStateOf(image: ImageId, timestamp: number): SignedState {
   return { image, signatures: [{ timestamp, bytes: new Uint8Array(64).fill(timestamp % 256) }] };
 }
 
 export const PATH = "/key/group/app" as VPath;
-export const placeAt = (world: World, path: VPath = PATH): Place => ({ path, root: world.roots.images });
+export const locationAt = (world: StorageWorld, path: VPath = PATH): ImageLocation => ({
+  path,
+  root: world.roots.images,
+});
 
 /** Describes an upload. By default it is an append to `PATH` in stage `s1`. */
-export type Upload = {
-  readonly sealed: Sealed;
-  readonly place?: Place;
+export type UploadSpec = {
+  readonly sealed: SealedSource;
+  readonly place?: ImageLocation;
   readonly stage?: string;
   readonly mode?: UploadMode;
   readonly sources?: readonly { readonly path: VPath; readonly image: ImageId }[];
@@ -332,47 +351,50 @@ export type Upload = {
 };
 
 /** A wall-clock time that is later than any timestamp on a disk. */
-export const WALL = 4_000_000_000_000 as UnixMs;
+export const FUTURE_WALL_MS = 4_000_000_000_000 as UnixMs;
 
 /** Yields every disk request of an upload, including the reads of missing blocks from the source. */
-export function* requestsOf(world: World, upload: Upload): Generator<DiskRequest, void, DiskResult> {
-  const { place = placeAt(world), stage = "s1", mode = "append", sealed } = upload;
+export function* uploadRequestsOf(
+  world: StorageWorld,
+  upload: UploadSpec,
+): Generator<DiskRequest, void, DiskResult> {
+  const { place = locationAt(world), stage = "s1", mode = "append", sealed } = upload;
   const { index, text } = sealed;
   const image = index.image;
   const timestamp = upload.timestamp ?? (mode === "replace" ? 8 : 7);
-  yield { kind: "put_promise", place, stage, mode, state: stateOf(image, timestamp) };
+  yield { kind: "put_promise", place, stage, mode, state: signedStateOf(image, timestamp) };
   yield { kind: "store_index", image, text };
-  const prepared = yield { ...prepareOf(place, image, stage), sources: upload.sources ?? [] };
-  const { stored } = valueOf("stage", prepared);
+  const prepared = yield { ...prepareStageRequest(place, image, stage), sources: upload.sources ?? [] };
+  const { stored } = expectDiskValue("stage", prepared);
   for (let block = 0; block < index.blockCount; block++) {
     if (isStored(stored, block)) continue;
-    const read = yield readOf(world, index, block);
-    yield writeOf({ place, stage, sealed }, block, valueOf("bytes", read).bytes);
+    const read = yield readSourceRequest(world, index, block);
+    yield writeBlockRequest({ place, stage, sealed }, block, expectDiskValue("bytes", read).bytes);
   }
-  yield { kind: "commit", place, image, stage, mode, again: false, wall: upload.wall ?? WALL };
+  yield { kind: "commit", place, image, stage, mode, again: false, wall: upload.wall ?? FUTURE_WALL_MS };
 }
 
-export function prepareOf(
-  place: Place,
+export function prepareStageRequest(
+  place: ImageLocation,
   image: ImageId,
   stage: string,
 ): Extract<DiskRequest, { kind: "prepare_stage" }> {
   return { kind: "prepare_stage", place, image, stage, sources: [], afresh: false };
 }
 
-export function readOf(world: World, index: PackedIndex, block: number): DiskRequest {
-  const { entry, offset, length } = placeOfBlock(index, block);
+export function readSourceRequest(world: StorageWorld, index: PackedIndex, block: number): DiskRequest {
+  const { entry, offset, length } = locateBlock(index, block);
   const hash = hashOfBlock(index, block);
   return { kind: "read_source", root: world.roots.source, file: pathOf(index, entry), offset, length, hash };
 }
 
-export function writeOf(
-  { place, stage, sealed }: Required<Pick<Upload, "place" | "stage" | "sealed">>,
+export function writeBlockRequest(
+  { place, stage, sealed }: Required<Pick<UploadSpec, "place" | "stage" | "sealed">>,
   block: number,
   bytes: Uint8Array,
 ): DiskRequest {
   const { index } = sealed;
-  const { entry, offset } = placeOfBlock(index, block);
+  const { entry, offset } = locateBlock(index, block);
   return {
     kind: "write_block",
     place,
@@ -385,43 +407,54 @@ export function writeOf(
   };
 }
 
-export type Counted = { blocks: number; stage: Extract<DiskValue, { kind: "stage" }> | null };
+export type UploadCounts = { blocks: number; stage: Extract<DiskValue, { kind: "stage" }> | null };
 
 /** Runs a whole upload, and throws if any request fails. */
-export function upload(world: World, asked: Upload): Counted {
-  const counted: Counted = { blocks: 0, stage: null };
-  const requests = requestsOf(world, asked);
+export function runUpload(world: StorageWorld, spec: UploadSpec): UploadCounts {
+  const counts: UploadCounts = { blocks: 0, stage: null };
+  const requests = uploadRequestsOf(world, spec);
   let next = requests.next();
   while (next.done !== true) {
-    const result = run(world, next.value);
+    const result = runDiskRequest(world, next.value);
     if (!result.ok) throw new Error(`${next.value.kind} ${result.code}: ${result.detail}`);
-    if (result.value.kind === "stage") counted.stage = result.value;
-    if (next.value.kind === "write_block") counted.blocks += 1;
+    if (result.value.kind === "stage") counts.stage = result.value;
+    if (next.value.kind === "write_block") counts.blocks += 1;
     next = requests.next(result);
   }
-  return counted;
+  return counts;
 }
 
 /** Writes a tree to the source and uploads it. */
-export function put(world: World, garden: Garden, more: Omit<Upload, "sealed"> = {}): Sealed {
-  const sealed = sealedOf(world, garden);
-  upload(world, { ...more, sealed });
+export function uploadTree(
+  world: StorageWorld,
+  treeSpec: TreeSpec,
+  options: Omit<UploadSpec, "sealed"> = {},
+): SealedSource {
+  const sealed = sealTree(world, treeSpec);
+  runUpload(world, { ...options, sealed });
   return sealed;
 }
 
 /** Runs an upload up to its commit, and returns the commit request without running it. */
-export function upToCommit(world: World, asked: Upload): Commit {
-  const requests = requestsOf(world, asked);
-  for (let next = requests.next(); next.done !== true; next = requests.next(run(world, next.value)))
+export function uploadUntilCommit(world: StorageWorld, spec: UploadSpec): CommitRequest {
+  const requests = uploadRequestsOf(world, spec);
+  for (
+    let next = requests.next();
+    next.done !== true;
+    next = requests.next(runDiskRequest(world, next.value))
+  )
     if (next.value.kind === "commit") return next.value;
   throw new Error("an upload ends with its commit");
 }
 
 /** Returns a restarted world in which a one-file image has been uploaded to each path. */
-export function uploadedTo(paths: readonly VPath[]): { readonly world: SimWorld; readonly image: ImageId } {
-  const world = simWorld("weak");
-  const sealed = sealedOf(world, { file: "1" });
-  for (const path of paths) upload(world, { place: placeAt(world, path), sealed });
+export function createWorldWithImages(paths: readonly VPath[]): {
+  readonly world: SimStorageWorld;
+  readonly image: ImageId;
+} {
+  const world = createSimWorld("weak");
+  const sealed = sealTree(world, { file: "1" });
+  for (const path of paths) runUpload(world, { place: locationAt(world, path), sealed });
   world.restart();
   return { world, image: sealed.index.image };
 }
@@ -430,14 +463,18 @@ export function recoverRequest(tag = "r1"): DiskRequest {
   return { kind: "recover", keys: ["key"], tag };
 }
 
-export function adoptRequest(world: World, tag = "r1", numLevels = 2): DiskRequest {
+export function adoptRequest(world: StorageWorld, tag = "r1", numLevels = 2): DiskRequest {
   return { kind: "adopt", key: "key", root: world.roots.images, numLevels, tag };
 }
 
 /** Runs startup recovery, and returns the records of the last run together with the images found. */
-export function started(world: World, tag = "r1", numLevels = 2): LastRun & Inventory {
-  const last = done(world, "recovered", recoverRequest(tag));
-  const { found, kept, problems, unread, complete } = done(
+export function runStartup(
+  world: StorageWorld,
+  tag = "r1",
+  numLevels = 2,
+): PreviousRunState & DirectoryInventory {
+  const last = mustRun(world, "recovered", recoverRequest(tag));
+  const { found, kept, problems, unread, complete } = mustRun(
     world,
     "adopted",
     adoptRequest(world, tag, numLevels),
@@ -453,27 +490,31 @@ export function started(world: World, tag = "r1", numLevels = 2): LastRun & Inve
 }
 
 /** Simulates a process restart, and runs startup recovery. */
-export function restarted(world: World, tag = "r1"): LastRun & Inventory {
+export function restartAndRecover(world: StorageWorld, tag = "r1"): PreviousRunState & DirectoryInventory {
   world.restart();
-  return started(world, tag);
+  return runStartup(world, tag);
 }
 
 /** Returns the entries of `tree` below a path, with relative keys. */
-export function below(tree: Map<string, Seen>, path: string): Map<string, Seen> {
-  const found = new Map<string, Seen>();
-  for (const [key, what] of tree) if (key.startsWith(`${path}/`)) found.set(key.slice(path.length + 1), what);
+export function entriesBelow(
+  tree: Map<string, EntryDescription>,
+  path: string,
+): Map<string, EntryDescription> {
+  const found = new Map<string, EntryDescription>();
+  for (const [key, entry] of tree)
+    if (key.startsWith(`${path}/`)) found.set(key.slice(path.length + 1), entry);
   return found;
 }
 
 /** Returns the entries that `tree` should show once the given tree is committed as an image. */
-export function grown(garden: Garden): Map<string, Seen> {
-  const found = new Map<string, Seen>();
-  for (const [path, what] of Object.entries(garden)) {
+export function expectedEntriesOf(treeSpec: TreeSpec): Map<string, EntryDescription> {
+  const found = new Map<string, EntryDescription>();
+  for (const [path, entry] of Object.entries(treeSpec)) {
     const parts = path.split("/");
     for (let at = 1; at < parts.length; at++) found.set(parts.slice(0, at).join("/"), "directory");
-    if (what === null) found.set(path, "directory");
-    else if (typeof what === "string") found.set(path, `644 ${what}`);
-    else found.set(path, "to" in what ? `-> ${what.to}` : `755 ${what.run}`);
+    if (entry === null) found.set(path, "directory");
+    else if (typeof entry === "string") found.set(path, `644 ${entry}`);
+    else found.set(path, "to" in entry ? `-> ${entry.to}` : `755 ${entry.run}`);
   }
   return found;
 }

@@ -3,83 +3,89 @@
  * live image, so such a write damages that image too.
  */
 import { beforeEach, describe, expect, test } from "vitest";
-import type { FsCall, Handle, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FsCall, Handle, StorageRoutine } from "../../kernel/storage/call.ts";
 import { link, openFile, openForWrite, setMode, unlink, using, write } from "../../kernel/storage/calls.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import {
-  below,
-  done,
+  entriesBelow,
+  mustRun,
   fileName,
-  freshWorld,
-  inFolder,
+  useFreshWorld,
+  inDirectory,
   PATH,
-  placeAt,
-  put,
-  run,
-  type Sealed,
-  sealedOf,
-  upToCommit,
-  WALL,
-  watched,
-  worlds,
+  locationAt,
+  uploadTree,
+  runDiskRequest,
+  type SealedSource,
+  sealTree,
+  uploadUntilCommit,
+  FUTURE_WALL_MS,
+  withCallObserver,
+  STORAGE_WORLDS,
 } from "./world.ts";
 
 const FIRST = { version: "first", "sub/same": "bytes", "sub/other": "x", "to-it": { to: "version" } };
 const SECOND = { ...FIRST, version: "second", new: "n" };
 
-describe.each(worlds)("$world", ({ world: name, make }) => {
-  const world = freshWorld(make);
-  let first: Sealed;
-  let second: Sealed;
+describe.each(STORAGE_WORLDS)("$world", ({ world: name, make }) => {
+  const world = useFreshWorld(make);
+  let first: SealedSource;
+  let second: SealedSource;
   let since: number;
   beforeEach(() => {
-    first = put(world, FIRST);
-    second = sealedOf(world, SECOND);
-    since = complete(second);
+    first = uploadTree(world, FIRST);
+    second = sealTree(world, SECOND);
+    since = stageUpload(second);
   });
 
   /**
    * Runs an upload up to the point where the `check` hook would see its tree. Returns the time at which the stage
    * became ready.
    */
-  function complete(next: Sealed): number {
-    const place = placeAt(world);
+  function stageUpload(next: SealedSource): number {
+    const place = locationAt(world);
     const { image } = next.index;
     const sources = [{ path: PATH, image: first.index.image }];
-    upToCommit(world, { sealed: next, stage: "s2", mode: "replace", sources });
-    const ready = done(world, "ready", { kind: "ready_stage", place, image, stage: "s2", wall: WALL });
+    uploadUntilCommit(world, { sealed: next, stage: "s2", mode: "replace", sources });
+    const ready = mustRun(world, "ready", {
+      kind: "ready_stage",
+      place,
+      image,
+      stage: "s2",
+      wall: FUTURE_WALL_MS,
+    });
     return ready.at ?? 0;
   }
 
-  const lookAt = ({ index: { image } }: Sealed, stage: string | null): DiskRequest => ({
+  const findWrittenRequest = ({ index: { image } }: SealedSource, stage: string | null): DiskRequest => ({
     kind: "find_written",
-    place: placeAt(world),
+    place: locationAt(world),
     image,
     stage,
     since,
   });
-  const writtenIn = (tree: Sealed, stage: string | null) => {
-    const { files, others } = done(world, "written", lookAt(tree, stage));
+  const writtenIn = (tree: SealedSource, stage: string | null) => {
+    const { files, others } = mustRun(world, "written", findWrittenRequest(tree, stage));
     return { files, others };
   };
 
   /** Runs `act` in a directory of the staged tree, as a hook would. */
-  function command(folder: readonly string[], act: (dir: Handle) => StorageProgram<void>): void {
-    inFolder(world, world.roots.images, ["group", ".tmp.app.s2", ...folder].join("/"), act);
+  function runAsHook(directory: readonly string[], act: (dir: Handle) => StorageRoutine<void>): void {
+    inDirectory(world, world.roots.images, ["group", ".tmp.app.s2", ...directory].join("/"), act);
   }
   const overwrite = (name: string, text: string) => (dir: Handle) =>
     using(openForWrite(dir, fileName(name)), (file) => write(file, 0, Buffer.from(text)));
 
   test("detects a same-size write in both the stage and the live image", () => {
-    command(["sub"], overwrite("same", "BYTES"));
-    expect(below(world.tree(world.roots.images), "group/app/sub").get("same")).toBe("644 BYTES");
+    runAsHook(["sub"], overwrite("same", "BYTES"));
+    expect(entriesBelow(world.tree(world.roots.images), "group/app/sub").get("same")).toBe("644 BYTES");
     expect(writtenIn(second, "s2")).toEqual({ files: ["/sub/same"], others: [] });
     expect(writtenIn(first, null)).toEqual({ files: ["/sub/same"], others: [] });
   });
 
   test("detects writes to new files, changed modes and added entries", () => {
-    command([], overwrite("new", "N"));
-    command(["sub"], function* (dir) {
+    runAsHook([], overwrite("new", "N"));
+    runAsHook(["sub"], function* (dir) {
       yield* using(openFile(dir, fileName("other")), (file) => setMode(file, 0o600));
       yield* using(openFile(dir, fileName("same")), (file) => link(file, dir, fileName("copy")));
     });
@@ -88,27 +94,27 @@ describe.each(worlds)("$world", ({ world: name, make }) => {
   });
 
   test("ignores a file that was rewritten with the same content", () => {
-    command(["sub"], overwrite("same", "bytes"));
+    runAsHook(["sub"], overwrite("same", "bytes"));
     expect(writtenIn(second, "s2")).toEqual({ files: [], others: [] });
   });
 
   test("stats each entry once and reads no file when nothing has changed", () => {
     // The simulated disk's clock uses different units from the times that a server sets.
     if (name === "real file system") relink();
-    const made: FsCall[] = [];
-    const result = run(
-      watched(world, (call) => void made.push(call)),
-      lookAt(second, "s2"),
+    const recordedCalls: FsCall[] = [];
+    const result = runDiskRequest(
+      withCallObserver(world, (call) => void recordedCalls.push(call)),
+      findWrittenRequest(second, "s2"),
     );
     expect(result).toMatchObject({ value: { files: [], others: [] } });
-    const named = made.flatMap((call) => (call.call === "stat_name" ? [call.name] : []));
-    expect(named).toEqual(["new", "to-it", "version", "other", "same"]);
-    expect(made.filter(({ call }) => call === "digest_blocks")).toEqual([]);
+    const statedNames = recordedCalls.flatMap((call) => (call.call === "stat_name" ? [call.name] : []));
+    expect(statedNames).toEqual(["new", "to-it", "version", "other", "same"]);
+    expect(recordedCalls.filter(({ call }) => call === "digest_blocks")).toEqual([]);
   });
 
   /** Adds and removes a hard link, as happens when another image starts or stops sharing the file. */
   function relink(): void {
-    command(["sub"], function* (dir) {
+    runAsHook(["sub"], function* (dir) {
       yield* using(openFile(dir, fileName("same")), (file) => link(file, dir, fileName("copy")));
       yield* unlink(dir, fileName("copy"));
     });

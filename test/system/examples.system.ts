@@ -8,53 +8,56 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import koffi from "koffi";
 import { afterAll, expect, test } from "vitest";
-import { exampleIn } from "../readers/examples.ts";
-import { pause, start } from "../rig/process.ts";
-import { plant } from "../rig/rig.ts";
+import { readDocExample } from "../readers/examples.ts";
+import { pause, spawnProcess } from "../rig/process.ts";
+import { writeFileTree } from "../rig/rig.ts";
 
-const [HERE, EXCHANGE] = [-100, 2];
+const [AT_FDCWD, RENAME_EXCHANGE] = [-100, 2];
 const VERSIONS = 300;
 const rename = koffi.load("libc.so.6").func("int renameat2(int, const char *, int, const char *, int)");
-const folder = mkdtempSync(join(tmpdir(), "ciruela-examples-"));
-afterAll(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(join(tmpdir(), "ciruela-examples-"));
+afterAll(() => rmSync(directory, { recursive: true }));
 
 /** Builds the Go example. Like the PHP one, it prints both files whenever they change and exits at the last version. */
-function go(site: string): readonly string[] {
+function goCommand(site: string): readonly string[] {
   const text = `package main
 import ("errors"; "fmt"; "os")
 var seen string
 func request() error {
-${exampleIn("go", site)}
+${readDocExample("go", site)}
   if both := string(page) + " " + string(style); both != seen { seen = both; fmt.Println(both) }
   return errors.Join(pageErr, styleErr)
 }
 func main() {
   for seen != "${VERSIONS} ${VERSIONS}" { if err := request(); err != nil { panic(err) } }
 }`;
-  writeFileSync(join(folder, "main.go"), text);
-  execFileSync("go", ["build", "-o", "example", "main.go"], { cwd: folder });
-  return [join(folder, "example")];
+  writeFileSync(join(directory, "main.go"), text);
+  execFileSync("go", ["build", "-o", "example", "main.go"], { cwd: directory });
+  return [join(directory, "example")];
 }
 
-function php(site: string): readonly string[] {
+function phpCommand(site: string): readonly string[] {
   const text = `for ($seen = ""; $seen !== "${VERSIONS} ${VERSIONS}"; ) {
-${exampleIn("php", site)}
+${readDocExample("php", site)}
   if ("$page $style" !== $seen) echo $seen = "$page $style", "\\n";
 }`;
   return ["php", "-r", text];
 }
 
 test.each([
-  ["Go", go],
-  ["PHP", php],
+  ["Go", goCommand],
+  ["PHP", phpCommand],
 ])("the %s example never mixes files from two versions", { timeout: 300_000 }, async (name, commandFor) => {
   const version = (number: number): string =>
-    plant(join(folder, `${name}-${number}`), { "index.html": `${number}`, "style.css": `${number}` });
+    writeFileTree(join(directory, `${name}-${number}`), {
+      "index.html": `${number}`,
+      "style.css": `${number}`,
+    });
   const site = version(0);
-  const program = start(commandFor(site));
+  const program = spawnProcess(commandFor(site));
   for (let number = 1; number <= VERSIONS; number++) {
     await pause(5);
-    expect(rename(HERE, version(number), HERE, site, EXCHANGE)).toBe(0);
+    expect(rename(AT_FDCWD, version(number), AT_FDCWD, site, RENAME_EXCHANGE)).toBe(0);
   }
   const { status, stdout, stderr } = await program.ended;
   expect({ status, stderr }).toEqual({ status: 0, stderr: "" });

@@ -11,7 +11,7 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import { until } from "../rig/process.ts";
 
-export type Firefox = {
+export type FirefoxDriver = {
   /** Navigates to `url`. On failure, rejects with Marionette's error name, such as `insecure certificate`. */
   goto(url: string): Promise<void>;
   /** Runs `body` as a function body in the page and returns its result. */
@@ -34,33 +34,33 @@ const PREFERENCES = {
  *
  * @param profile profile directory, where Firefox stores the certificate exceptions that the user accepts
  */
-export async function launchFirefox(profile: string): Promise<Firefox> {
+export async function launchFirefox(profile: string): Promise<FirefoxDriver> {
   mkdirSync(profile, { recursive: true });
   const lines = Object.entries(PREFERENCES).map(([name, value]) => `user_pref("${name}", ${value});\n`);
   writeFileSync(join(profile, "user.js"), lines.join(""));
-  const words = ["--headless", "--marionette", "--no-remote", "--profile", profile];
+  const args = ["--headless", "--marionette", "--no-remote", "--profile", profile];
   const env = { PATH: process.env["PATH"], HOME: profile };
-  const child = spawn(process.env["FIREFOX"] ?? "firefox-esr", words, { stdio: "ignore", env });
+  const child = spawn(process.env["FIREFOX"] ?? "firefox-esr", args, { stdio: "ignore", env });
   await once(child, "spawn").catch(() => {
     throw new Error("no Firefox: apt-get install firefox-esr, or set FIREFOX");
   });
-  const ended = once(child, "exit");
+  const exited = once(child, "exit");
   try {
     const portFile = join(profile, "MarionetteActivePort");
     await until("Firefox listens", () => existsSync(portFile) && readFileSync(portFile).length > 0);
-    const ask = questionsTo(Number(readFileSync(portFile, "utf8")));
-    await ask("WebDriver:NewSession", { acceptInsecureCerts: false });
-    const run = (script: string) => ask("WebDriver:ExecuteScript", { script, args: [] });
+    const sendCommand = connectMarionette(Number(readFileSync(portFile, "utf8")));
+    await sendCommand("WebDriver:NewSession", { acceptInsecureCerts: false });
+    const run = (script: string) => sendCommand("WebDriver:ExecuteScript", { script, args: [] });
     return {
-      goto: async (url) => void (await ask("WebDriver:Navigate", { url })),
+      goto: async (url) => void (await sendCommand("WebDriver:Navigate", { url })),
       run,
       async click(body) {
         const [id] = Object.values((await run(body)) as Record<string, string>);
-        await ask("WebDriver:ElementClick", { id });
+        await sendCommand("WebDriver:ElementClick", { id });
       },
       async close() {
         child.kill();
-        await ended;
+        await exited;
       },
     };
   } catch (error) {
@@ -69,27 +69,32 @@ export async function launchFirefox(profile: string): Promise<Firefox> {
   }
 }
 
-type Answer = readonly [1, number, { error: string; message: string } | null, { value?: unknown } | null];
+type MarionetteResponse = readonly [
+  1,
+  number,
+  { error: string; message: string } | null,
+  { value?: unknown } | null,
+];
 
-function questionsTo(port: number): (command: string, values: object) => Promise<unknown> {
+function connectMarionette(port: number): (command: string, values: object) => Promise<unknown> {
   const socket = connect(port, "127.0.0.1").on("error", () => {});
-  const waiting = new Map<number, (answer: Answer) => void>();
+  const pending = new Map<number, (response: MarionetteResponse) => void>();
   let unread = Buffer.alloc(0);
   socket.on("data", (part: Buffer) => {
     unread = Buffer.concat([unread, part]);
     for (let colon = unread.indexOf(":"); colon >= 0; colon = unread.indexOf(":")) {
       const end = colon + 1 + Number(unread.toString("latin1", 0, colon));
       if (unread.length < end) return;
-      const message = JSON.parse(unread.toString("utf8", colon + 1, end)) as Answer;
+      const message = JSON.parse(unread.toString("utf8", colon + 1, end)) as MarionetteResponse;
       unread = unread.subarray(end);
-      waiting.get(message[1])?.(message); // Marionette's initial greeting has no ID and is ignored.
+      pending.get(message[1])?.(message); // Marionette's initial greeting has no ID and is ignored.
     }
   });
   return async (command, values) => {
-    const id = waiting.size + 1;
+    const id = pending.size + 1;
     const text = JSON.stringify([0, id, command, values]);
     socket.write(`${Buffer.byteLength(text)}:${text}`);
-    const [, , error, result] = await new Promise<Answer>((done) => waiting.set(id, done));
+    const [, , error, result] = await new Promise<MarionetteResponse>((done) => pending.set(id, done));
     if (error !== null) throw new Error(`${error.error}: ${error.message}`);
     return result?.value;
   };

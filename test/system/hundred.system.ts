@@ -6,47 +6,48 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig } from "../rig/rig.ts";
 
 const SERVERS = Array.from({ length: 100 }, (_, at) => at + 1);
-const AT_ONCE = 4; // Servers started concurrently. Starting more at once would only make them compete.
-const MINUTES = 60_000;
+const START_BATCH_SIZE = 4; // Servers started concurrently. Starting more at once would only make them compete.
+const MINUTE_MS = 60_000;
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.92");
+  rig = await ClusterRig.create("127.0.92");
   for (const each of SERVERS) rig.configure(each, SERVERS);
-  for (let at = 0; at < SERVERS.length; at += AT_ONCE)
-    await Promise.all(SERVERS.slice(at, at + AT_ONCE).map((each) => rig.start(each)));
-}, 5 * MINUTES);
+  for (let at = 0; at < SERVERS.length; at += START_BATCH_SIZE)
+    await Promise.all(SERVERS.slice(at, at + START_BATCH_SIZE).map((each) => rig.start(each)));
+}, 5 * MINUTE_MS);
 afterAll(() => rig.close());
 
-const on = (server: number, file: string) => {
+const contentOn = (server: number, file: string) => {
   try {
     return readFileSync(`${rig.rootOf(server)}/current/${file}`, "utf8");
   } catch {
     return null;
   }
 };
-const everywhere = (file: string, content: string) => SERVERS.every((each) => on(each, file) === content);
+const isOnAllServers = (file: string, content: string) =>
+  SERVERS.every((each) => contentOn(each, file) === content);
 
 test("sync, edit and put-file each update a directory on all 100 servers", {
-  timeout: 10 * MINUTES,
+  timeout: 10 * MINUTE_MS,
 }, async () => {
   const hosts = SERVERS.slice(0, 3).map((each) => rig.addressOf(each));
-  const all = ["--confirm", String(SERVERS.length), "--deadline", "120s"];
-  const source = plant(rig.path("source"), { "data.json": "1\n", other: "other ".repeat(20_000) });
-  const sent = await rig.sync("--replace", `${source}:/site/current`, ...all, ...hosts);
+  const confirmAllFlags = ["--confirm", String(SERVERS.length), "--deadline", "120s"];
+  const source = writeFileTree(rig.path("source"), { "data.json": "1\n", other: "other ".repeat(20_000) });
+  const sent = await rig.sync("--replace", `${source}:/site/current`, ...confirmAllFlags, ...hosts);
   expect([sent.status, sent.stderr]).toEqual([0, expect.stringContaining("confirmed by 100 hosts")]);
-  expect(everywhere("data.json", "1\n")).toBe(true);
+  expect(isOnAllServers("data.json", "1\n")).toBe(true);
 
   const [host = ""] = hosts;
   const editor = { CIRUELA_EDITOR: rig.script('echo 2 > "$1"') };
-  const words = rig.signed("edit", "-d", "/site/current", "-f", "/data.json", ...all, host);
-  const edited = await rig.client(words, editor);
+  const args = rig.signed("edit", "-d", "/site/current", "-f", "/data.json", ...confirmAllFlags, host);
+  const edited = await rig.client(args, editor);
   expect([edited.status, edited.stderr]).toEqual([0, expect.stringContaining("confirmed by 100 hosts")]);
-  expect(everywhere("data.json", "2\n")).toBe(true);
+  expect(isOnAllServers("data.json", "2\n")).toBe(true);
 
   const local = rig.path("local");
   writeFileSync(local, "3\n");
@@ -65,6 +66,6 @@ test("sync, edit and put-file each update a directory on all 100 servers", {
     ),
   );
   expect([put.status, put.stderr]).toEqual([0, expect.stringContaining("fetched from")]);
-  await until("all have it", () => everywhere("data.json", "3\n"), 2 * MINUTES);
-  expect(everywhere("other", "other ".repeat(20_000))).toBe(true);
+  await until("all have it", () => isOnAllServers("data.json", "3\n"), 2 * MINUTE_MS);
+  expect(isOnAllServers("other", "other ".repeat(20_000))).toBe(true);
 });

@@ -10,28 +10,28 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { splitAddress } from "../../adapters/net/address.ts";
 import { type HttpServer, openHttpServer } from "../../adapters/net/http-server.ts";
-import { createPages } from "../../adapters/net/pages.ts";
+import { createPageClient } from "../../adapters/net/pages.ts";
 import { createChangeLog } from "../../adapters/page/change-log.ts";
-import { createPeoplePages, type PeoplePages } from "../../adapters/page/pages.ts";
-import { createRelay, PAGE_BYTES_MAX, type Relay } from "../../adapters/page/relay.ts";
+import { createDashboardEndpoints, type DashboardEndpoints } from "../../adapters/page/pages.ts";
+import { createPeerPoller, OVERVIEW_BYTES_MAX, type PeerPoller } from "../../adapters/page/relay.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { overviewOf, pathsAfter } from "../../kernel/overview.ts";
 import { build } from "../adapters/built.ts";
-import { createRig, found, imageOf, pathOf, stateOf, WALL } from "../kernel/rig.ts";
+import { createRig, foundImage, imageOf, pathOf, stateOf, START_WALL_MS } from "../kernel/rig.ts";
 import { launchChromium } from "./chromium.ts";
 
 const SERVERS = 1_000;
 const PATHS = 10_000;
 const ROWS_MAX = 60; // Maximum rows rendered in an 800-pixel viewport, including those just off screen.
-const FOLLOW_MS = 20_000;
-const SOON = { timeout: 60_000 };
-const FAST = { timeout: 60_000, interval: 10 };
+const CPU_SAMPLE_MS = 20_000;
+const POLL_OPTIONS = { timeout: 60_000 };
+const FAST_POLL_OPTIONS = { timeout: 60_000, interval: 10 };
 
 /**
  * Source of a mock server that responds at every 127.0.0.0/8 address. The second-to-last mocked server reports a
  * problem.
  */
-const MOCK = `
+const MOCK_SERVER_SCRIPT = `
 require("node:http").createServer((request, response) => {
   const number = Number(request.headers.host.split(":")[0].split(".").slice(2).reduce((sum, part) => sum * 250 + Number(part), 0));
   const paths = Object.fromEntries(new URLSearchParams(request.url.split("?")[1]).getAll("path").map((path) => [path, {
@@ -43,23 +43,29 @@ require("node:http").createServer((request, response) => {
 
 let mock: ChildProcess;
 let http: HttpServer;
-let relay: Relay;
+let relay: PeerPoller;
 let browser: Browser;
 
 beforeAll(async () => {
   await build();
-  mock = spawn(process.execPath, ["-e", MOCK], { stdio: ["ignore", "pipe", "inherit"] });
+  mock = spawn(process.execPath, ["-e", MOCK_SERVER_SCRIPT], { stdio: ["ignore", "pipe", "inherit"] });
   const [text] = mock.stdout === null ? [] : ((await once(mock.stdout, "data")) as Buffer[]);
   const port = Number(text);
   const rig = createRig();
   rig.start(
-    Array.from({ length: PATHS }, (_, at) => found(pathOf(`v${at}`), stateOf(imageOf(at + 1), WALL))),
+    Array.from({ length: PATHS }, (_, at) =>
+      foundImage(pathOf(`v${at}`), stateOf(imageOf(at + 1), START_WALL_MS)),
+    ),
   );
   const changeLog = createChangeLog([], Date.now);
   for (let at = 0; at < PATHS; at++)
-    changeLog.trace("download_done", { path: pathOf(`v${at}`), image: imageOf(at + 1), timestamp: WALL });
-  relay = createRelay({
-    pages: createPages({ localHost: "0.0.0.0", bytesMax: PAGE_BYTES_MAX, keepAlive: true }),
+    changeLog.trace("download_done", {
+      path: pathOf(`v${at}`),
+      image: imageOf(at + 1),
+      timestamp: START_WALL_MS,
+    });
+  relay = createPeerPoller({
+    pages: createPageClient({ localHost: "0.0.0.0", bytesMax: OVERVIEW_BYTES_MAX, keepAlive: true }),
     wall: Date.now,
     mono: () => performance.now(),
     run: "own",
@@ -69,7 +75,7 @@ beforeAll(async () => {
   relay.replace(
     Array.from({ length: SERVERS - 1 }, (_, at) => ({ address: addressAt(at + 1), name: `n${at}` })),
   );
-  const people: PeoplePages = createPeoplePages({
+  const dashboard: DashboardEndpoints = createDashboardEndpoints({
     changeLog,
     relay,
     longPages: { get: () => null },
@@ -83,7 +89,7 @@ beforeAll(async () => {
     port: 0,
     version: "1.0.0",
     ownNames: () => new Set(),
-    page: (target) => people.page(target),
+    page: (target) => dashboard.page(target),
     document: (target) => (target === "/" ? html : null),
     pageFailed: (path, error) => console.error(path, error),
     upgrade: (_, socket) => void socket.destroy(),
@@ -97,10 +103,10 @@ afterAll(async () => {
   mock?.kill();
 });
 
-const countOf = (page: Page, tab: string): Promise<number> => page.locator(`.rows-${tab} .row`).count();
+const countRows = (page: Page, tab: string): Promise<number> => page.locator(`.rows-${tab} .row`).count();
 
 /** Browser script that records when the first row of each list appears, in milliseconds since navigation. */
-const NOTE_TIMES = `
+const RECORD_TIMES_SCRIPT = `
 globalThis.times = {};
 new MutationObserver(() => {
   for (const tab of ["servers", "paths"])
@@ -108,7 +114,7 @@ new MutationObserver(() => {
 }).observe(document, { childList: true, subtree: true });`;
 
 /** Browser script that scrolls for two seconds, and returns the frame count and the longest frame in milliseconds. */
-const SCROLL = `new Promise((done) => {
+const SCROLL_SCRIPT = `new Promise((done) => {
   const start = performance.now();
   let last = start, longest = 0, frames = 0;
   requestAnimationFrame(function step(now) {
@@ -123,41 +129,43 @@ const SCROLL = `new Promise((done) => {
 
 test("renders only the visible rows of long lists while scrolling and searching", async () => {
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
-  await page.addInitScript(NOTE_TIMES);
+  await page.addInitScript(RECORD_TIMES_SCRIPT);
   await page.goto(`http://127.0.0.1:${splitAddress(http.address).port}/`);
-  await expect.poll(() => page.textContent("#summary"), FAST).toMatch(/^1,000 servers/);
+  await expect.poll(() => page.textContent("#summary"), FAST_POLL_OPTIONS).toMatch(/^1,000 servers/);
   await page.click("#tab-paths");
-  await expect.poll(() => countOf(page, "paths"), FAST).toBeGreaterThan(10);
-  const scrolled: unknown = await page.evaluate(SCROLL);
-  expect(await countOf(page, "paths")).toBeLessThan(ROWS_MAX);
+  await expect.poll(() => countRows(page, "paths"), FAST_POLL_OPTIONS).toBeGreaterThan(10);
+  const scrolled: unknown = await page.evaluate(SCROLL_SCRIPT);
+  expect(await countRows(page, "paths")).toBeLessThan(ROWS_MAX);
   await page.locator(".rows-paths .row[tabindex='0'], .rows-paths .row").first().focus();
   await page.keyboard.press("End");
   await expect.poll(() => page.locator(".rows-paths .row:focus .name").textContent()).toBe("/site/v9999");
-  expect(await countOf(page, "paths")).toBeLessThan(ROWS_MAX);
+  expect(await countRows(page, "paths")).toBeLessThan(ROWS_MAX);
   // A server that has not yet been queried about the path must not be counted as missing it.
   await expect
-    .poll(() => page.locator(".rows-paths .row:focus .state").textContent(), SOON)
+    .poll(() => page.locator(".rows-paths .row:focus .state").textContent(), POLL_OPTIONS)
     .toBe("on 1000 of 1000");
   await page.fill("#search", "v777");
-  await expect.poll(() => countOf(page, "paths")).toBe(11);
+  await expect.poll(() => countRows(page, "paths")).toBe(11);
   await page.fill("#search", "");
   await page.click("#tab-servers");
-  await expect.poll(() => page.textContent("#summary"), SOON).toBe("1,000 servers \u00b7 1 with problems");
+  await expect
+    .poll(() => page.textContent("#summary"), POLL_OPTIONS)
+    .toBe("1,000 servers \u00b7 1 with problems");
   expect(await page.locator("#troubles li").textContent()).toBe("node998space in /srvrun rm <i>x</i>");
   expect(await page.locator("#troubles code").textContent()).toBe("rm <i>x</i>");
 
   const opened: unknown = await page.evaluate("globalThis.times");
-  const following = await percentUsed(FOLLOW_MS);
+  const totalPercent = await measureCpuPercent(CPU_SAMPLE_MS);
   await page.close();
   // Subtract the baseline CPU usage of the test and its browser connection, which share this process.
-  const own = (following - (await percentUsed(FOLLOW_MS))).toFixed(2);
+  const dashboardPercent = (totalPercent - (await measureCpuPercent(CPU_SAMPLE_MS))).toFixed(2);
   console.log(
-    `rows after ${JSON.stringify(opened)} ms, scrolling ${JSON.stringify(scrolled)}, following ${own} %`,
+    `rows after ${JSON.stringify(opened)} ms, scrolling ${JSON.stringify(scrolled)}, following ${dashboardPercent} %`,
   );
 });
 
 /** Measures this process's CPU usage over `ms` milliseconds, as a percentage of one core. */
-async function percentUsed(ms: number): Promise<number> {
+async function measureCpuPercent(ms: number): Promise<number> {
   const before = process.cpuUsage();
   await new Promise((done) => setTimeout(done, ms));
   const { user, system } = process.cpuUsage(before);

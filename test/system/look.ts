@@ -4,7 +4,7 @@
  */
 import type { Page } from "playwright-core";
 
-export type Looks = {
+export type LayoutDefects = {
   /** Pairs of elements that overlap, where neither is an ancestor of the other. */
   readonly overlaps: readonly string[];
   /** Elements whose font size is below 12 px. */
@@ -16,7 +16,7 @@ export type Looks = {
 };
 
 /** The check runs in the browser. It is a string because test code is compiled without DOM types. */
-const LOOK = `(() => {
+const LAYOUT_CHECK_SCRIPT = `(() => {
   const SLACK = 1, SMALLEST = 12;
   const clipped = (element) => {
     let { left, top, right, bottom } = element.getBoundingClientRect();
@@ -53,6 +53,6 @@ const LOOK = `(() => {
   return { overlaps, small, outside, boxes: boxes.length };
 })()`;
 
-export async function look(page: Page): Promise<Looks> {
-  return await page.evaluate<Looks>(LOOK);
+export async function findLayoutDefects(page: Page): Promise<LayoutDefects> {
+  return await page.evaluate<LayoutDefects>(LAYOUT_CHECK_SCRIPT);
 }

@@ -23,33 +23,33 @@ import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { readTree } from "../../adapters/demo/tree.ts";
+import { digestTree } from "../../adapters/demo/tree.ts";
 import { build } from "../adapters/built.ts";
-import { Mounts } from "../rig/mounts.ts";
-import { Rig } from "../rig/rig.ts";
+import { FuseMounts } from "../rig/mounts.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3];
 const MINUTES = Number(process.env["MINUTES"] ?? 1);
 const MIB = 1024 * 1024;
 const readAt = promisify(read);
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.197");
+  rig = await ClusterRig.create("127.0.197");
   await rig.startAll(SERVERS.length);
 });
-const all: Mounts[] = [];
+const activeMounts: FuseMounts[] = [];
 afterAll(async () => {
-  for (const mounts of all) mounts.close();
+  for (const mounts of activeMounts) mounts.close();
   await rig.close();
 });
 
-async function upload(source: string, path: string): Promise<Mounts> {
+async function upload(source: string, path: string): Promise<FuseMounts> {
   const sent = await rig.sync("--confirm", "all", "--replace", `${source}:${path}`, rig.addressOf(1));
   expect(sent.status, sent.stderr).toBe(0);
-  const mounts = new Mounts(rig, path, SERVERS);
-  all.push(mounts);
+  const mounts = new FuseMounts(rig, path, SERVERS);
+  activeMounts.push(mounts);
   return mounts;
 }
 
@@ -58,10 +58,10 @@ function run(program: string, args: readonly string[], cwd = "/"): string {
   return execFileSync(program, args, { cwd, encoding: "utf8", env: environment, maxBuffer: 64 * MIB });
 }
 
-function timed<T>(what: string, act: () => T): T {
-  const begun = performance.now();
-  const result = act();
-  process.stdout.write(`${what}: ${Math.round(performance.now() - begun)} ms\n`);
+function timed<T>(what: string, action: () => T): T {
+  const startedAt = performance.now();
+  const result = action();
+  process.stdout.write(`${what}: ${Math.round(performance.now() - startedAt)} ms\n`);
   return result;
 }
 
@@ -71,8 +71,8 @@ test("grep, git, python3, cp and sqlite3 work on a mounted directory", async () 
   writeFileSync(join(source, "package", "__init__.py"), "answer = 41 + 1\n");
   writeFileSync(join(source, "notes.txt"), "a word to find\n");
   run("sqlite3", [join(source, "data.db"), "create table t(a); insert into t values (1), (2);"]);
-  const git = (...words: readonly string[]): string =>
-    run("git", ["-c", "user.name=t", "-c", "user.email=t@example.org", ...words], source);
+  const git = (...args: readonly string[]): string =>
+    run("git", ["-c", "user.name=t", "-c", "user.email=t@example.org", ...args], source);
   git("init", "-q");
   git("add", "-A");
   git("commit", "-qm", "all");
@@ -84,7 +84,7 @@ test("grep, git, python3, cp and sqlite3 work on a mounted directory", async () 
   expect(run("python3", ["-c", "import package; print(package.answer)"], work)).toBe("42\n");
   expect(run("sqlite3", ["-readonly", join(work, "data.db"), "select sum(a) from t"])).toBe("3\n");
   run("cp", ["-r", work, rig.path("copied")]);
-  expect(readTree(rig.path("copied"))).toEqual(readTree(source));
+  expect(digestTree(rig.path("copied"))).toEqual(digestTree(source));
   expect((await mounts.control("end", "work")).status).toBe(0);
 
   await mounts.mount("work", "--write");
@@ -106,8 +106,8 @@ test("make, cp -a, tar, rsync, npm and vim work on a writable mount, and git sta
   writeFileSync(join(source, "Makefile"), "prog: prog.c\n\tcp prog.c prog\n");
   writeFileSync(join(source, "prog.c"), "old\n");
   writeFileSync(join(source, "prog"), "old\n");
-  const git = (folder: string, ...words: readonly string[]): string =>
-    run("git", ["-c", "user.name=t", "-c", "user.email=t@example.org", ...words], folder);
+  const git = (directory: string, ...args: readonly string[]): string =>
+    run("git", ["-c", "user.name=t", "-c", "user.email=t@example.org", ...args], directory);
   for (let part = 0; part < 8; part++)
     writeFileSync(join(source, `part-${part}`), randomFillSync(Buffer.alloc(MIB)));
   git(source, "init", "-q");
@@ -168,10 +168,10 @@ test("make, cp -a, tar, rsync, npm and vim work on a writable mount, and git sta
 
 test("lists a mounted directory of 100,000 files", async () => {
   const source = rig.path("many");
-  for (let folder = 0; folder < 1_000; folder++) {
-    const own = join(source, String(folder % 50), String(folder));
-    mkdirSync(own, { recursive: true });
-    for (let file = 0; file < 100; file++) writeFileSync(join(own, `${file}.txt`), `${folder} ${file}\n`);
+  for (let directory = 0; directory < 1_000; directory++) {
+    const path = join(source, String(directory % 50), String(directory));
+    mkdirSync(path, { recursive: true });
+    for (let file = 0; file < 100; file++) writeFileSync(join(path, `${file}.txt`), `${directory} ${file}\n`);
   }
   const mounts = await upload(source, "/site/many");
   await mounts.mount("names");
@@ -201,9 +201,9 @@ test(
       openSync(mounts.at("part", `/part-${at}`), constants.O_RDONLY | flags);
     const one = Buffer.alloc(1);
     const first = open(63);
-    const begun = performance.now();
+    const startedAt = performance.now();
     await readAt(first, one, 0, 1, 0);
-    process.stdout.write(`first byte of 1 GiB: ${Math.round(performance.now() - begun)} ms\n`);
+    process.stdout.write(`first byte of 1 GiB: ${Math.round(performance.now() - startedAt)} ms\n`);
     expect(one[0]).toBe(parts[63]?.[0]);
     closeSync(first);
 
@@ -211,32 +211,32 @@ test(
     for (const at of [3, 30, 50])
       expect(readFileSync(mounts.at("part", `/part-${at}`)).equals(parts[at] as Buffer)).toBe(true);
     const wanted = Math.round(0.05 * 1024 * MIB) - 3 * 16 * MIB;
-    expect((await readSome(open(20), 0, wanted)).equals((parts[20] as Buffer).subarray(0, wanted))).toBe(
-      true,
-    );
-    const moved = ((await served()) - before) / (1024 * MIB);
-    process.stdout.write(`reading 5 % moved ${(moved * 100).toFixed(1)} %\n`);
-    expect(moved).toBeLessThan(0.07);
+    expect(
+      (await readRangeAndClose(open(20), 0, wanted)).equals((parts[20] as Buffer).subarray(0, wanted)),
+    ).toBe(true);
+    const transferredFraction = ((await served()) - before) / (1024 * MIB);
+    process.stdout.write(`reading 5 % moved ${(transferredFraction * 100).toFixed(1)} %\n`);
+    expect(transferredFraction).toBeLessThan(0.07);
 
-    const until = performance.now() + MINUTES * 60_000;
+    const deadline = performance.now() + MINUTES * 60_000;
     let [reads, bytes] = [0, 0];
     const reader = async (): Promise<void> => {
-      while (performance.now() < until) {
+      while (performance.now() < deadline) {
         const at = randomInt(parts.length);
         const offset = randomInt(16 * MIB);
         const length = randomInt(1, 2 * MIB);
         // Use O_DIRECT to bypass the page cache, which would soon serve most reads.
-        const got = await readSome(open(at, constants.O_DIRECT), offset, length);
+        const actual = await readRangeAndClose(open(at, constants.O_DIRECT), offset, length);
         expect(
-          got.equals((parts[at] as Buffer).subarray(offset, offset + length)),
+          actual.equals((parts[at] as Buffer).subarray(offset, offset + length)),
           `part-${at} from ${offset}`,
         ).toBe(true);
         reads += 1;
-        bytes += got.length;
+        bytes += actual.length;
       }
     };
     const killer = async (): Promise<void> => {
-      while (performance.now() < until) {
+      while (performance.now() < deadline) {
         const server = SERVERS[randomInt(SERVERS.length)] ?? 1;
         await rig.stop(server, "SIGKILL");
         await setTimeout(randomInt(200, 3_000));
@@ -253,7 +253,7 @@ test(
 );
 
 /** Reads up to `length` bytes at `offset`, then closes the file. */
-async function readSome(file: number, offset: number, length: number): Promise<Buffer> {
+async function readRangeAndClose(file: number, offset: number, length: number): Promise<Buffer> {
   const into = Buffer.alloc(length);
   let at = 0;
   try {

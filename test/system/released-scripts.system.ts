@@ -11,14 +11,14 @@ import { spawn } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
-import { build, PROGRAMS } from "../adapters/built.ts";
-import { release } from "../programs/interop/first-release.ts";
-import { closeServer } from "../rig/closed.ts";
-import { OldServer } from "../rig/old-server.ts";
-import { type Ended, endOf } from "../rig/process.ts";
-import { plant, Rig, type Row, rowsOf } from "../rig/rig.ts";
-import { SERVER } from "../rig/server.ts";
-import { lostFields } from "./rig/lost-fields.ts";
+import { build, COMPILED_ADAPTERS } from "../adapters/built.ts";
+import { buildRelease } from "../programs/interop/first-release.ts";
+import { configureClosedMode } from "../rig/closed.ts";
+import { FakeLegacyServer } from "../rig/old-server.ts";
+import { type ProcessResult, collectOutput } from "../rig/process.ts";
+import { writeFileTree, ClusterRig, type JsonRow, parseJsonRows } from "../rig/rig.ts";
+import { SERVER_PROGRAM } from "../rig/server.ts";
+import { findIncompatibleFields } from "./rig/lost-fields.ts";
 
 const RELEASES = ["f5469f161d7c914e53be383f436fee202844970f", "4c84d8d2a2362cf01d0ee35d7aa6e7b73efa3860"];
 const PATH = "/site/current";
@@ -26,7 +26,7 @@ const PATH = "/site/current";
  * Fields that are non-deterministic with two servers, because receipts can arrive in either order, directly or
  * forwarded.
  */
-const RACY = [
+const RACY_FIELDS = [
   "host",
   "hostname",
   "forwarded",
@@ -40,9 +40,9 @@ const RACY = [
 const TIMEOUT_MS = 1_800_000;
 
 /** A command and its expected exit status against our servers and against ciruela 0.6.12. Null skips it for 0.6.12. */
-type Step = readonly [command: string, status: number, statusWithOld: number | null];
+type ScriptStep = readonly [command: string, status: number, statusWithOld: number | null];
 /** Groups of commands. Each group starts from a fresh version, preceded by two older ones if it tests rollback. */
-const SCRIPT: readonly (readonly Step[])[] = [
+const SCRIPT: readonly (readonly ScriptStep[])[] = [
   [["put-file -s local -f /rates", 0, 0]],
   [["put-file -s local -f /rates --json", 0, 0]],
   [["edit -f /rates", 0, 0]],
@@ -76,13 +76,22 @@ const SCRIPT: readonly (readonly Step[])[] = [
   ],
 ];
 
-type Outcome = { step: string; status: number | null; output: string | readonly Row[]; files: unknown };
+type StepOutcome = {
+  step: string;
+  status: number | null;
+  output: string | readonly JsonRow[];
+  files: unknown;
+};
 /**
  * The program directory to use for the client and for each server. A null `servers` selects a mock of ciruela 0.6.12.
  */
-type Setup = { readonly mode: string; readonly client: string; readonly servers: readonly string[] | null };
+type ReleaseMix = {
+  readonly mode: string;
+  readonly client: string;
+  readonly servers: readonly string[] | null;
+};
 
-async function startServers(rig: Rig, mode: string, servers: readonly string[]): Promise<void> {
+async function startServers(rig: ClusterRig, mode: string, servers: readonly string[]): Promise<void> {
   const masterKeys = [rig.publicKey, rig.newKey("ci").publicLine];
   const hook = (file: string): string => `[sh, -c, 'echo looking for ${file}; test ! -e ${file}']`;
   const settings = `keep-versions: 2\ncheck: ${hook("refuse")}\nafter: ${hook("fail")}\n`;
@@ -94,18 +103,18 @@ async function startServers(rig: Rig, mode: string, servers: readonly string[]):
       { site: {} },
       { masterKeys },
     );
-    if (mode === "closed") closeServer(rig.configOf(server));
+    if (mode === "closed") configureClosedMode(rig.configOf(server));
     writeFileSync(join(rig.configOf(server), "server.yaml"), settings, { flag: "a" });
     const program = join(programs, "daemon/main.js");
     await rig.run(
       server,
-      rig.commandOf(server).map((word) => (word === SERVER ? program : word)),
+      rig.commandOf(server).map((word) => (word === SERVER_PROGRAM ? program : word)),
     );
   }
 }
 
 /** Replaces values that vary between runs, such as paths, ports, keys and times, with placeholders. */
-function anonymized(rig: Rig, text: string): string {
+function normalizeOutput(rig: ClusterRig, text: string): string {
   return (
     text
       .replaceAll(rig.directory, "DIR")
@@ -118,56 +127,63 @@ function anonymized(rig: Rig, text: string): string {
   );
 }
 
-async function runScript({ mode, client, servers }: Setup): Promise<readonly Outcome[]> {
-  const rig = await Rig.create("127.0.231");
-  const old = servers === null ? await OldServer.listen(rig.addressOf(1), rig.port) : null;
+async function runScript({ mode, client, servers }: ReleaseMix): Promise<readonly StepOutcome[]> {
+  const rig = await ClusterRig.create("127.0.231");
+  const legacyServer = servers === null ? await FakeLegacyServer.listen(rig.addressOf(1), rig.port) : null;
   try {
     if (servers === null) rig.newKey("ci");
     else await startServers(rig, mode, servers);
-    plant(rig.directory, { local: "local", "key.pub": rig.publicKey, "good/rates": "2", "refused/refuse": "1" });
-    plant(rig.directory, { "failing-1/fail": "1", "failing-2/fail": "22" });
+    writeFileTree(rig.directory, {
+      local: "local",
+      "key.pub": rig.publicKey,
+      "good/rates": "2",
+      "refused/refuse": "1",
+    });
+    writeFileTree(rig.directory, { "failing-1/fail": "1", "failing-2/fail": "22" });
     const env = rig.environment({ CIRUELA_EDITOR: rig.script('echo edited > "$1"') });
-    const run = (key: string, step: string): Promise<Ended> => {
+    const run = (key: string, step: string): Promise<ProcessResult> => {
       const path = /^sync| -d /.test(step) ? [] : ["-d", PATH];
-      const words = [...step.split(" "), ...path, "-i", rig.path(key), rig.addressOf(1)];
-      const all = [join(client, "cli/main.js"), "--port", String(rig.port), ...words];
-      return endOf(spawn(process.execPath, all, { cwd: rig.directory, env, stdio: ["ignore", "pipe", "pipe"] }));
+      const args = [...step.split(" "), ...path, "-i", rig.path(key), rig.addressOf(1)];
+      const all = [join(client, "cli/main.js"), "--port", String(rig.port), ...args];
+      return collectOutput(
+        spawn(process.execPath, all, { cwd: rig.directory, env, stdio: ["ignore", "pipe", "pipe"] }),
+      );
     };
-    const outcomes: Outcome[] = [];
+    const outcomes: StepOutcome[] = [];
     for (const [at, group] of SCRIPT.entries()) {
       const usesHistory = group.some(([step]) => step.startsWith("rollback"));
       for (const version of usesHistory ? ["oldest", "before", "present"] : ["present"]) {
         rmSync(rig.path("source"), { recursive: true, force: true });
-        plant(rig.path("source"), { page: `${version} ${at}`, rates: "1" });
+        writeFileTree(rig.path("source"), { page: `${version} ${at}`, rates: "1" });
         expect(await run("ci", `sync --replace source:${PATH} --confirm all`)).toMatchObject({ status: 0 });
       }
-      for (const [step, inCluster, withOld] of group) {
-        const status = old === null ? inCluster : withOld;
+      for (const [step, inCluster, withLegacy] of group) {
+        const status = legacyServer === null ? inCluster : withLegacy;
         if (status === null) continue;
-        const ended = await run("key", step);
-        expect.soft(ended.status, `${step}: ${ended.stderr}`).toBe(status);
-        const stdout = anonymized(rig, ended.stdout);
+        const result = await run("key", step);
+        expect.soft(result.status, `${step}: ${result.stderr}`).toBe(status);
+        const stdout = normalizeOutput(rig, result.stdout);
         const output = step.endsWith("--json")
-          ? rowsOf({ stdout })
+          ? parseJsonRows({ stdout })
           : stdout.replace(/\d+ servers/, "N servers");
-        const files = old?.tree(PATH) ?? readFileSync(join(rig.rootOf(1), "current/rates"), "utf8");
-        outcomes.push({ step, status: ended.status, output, files });
+        const files = legacyServer?.tree(PATH) ?? readFileSync(join(rig.rootOf(1), "current/rates"), "utf8");
+        outcomes.push({ step, status: result.status, output, files });
       }
     }
     return outcomes;
   } finally {
-    old?.close();
+    legacyServer?.close();
     await rig.close();
   }
 }
 
 function differences(
-  baseline: readonly Outcome[],
-  current: readonly Outcome[],
+  baseline: readonly StepOutcome[],
+  current: readonly StepOutcome[],
   racy: readonly string[] = [],
 ): readonly string[] {
   return baseline.flatMap((outcome, at) =>
-    lostFields(outcome, current[at], racy).map((lost) => `${outcome.step}: ${lost}`),
+    findIncompatibleFields(outcome, current[at], racy).map((lost) => `${outcome.step}: ${lost}`),
   );
 }
 
@@ -175,11 +191,11 @@ beforeAll(build);
 
 describe.each(RELEASES)("compatibility with release %s", (commit) => {
   let released: string;
-  const baselines = new Map<string, readonly Outcome[]>();
+  const baselines = new Map<string, readonly StepOutcome[]>();
   beforeAll(async () => {
-    const made = await release(commit);
-    if (!made.ok) throw new Error(made.why);
-    released = made.programs;
+    const built = await buildRelease(commit);
+    if (!built.ok) throw new Error(built.why);
+    released = built.programs;
   }, 600_000);
 
   test.each([
@@ -192,14 +208,14 @@ describe.each(RELEASES)("compatibility with release %s", (commit) => {
   ])(
     "produces the same results in %s mode with a %s client and servers %j",
     async (mode, client, servers) => {
-      const programsOf = (role: string): string => (role === "released" ? released : PROGRAMS);
+      const programsOf = (role: string): string => (role === "released" ? released : COMPILED_ADAPTERS);
       const key = `${mode} ${servers.length}`;
       const baseline =
         baselines.get(key) ??
         (await runScript({ mode, client: released, servers: servers.map(() => released) }));
       baselines.set(key, baseline);
       const current = await runScript({ mode, client: programsOf(client), servers: servers.map(programsOf) });
-      expect(differences(baseline, current, servers.length > 1 ? RACY : [])).toEqual([]);
+      expect(differences(baseline, current, servers.length > 1 ? RACY_FIELDS : [])).toEqual([]);
     },
     TIMEOUT_MS,
   );
@@ -208,7 +224,7 @@ describe.each(RELEASES)("compatibility with release %s", (commit) => {
     "produces the same results against a mock of a ciruela 0.6.12 server",
     async () => {
       const run = (client: string) => runScript({ mode: "open", client, servers: null });
-      expect(differences(await run(released), await run(PROGRAMS))).toEqual([]);
+      expect(differences(await run(released), await run(COMPILED_ADAPTERS))).toEqual([]);
     },
     TIMEOUT_MS,
   );

@@ -6,24 +6,24 @@ import type { ChildProcess } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { serversOf } from "../../adapters/page/browser/answers.ts";
-import { createCluster } from "../../adapters/page/browser/cluster.ts";
-import { holdWords } from "../../adapters/page/browser/words.ts";
+import { parseServersResponse } from "../../adapters/page/browser/answers.ts";
+import { createClusterState } from "../../adapters/page/browser/cluster.ts";
+import { formatHoldReason } from "../../adapters/page/browser/words.ts";
 import { build } from "../adapters/built.ts";
-import { type Ended, endOf, until } from "../rig/process.ts";
-import { plant, Rig, rowsOf } from "../rig/rig.ts";
-import type { Key } from "../rig/servers.ts";
+import { type ProcessResult, collectOutput, until } from "../rig/process.ts";
+import { writeFileTree, ClusterRig, parseJsonRows } from "../rig/rig.ts";
+import type { UploadKeyPair } from "../rig/servers.ts";
 
 const SERVERS = [1, 2, 3, 4, 5] as const;
 const DEST = "/site/current";
 /** A client must exit within this time after its release is stopped. */
-const SOON_MS = 5_000;
+const CLIENT_EXIT_TIMEOUT_MS = 5_000;
 
-let rig: Rig;
-let operator: Key;
+let rig: ClusterRig;
+let operator: UploadKeyPair;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.198");
+  rig = await ClusterRig.create("127.0.198");
   operator = rig.newKey("operator");
   const check = rig.script(`
     [ ! -e broken ] || { echo "line 3: unexpected }"; exit 1; }
@@ -40,61 +40,61 @@ beforeAll(async () => {
 }, 60_000);
 afterAll(() => rig.close());
 
-function hold(is: boolean): void {
-  if (is) writeFileSync(rig.path("hold"), "");
+function setCheckBlocked(isBlocked: boolean): void {
+  if (isBlocked) writeFileSync(rig.path("hold"), "");
   else rmSync(rig.path("hold"));
 }
 
 /** Starts a deployment as the pipeline would. `others` lists extra files, which can make a hook fail. */
-function deploying(version: string, others: Record<string, string> = {}, canary = false): ChildProcess {
-  const source = plant(rig.path(`build-${version}`), { version, ...others });
+function startDeploy(version: string, others: Record<string, string> = {}, canary = false): ChildProcess {
+  const source = writeFileTree(rig.path(`build-${version}`), { version, ...others });
   const more = canary ? ["--canary", "1,all"] : [];
   return rig.spawnClient(rig.signed("sync", "--replace", `${source}:${DEST}`, ...more, rig.addressOf(1)));
 }
 
-async function deploy(...args: Parameters<typeof deploying>): Promise<Ended> {
-  return endOf(deploying(...args));
+async function deploy(...args: Parameters<typeof startDeploy>): Promise<ProcessResult> {
+  return collectOutput(startDeploy(...args));
 }
 
-function operate(server: number, ...words: readonly string[]): Promise<Ended> {
-  const [command = "", ...more] = words;
+function runAsOperator(server: number, ...args: readonly string[]): Promise<ProcessResult> {
+  const [command = "", ...more] = args;
   return rig.client([command, ...more, "-i", operator.file, "-d", DEST, rig.addressOf(server)]);
 }
 
-const shown = (server: number): string =>
+const liveVersionOn = (server: number): string =>
   readFileSync(join(rig.rootOf(server), "current", "version"), "utf8");
 
-async function pageOf(server: number) {
-  const cluster = createCluster();
-  cluster.take(serversOf(await rig.page(server, `/servers/?viewer=test&path=${DEST}`)));
+async function dashboardStateOf(server: number) {
+  const cluster = createClusterState();
+  cluster.take(parseServersResponse(await rig.page(server, `/servers/?viewer=test&path=${DEST}`)));
   return cluster.spreadOf(DEST);
 }
 
 /**
  * Images that were live on all servers. Any other image must be marked as rolled back, so a rollback never selects it.
  */
-const good = new Set<unknown>();
+const goodImages = new Set<unknown>();
 
 /** Checks that every server serves `version`, and that the history and the dashboard agree. */
-async function expectAll(version: string): Promise<void> {
-  await until(`all show ${version}`, () => SERVERS.every((server) => shown(server) === version));
+async function expectLiveEverywhere(version: string): Promise<void> {
+  await until(`all show ${version}`, () => SERVERS.every((server) => liveVersionOn(server) === version));
   const history = await rig.client(["history", "--json", "-d", DEST, rig.addressOf(3)]);
-  const rows = rowsOf(history).filter(({ type }) => type === "version");
+  const rows = parseJsonRows(history).filter(({ type }) => type === "version");
   const present = rows.filter((row) => row["present"]);
   expect(present, history.stdout).toMatchObject([{ servers: SERVERS.length, taken_back: false }]);
   const image = present[0]?.["image"];
-  good.add(image);
+  goodImages.add(image);
   for (const row of rows)
-    expect([row["image"], row["taken_back"]]).toEqual([row["image"], !good.has(row["image"])]);
+    expect([row["image"], row["taken_back"]]).toEqual([row["image"], !goodImages.has(row["image"])]);
   for (const server of [1, 5])
     await until(`the page of server ${server} has ${version} on all`, async () => {
-      const spread = await pageOf(server);
+      const spread = await dashboardStateOf(server);
       return spread.image === image && spread.holders.length === SERVERS.length;
     });
 }
 
 /** Waits until every server has downloaded all blocks of the pending version. */
-async function comes(): Promise<void> {
+async function waitForAllBlocks(): Promise<void> {
   const isComplete = async (server: number): Promise<boolean> => {
     const page = (await rig.page(server, "/downloading/")) as Record<string, Record<string, unknown>>;
     return page[DEST]?.["missing_blocks"] === 0;
@@ -106,69 +106,69 @@ async function comes(): Promise<void> {
 
 test("servers, history and dashboard agree through a series of deploys, failures and rollbacks", async () => {
   expect(await deploy("one")).toMatchObject({ status: 0 });
-  await expectAll("one");
+  await expectLiveEverywhere("one");
   expect(await deploy("two", {}, true)).toMatchObject({ status: 0 });
-  await expectAll("two");
+  await expectLiveEverywhere("two");
 
   // The `check` hook rejects this version, so it never goes live on any server.
   const refused = await deploy("three", { broken: "" }, true);
   expect(refused).toMatchObject({ status: 3, stderr: expect.stringContaining("unexpected }") });
-  await expectAll("two");
+  await expectLiveEverywhere("two");
 
   // This version goes live on the canary server, and then its `after` hook fails.
   const failed = await deploy("four", { awkward: "" }, true);
   expect(failed).toMatchObject({ status: 3, stderr: expect.stringContaining("no such unit") });
-  await expectAll("two");
+  await expectLiveEverywhere("two");
 
   // An operator rolls back through another server. The rollback skips both failed versions.
-  expect(await operate(4, "rollback")).toMatchObject({ status: 0 });
-  await expectAll("one");
-  const [newest] = rowsOf(await rig.client(["history", "--json", "-d", DEST, rig.addressOf(2)]));
+  expect(await runAsOperator(4, "rollback")).toMatchObject({ status: 0 });
+  await expectLiveEverywhere("one");
+  const [newest] = parseJsonRows(await rig.client(["history", "--json", "-d", DEST, rig.addressOf(2)]));
   expect(newest).toMatchObject({ key_comment: "operator", published_key_comment: "key" });
 
   // When the pipeline job is cancelled, the client reports that the upload will continue, and the servers finish it.
-  hold(true);
-  const job = deploying("five");
-  const cancelled = endOf(job);
-  await comes();
+  setCheckBlocked(true);
+  const job = startDeploy("five");
+  const cancelled = collectOutput(job);
+  await waitForAllBlocks();
   // Wait for the client to poll the servers, which it does once a second.
   await new Promise((done) => setTimeout(done, 1_500));
   job.kill("SIGTERM");
   expect((await cancelled).stderr).toMatch(
     /have all blocks of .* continues without this client; to cancel it, run `ciruela release stop/,
   );
-  hold(false);
-  await expectAll("five");
+  setCheckBlocked(false);
+  await expectLiveEverywhere("five");
 
   // Stop a canary release while the first server's `check` hook is still running. The client must exit promptly with
   // the reason.
-  hold(true);
-  const tried = endOf(deploying("six", {}, true));
-  await comes();
+  setCheckBlocked(true);
+  const canaryDeploy = collectOutput(startDeploy("six", {}, true));
+  await waitForAllBlocks();
   await until("the page says what they wait for", async () =>
-    holdWords((await pageOf(5)).hold).startsWith("canary rollout, step 1 of 2: waiting for"),
+    formatHoldReason((await dashboardStateOf(5)).hold).startsWith("canary rollout, step 1 of 2: waiting for"),
   );
   const status = await rig.client(["status", "-d", DEST, rig.addressOf(1)]);
   expect(status.stdout).toMatch(/downloading .*\(canary rollout, step 1 of 2: waiting for /);
-  const stopped = await operate(3, "release", "stop");
+  const stopped = await runAsOperator(3, "release", "stop");
   expect(stopped, stopped.stderr).toMatchObject({ status: 0 });
   const since = performance.now();
-  expect(await tried).toMatchObject({ status: 3, stderr: expect.stringContaining("taken_back") });
-  expect(performance.now() - since).toBeLessThan(SOON_MS);
-  hold(false);
-  await expectAll("five");
-  expect(await operate(3, "release", "stop")).toMatchObject({
+  expect(await canaryDeploy).toMatchObject({ status: 3, stderr: expect.stringContaining("taken_back") });
+  expect(performance.now() - since).toBeLessThan(CLIENT_EXIT_TIMEOUT_MS);
+  setCheckBlocked(false);
+  await expectLiveEverywhere("five");
+  expect(await runAsOperator(3, "release", "stop")).toMatchObject({
     status: 3,
     stderr: expect.stringContaining("nothing to stop"),
   });
 
   // Retry the stopped release from the servers' own copy, without the machine that built it.
-  const again = await operate(2, "release", "retry");
+  const again = await runAsOperator(2, "release", "retry");
   expect(again, again.stderr).toMatchObject({ status: 0 });
-  await expectAll("six");
+  await expectLiveEverywhere("six");
 
-  expect(await operate(5, "rollback")).toMatchObject({ status: 0 });
-  await expectAll("five");
+  expect(await runAsOperator(5, "rollback")).toMatchObject({ status: 0 });
+  await expectLiveEverywhere("five");
   expect(await deploy("seven")).toMatchObject({ status: 0 });
-  await expectAll("seven");
+  await expectLiveEverywhere("seven");
 }, 120_000);

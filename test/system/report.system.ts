@@ -11,12 +11,12 @@ import { pathToFileURL } from "node:url";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { kernelCast } from "../../sim/run/cast.ts";
-import { writePage } from "../../sim/cli/page.ts";
+import { writeHtmlReport } from "../../sim/cli/page.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 import { recordRun } from "../../sim/view/record.ts";
 import { launchChromium } from "./chromium.ts";
-import { look } from "./look.ts";
+import { findLayoutDefects } from "./look.ts";
 
 const SCRIPT = "test/sim/scripts/reported-then-cut.sim";
 /** With this mutant, a power cut undoes the rename of an image that was already confirmed. */
@@ -24,56 +24,60 @@ const MUTANT = "exchange_not_synced";
 const PAGE_BYTES_MAX = 5_000_000;
 const SCREENSHOT = "docs/dev/sim-report.png";
 const SCREENSHOT_BYTES_MAX = 300_000;
-const RUN_MS_MAX = 30_000;
-const OPENS_WITHIN_MS = 2_000;
-const OPENINGS = 4;
+const RUN_TIMEOUT_MS = 30_000;
+const LOAD_TIME_LIMIT_MS = 2_000;
+const LOAD_ATTEMPTS = 4;
 const SIZES = [
   { width: 1280, height: 800 },
   { width: 390, height: 844 },
 ] as const;
 const TABS = ["cause", "state", "disk", "blocks", "script"] as const;
 
-let folder = "";
+let directory = "";
 let file = "";
 let browser: Browser;
 
-type Output = { readonly out: string; readonly code: number };
+type SimulatorOutput = { readonly out: string; readonly code: number };
 
 /** Runs the simulator from its command line. */
-function sim(...words: readonly string[]): Promise<Output> {
+function runSimulator(...args: readonly string[]): Promise<SimulatorOutput> {
   return new Promise((done) => {
-    execFile("npx", ["tsx", "sim/main.ts", ...words], { maxBuffer: 1e8 }, (error, out) => {
+    execFile("npx", ["tsx", "sim/main.ts", ...args], { maxBuffer: 1e8 }, (error, out) => {
       done({ out, code: typeof error?.code === "number" ? error.code : 0 });
     });
   });
 }
 
 /** Opens a report from disk, and collects its console messages, errors and network requests. */
-async function opened(size: (typeof SIZES)[number], scheme: "light" | "dark" = "light", of = file) {
-  const complaints: string[] = [];
+async function openReport(
+  size: (typeof SIZES)[number],
+  scheme: "light" | "dark" = "light",
+  reportFile = file,
+) {
+  const browserErrors: string[] = [];
   const page = await browser.newPage({ viewport: size, colorScheme: scheme });
-  page.on("console", (message) => complaints.push(`${message.type()}: ${message.text()}`));
-  page.on("pageerror", (error) => complaints.push(String(error)));
+  page.on("console", (message) => browserErrors.push(`${message.type()}: ${message.text()}`));
+  page.on("pageerror", (error) => browserErrors.push(String(error)));
   page.on("request", (request) => {
-    if (!/^(file|blob):/.test(request.url())) complaints.push(`asks for ${request.url()}`);
+    if (!/^(file|blob):/.test(request.url())) browserErrors.push(`asks for ${request.url()}`);
   });
-  await page.goto(pathToFileURL(of).href);
+  await page.goto(pathToFileURL(reportFile).href);
   await page.waitForSelector("body[data-ready]");
-  return { page, complaints };
+  return { page, complaints: browserErrors };
 }
 
-const shown = async (page: Page, selector: string): Promise<string> =>
+const textOf = async (page: Page, selector: string): Promise<string> =>
   (await page.textContent(selector)) ?? "";
 
 /** Waits until the in-browser simulation has finished with the given digest. */
-async function ran(page: Page, digest: string): Promise<void> {
-  await expect.poll(() => shown(page, "#digest-here"), { timeout: RUN_MS_MAX }).toBe(digest);
+async function waitForDigest(page: Page, digest: string): Promise<void> {
+  await expect.poll(() => textOf(page, "#digest-here"), { timeout: RUN_TIMEOUT_MS }).toBe(digest);
 }
 
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), "ciruela-report-"));
-  file = join(folder, "report.html");
-  const { out, code } = await sim("shrink", SCRIPT, "--mutant", MUTANT, "--html", file);
+  directory = await mkdtemp(join(tmpdir(), "ciruela-report-"));
+  file = join(directory, "report.html");
+  const { out, code } = await runSimulator("shrink", SCRIPT, "--mutant", MUTANT, "--html", file);
   expect(out).toContain("// fails: acked_lost");
   expect(code).toBe(1);
   browser = await launchChromium();
@@ -81,7 +85,7 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await browser?.close();
-  await rm(folder, { recursive: true, force: true });
+  await rm(directory, { recursive: true, force: true });
 });
 
 test("is a single small file that references no external URL", async () => {
@@ -93,71 +97,71 @@ test("is a single small file that references no external URL", async () => {
 
 test("loads within two seconds", async () => {
   const times: number[] = [];
-  while (times.length < OPENINGS) {
-    const began = performance.now();
-    const { page } = await opened(SIZES[0]);
-    times.push(performance.now() - began);
+  while (times.length < LOAD_ATTEMPTS) {
+    const startedAt = performance.now();
+    const { page } = await openReport(SIZES[0]);
+    times.push(performance.now() - startedAt);
     await page.close();
   }
   // Use the fastest load, because other processes may be competing for the CPU.
-  expect(Math.min(...times)).toBeLessThan(OPENS_WITHIN_MS);
+  expect(Math.min(...times)).toBeLessThan(LOAD_TIME_LIMIT_MS);
 });
 
 test("shows the failing event, the oracle, the cause and the active mutant", async () => {
-  const { page, complaints } = await opened(SIZES[0]);
-  expect(await shown(page, "#oracle")).toBe("acked_lost");
-  expect(await shown(page, "#detail")).toMatch(
+  const { page, complaints: browserErrors } = await openReport(SIZES[0]);
+  expect(await textOf(page, "#oracle")).toBe("acked_lost");
+  expect(await textOf(page, "#detail")).toMatch(
     /^n1 confirmed the upload of c\d+ at \/site\/v1, but has nothing/,
   );
-  expect(await shown(page, "#failing")).toContain("crash n1 weak");
-  expect(await shown(page, ".moment")).toContain("This is the failing event.");
-  expect(await shown(page, ".mutant")).toContain(MUTANT);
-  const told = await page.locator(".story .what").allTextContents();
-  expect(told).toContain("crash n1 disk=weak");
-  expect(told.some((text) => text.startsWith("n1 has committed"))).toBe(true);
-  expect(told.at(-1)).toMatch(/^Invariant violated: acked_lost /);
+  expect(await textOf(page, "#failing")).toContain("crash n1 weak");
+  expect(await textOf(page, ".moment")).toContain("This is the failing event.");
+  expect(await textOf(page, ".mutant")).toContain(MUTANT);
+  const causeLines = await page.locator(".story .what").allTextContents();
+  expect(causeLines).toContain("crash n1 disk=weak");
+  expect(causeLines.some((text) => text.startsWith("n1 has committed"))).toBe(true);
+  expect(causeLines.at(-1)).toMatch(/^Invariant violated: acked_lost /);
   expect(await page.locator(".row-end .label").textContent()).toMatch(/^Invariant violated: acked_lost/);
-  expect(complaints).toEqual([]);
+  expect(browserErrors).toEqual([]);
   await page.close();
 });
 
 test("the browser computes the same digest as Node for the original and for an edited script", async () => {
-  const { page, complaints } = await opened(SIZES[0]);
-  const first = await shown(page, "#digest-node");
-  await ran(page, first);
-  expect(await shown(page, "#digest-equal")).toBe("yes, identical");
-  expect(await shown(page, "header .digest")).toContain("matches Node");
+  const { page, complaints: browserErrors } = await openReport(SIZES[0]);
+  const first = await textOf(page, "#digest-node");
+  await waitForDigest(page, first);
+  expect(await textOf(page, "#digest-equal")).toBe("yes, identical");
+  expect(await textOf(page, "header .digest")).toContain("matches Node");
 
   await page.click("#tab-script");
   const script = await page.inputValue("#script");
   expect(script).toContain("crash n1 disk=weak");
   const edited = script.replace("crash n1 disk=weak", "crash n1 disk=kept");
   await page.fill("#script", edited);
-  const copy = join(folder, "edited.sim");
+  const copy = join(directory, "edited.sim");
   await writeFile(copy, edited);
-  const node = await sim("run", copy, "--mutant", MUTANT);
+  const node = await runSimulator("run", copy, "--mutant", MUTANT);
   const digest = /^digest (\w{32})$/m.exec(node.out)?.[1] ?? "";
   expect(digest).not.toBe(first);
   await page.click("text=Run in the browser");
-  await ran(page, digest);
+  await waitForDigest(page, digest);
   // The edited script only kills the process, which loses no unsynced rename, so the invariant holds.
   expect(node.code).toBe(0);
-  expect(await shown(page, ".verdict")).toContain("Passed");
+  expect(await textOf(page, ".verdict")).toContain("Passed");
 
   await page.fill("#script", script.replace("cluster 2", "cluster none"));
   await page.click("text=Run in the browser");
   await page.waitForSelector("#status.trouble");
-  expect(await shown(page, "#status")).toMatch(/^Line 2 of the script/);
+  expect(await textOf(page, "#status")).toMatch(/^Line 2 of the script/);
 
   await page.click("text=Restore the original script");
-  await ran(page, first);
-  expect(await shown(page, "#oracle")).toBe("acked_lost");
-  expect(complaints).toEqual([]);
+  await waitForDigest(page, first);
+  expect(await textOf(page, "#oracle")).toBe("acked_lost");
+  expect(browserErrors).toEqual([]);
   await page.close();
 });
 
 test("escapes HTML markup that appears in a script", async () => {
-  const { page, complaints } = await opened(SIZES[0]);
+  const { page, complaints: browserErrors } = await openReport(SIZES[0]);
   await page.click("#tab-script");
   const script = await page.inputValue("#script");
   await page.fill("#script", script.replaceAll("/site/v1", "/site/<img_src=x_onerror=alert(1)>"));
@@ -167,23 +171,23 @@ test("escapes HTML markup that appears in a script", async () => {
     await page.click(`#tab-${tab}`);
     expect(await page.locator("img").count()).toBe(0);
   }
-  expect(complaints).toEqual([]);
+  expect(browserErrors).toEqual([]);
   await page.close();
 });
 
 test("moves through the timeline with the keyboard and updates every panel", async () => {
-  const { page, complaints } = await opened(SIZES[0]);
-  const moment = (): Promise<string> => shown(page, ".moment h2");
-  const before = await moment();
+  const { page, complaints: browserErrors } = await openReport(SIZES[0]);
+  const selectedEvent = (): Promise<string> => textOf(page, ".moment h2");
+  const before = await selectedEvent();
   await page.focus("#scrubber");
   await page.keyboard.press("ArrowLeft");
-  await expect.poll(moment).not.toBe(before);
+  await expect.poll(selectedEvent).not.toBe(before);
   await page.keyboard.press("Home");
-  await expect.poll(moment).toMatch(/^Event 1 of /);
+  await expect.poll(selectedEvent).toMatch(/^Event 1 of /);
   await page.keyboard.press("ArrowRight");
-  await expect.poll(moment).toMatch(/^Event 2 of /);
+  await expect.poll(selectedEvent).toMatch(/^Event 2 of /);
   await page.click("text=Go to the failure");
-  await expect.poll(moment).toBe(before);
+  await expect.poll(selectedEvent).toBe(before);
 
   // At the failing event, the image's directory entry is not yet durable.
   await page.click("#tab-disk");
@@ -193,50 +197,50 @@ test("moves through the timeline with the keyboard and updates every panel", asy
   // The state panel shows changes relative to the previously selected event.
   await page.click("#tab-state");
   await expect.poll(() => page.locator("#panel-state .changed tr").count()).toBeGreaterThan(0);
-  expect(await shown(page, "#panel-state h3")).toMatch(/previously selected event, 2\b/);
+  expect(await textOf(page, "#panel-state h3")).toMatch(/previously selected event, 2\b/);
   await page.click("#tab-blocks");
   await expect.poll(() => page.locator("#panel-blocks .way").allTextContents()).toContain("c3 \u2192 n2");
 
   // In the sequence diagram, the up arrow key selects an earlier event.
   await page.focus(".scroll");
   await page.keyboard.press("ArrowUp");
-  await expect.poll(moment).not.toBe(before);
+  await expect.poll(selectedEvent).not.toBe(before);
   await expect.poll(() => page.locator(".row.current").count()).toBe(1);
   // The host filter hides the lanes of all other hosts.
   await page.fill("#hosts", "n1 c*");
   await expect.poll(() => page.locator(".lane-host").allTextContents()).toEqual(["n1", "c3"]);
-  expect(complaints).toEqual([]);
+  expect(browserErrors).toEqual([]);
   await page.close();
 });
 
 for (const size of SIZES) {
   for (const scheme of ["light", "dark"] as const) {
     test(`has no overlaps and no text below 12 px at ${size.width} x ${size.height} in ${scheme} mode`, async () => {
-      const { page, complaints } = await opened(size, scheme);
-      await ran(page, await shown(page, "#digest-node"));
+      const { page, complaints: browserErrors } = await openReport(size, scheme);
+      await waitForDigest(page, await textOf(page, "#digest-node"));
       for (const tab of TABS) {
         await page.click(`#tab-${tab}`);
         for (const level of ["story", "messages", "all"]) {
           await page.selectOption("#level", level);
           await page.waitForTimeout(50); // Wait for the browser to render a frame.
-          const { boxes, ...wrong } = await look(page);
+          const { boxes, ...defects } = await findLayoutDefects(page);
           expect(boxes).toBeGreaterThan(30);
-          expect(wrong).toEqual({ overlaps: [], small: [], outside: [] });
+          expect(defects).toEqual({ overlaps: [], small: [], outside: [] });
         }
       }
-      expect(complaints).toEqual([]);
+      expect(browserErrors).toEqual([]);
       await page.close();
     });
   }
 }
 
 test("the layout check detects overlapping text and fonts that are too small", async () => {
-  const { page } = await opened(SIZES[0]);
+  const { page } = await openReport(SIZES[0]);
   await page.evaluate(`document.querySelector("#detail").style.marginBottom = "-16px"`);
   await page.evaluate(`document.querySelector(".moment h2").style.fontSize = "11px"`);
   // Poll, because the page may still be rendering the text that should overlap.
-  await expect.poll(async () => (await look(page)).overlaps.length).toBeGreaterThan(0);
-  expect((await look(page)).small.length).toBe(1);
+  await expect.poll(async () => (await findLayoutDefects(page)).overlaps.length).toBeGreaterThan(0);
+  expect((await findLayoutDefects(page)).small.length).toBe(1);
   await page.close();
 });
 
@@ -246,22 +250,27 @@ test("recomputes a host's state on demand when the report does not embed it", as
   const parsed = parseScript(text);
   if (!parsed.ok) throw new Error(parsed.what);
   const recording = recordRun(parsed.script, kernelCast, { crypto: createCrypto(), states: [] });
-  const thin = join(folder, "thin.html");
-  await writePage(thin, { name: "thin", recording, digest: recording.digest, mutant: null });
-  const { page, complaints } = await opened(SIZES[0], "light", thin);
+  const reportWithoutStates = join(directory, "thin.html");
+  await writeHtmlReport(reportWithoutStates, {
+    name: "thin",
+    recording,
+    digest: recording.digest,
+    mutant: null,
+  });
+  const { page, complaints: browserErrors } = await openReport(SIZES[0], "light", reportWithoutStates);
   await page.click("#tab-state");
   await page.selectOption("#state-host", "n2");
-  await expect.poll(() => shown(page, "#panel-state"), { timeout: RUN_MS_MAX }).toContain("catalog.");
-  expect(await shown(page, "#digest-equal")).toBe("yes, identical");
+  await expect.poll(() => textOf(page, "#panel-state"), { timeout: RUN_TIMEOUT_MS }).toContain("catalog.");
+  expect(await textOf(page, "#digest-equal")).toBe("yes, identical");
   await page.click("#tab-disk");
-  await expect.poll(() => shown(page, "#panel-disk .tree")).toContain("/srv/site/current/");
-  expect(complaints).toEqual([]);
+  await expect.poll(() => textOf(page, "#panel-disk .tree")).toContain("/srv/site/current/");
+  expect(browserErrors).toEqual([]);
   await page.close();
 });
 
 test("saves a screenshot of the report for the documentation", async () => {
-  const { page } = await opened(SIZES[0]);
-  await ran(page, await shown(page, "#digest-node"));
+  const { page } = await openReport(SIZES[0]);
+  await waitForDigest(page, await textOf(page, "#digest-node"));
   await page.screenshot({ path: SCREENSHOT });
   expect((await stat(SCREENSHOT)).size).toBeLessThan(SCREENSHOT_BYTES_MAX);
   await page.close();

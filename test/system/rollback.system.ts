@@ -4,18 +4,18 @@ import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { Rig } from "../rig/rig.ts";
+import { ClusterRig } from "../rig/rig.ts";
 
 const SERVERS = Array.from({ length: 10 }, (_, at) => at + 1);
 const DEST = "/site/current";
 const FILES = 16;
-const PART = 64 * 1024 * 1024;
-const TRAFFIC_MAX = 1_000_000; // Limit in bytes for the combined traffic of all servers and the client.
+const FILE_BYTES = 64 * 1024 * 1024;
+const MAX_TRAFFIC_BYTES = 1_000_000; // Limit in bytes for the combined traffic of all servers and the client.
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.150");
+  rig = await ClusterRig.create("127.0.150");
   for (const server of SERVERS) {
     rig.configure(server, SERVERS);
     appendFileSync(join(rig.configOf(server), "server.yaml"), "keep-versions: 2\n");
@@ -25,46 +25,47 @@ beforeAll(async () => {
 afterAll(() => rig.close());
 
 /** Returns the total bytes that all processes on this machine have sent over the loopback interface. */
-function traffic(): number {
+function loopbackBytes(): number {
   const line = readFileSync("/proc/net/dev", "utf8")
     .split("\n")
     .find((each) => each.trim().startsWith("lo:"));
   return Number(line?.trim().split(/\s+/)[1]);
 }
 
-const label = (server: number): string =>
+const liveVersionOn = (server: number): string =>
   readFileSync(join(rig.rootOf(server), "current", "version"), "utf8");
 
 test("rolls back ten servers to the previous version without transferring its content again", async () => {
   const source = rig.path("source");
   mkdirSync(source, { recursive: true });
-  const block = Buffer.alloc(PART);
+  const block = Buffer.alloc(FILE_BYTES);
   for (let file = 0; file < FILES; file++) writeFileSync(join(source, `part-${file}`), randomFillSync(block));
   const upload = async (version: string) => {
     writeFileSync(join(source, "version"), version);
-    const ended = await rig.sync("--replace", `${source}:${DEST}`, "--confirm", "all", rig.addressOf(1));
-    expect(ended, ended.stderr).toMatchObject({ status: 0 });
+    const result = await rig.sync("--replace", `${source}:${DEST}`, "--confirm", "all", rig.addressOf(1));
+    expect(result, result.stderr).toMatchObject({ status: 0 });
   };
   await upload("one");
   writeFileSync(join(source, "part-0"), randomFillSync(block));
   await upload("two");
   rmSync(source, { recursive: true });
-  expect(SERVERS.map(label)).toEqual(SERVERS.map(() => "two"));
+  expect(SERVERS.map(liveVersionOn)).toEqual(SERVERS.map(() => "two"));
 
-  const bytes = traffic();
+  const bytes = loopbackBytes();
   const begin = performance.now();
-  let all = 0;
+  let rolledBackMs = 0;
   const watch = setInterval(() => {
-    if (all === 0 && SERVERS.every((server) => label(server) === "one")) all = performance.now() - begin;
+    if (rolledBackMs === 0 && SERVERS.every((server) => liveVersionOn(server) === "one"))
+      rolledBackMs = performance.now() - begin;
   }, 5);
-  const ended = await rig.client(rig.signed("rollback", "-d", DEST, rig.addressOf(1)));
+  const result = await rig.client(rig.signed("rollback", "-d", DEST, rig.addressOf(1)));
   const end = performance.now() - begin;
-  await expect.poll(() => all).toBeGreaterThan(0);
+  await expect.poll(() => rolledBackMs).toBeGreaterThan(0);
   clearInterval(watch);
-  const travelled = traffic() - bytes;
+  const transferredBytes = loopbackBytes() - bytes;
   console.log(
-    `all ten after ${Math.round(all)} ms, the command after ${Math.round(end)} ms, ${travelled} bytes travelled`,
+    `all ten after ${Math.round(rolledBackMs)} ms, the command after ${Math.round(end)} ms, ${transferredBytes} bytes travelled`,
   );
-  expect(ended, ended.stderr).toMatchObject({ status: 0 });
-  expect(travelled).toBeLessThan(TRAFFIC_MAX);
+  expect(result, result.stderr).toMatchObject({ status: 0 });
+  expect(transferredBytes).toBeLessThan(MAX_TRAFFIC_BYTES);
 }, 600_000);

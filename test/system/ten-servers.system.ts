@@ -7,16 +7,16 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { plant, Rig, rowsOf } from "../rig/rig.ts";
+import { writeFileTree, ClusterRig, parseJsonRows } from "../rig/rig.ts";
 
 const SERVERS = Array.from({ length: 10 }, (_, at) => at + 1);
 const DEST = "/site/current";
 const BYTES_MIN = 100;
 
-let rig: Rig;
+let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await Rig.create("127.0.149");
+  rig = await ClusterRig.create("127.0.149");
   const work = rig.path("nginx");
   mkdirSync(work, { recursive: true });
   const check = rig.script(`
@@ -34,45 +34,55 @@ beforeAll(async () => {
 afterAll(() => rig.close());
 
 const page = (text: string): string => text.padEnd(BYTES_MIN, ".");
-const GOOD = "events {}\nhttp { server { listen 127.0.0.1:1; } }\n";
-const here = (server: number): string => readFileSync(join(rig.rootOf(server), "current", "page"), "utf8");
+const VALID_NGINX_CONFIG = "events {}\nhttp { server { listen 127.0.0.1:1; } }\n";
+const pageOn = (server: number): string => readFileSync(join(rig.rootOf(server), "current", "page"), "utf8");
 
 function upload(files: Record<string, string>, ...more: readonly string[]) {
   const source = rig.path("source");
   rmSync(source, { recursive: true, force: true });
-  return rig.sync("--replace", `${plant(source, files)}:${DEST}`, "--json", ...more, rig.addressOf(1));
+  return rig.sync(
+    "--replace",
+    `${writeFileTree(source, files)}:${DEST}`,
+    "--json",
+    ...more,
+    rig.addressOf(1),
+  );
 }
 
 test("all ten servers reject a version that fails the check hook, and report the hook's output", async () => {
-  const first = await upload({ page: page("one"), "nginx.conf": GOOD });
+  const first = await upload({ page: page("one"), "nginx.conf": VALID_NGINX_CONFIG });
   expect(first, first.stdout).toMatchObject({ status: 0 });
-  for (const [files, why] of [
-    [{ page: page("two"), "nginx.conf": `${GOOD}} nonsense` }, /unexpected "}"/],
-    [{ page: "two", "nginx.conf": GOOD }, /page has only 3 bytes/],
+  for (const [files, expectedOutput] of [
+    [{ page: page("two"), "nginx.conf": `${VALID_NGINX_CONFIG}} nonsense` }, /unexpected "}"/],
+    [{ page: "two", "nginx.conf": VALID_NGINX_CONFIG }, /page has only 3 bytes/],
   ] as const) {
     const inodes = SERVERS.map((server) => statSync(join(rig.rootOf(server), "current")).ino);
-    const ended = await upload(files);
-    expect(ended.status).toBe(3);
-    const refusals = rowsOf(ended).filter(({ type }) => type === "aborted");
+    const result = await upload(files);
+    expect(result.status).toBe(3);
+    const refusals = parseJsonRows(result).filter(({ type }) => type === "aborted");
     expect(new Set(refusals.map((row) => row["machine_id"])).size).toBe(SERVERS.length);
-    for (const { hooks } of refusals) expect((hooks as { output: string }).output).toMatch(why);
+    for (const { hooks } of refusals) expect((hooks as { output: string }).output).toMatch(expectedOutput);
     expect(SERVERS.map((server) => statSync(join(rig.rootOf(server), "current")).ino)).toEqual(inodes);
-    expect(SERVERS.map(here)).toEqual(SERVERS.map(() => page("one")));
+    expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => page("one")));
   }
 }, 120_000);
 
 test("a failed canary is rolled back and never reaches the other nine servers", async () => {
-  const seen = new Set<number>();
+  const changedServers = new Set<number>();
   const watch = setInterval(() => {
-    for (const server of SERVERS) if (here(server) !== page("one")) seen.add(server);
+    for (const server of SERVERS) if (pageOn(server) !== page("one")) changedServers.add(server);
   }, 5);
   const begin = performance.now();
-  const ended = await upload({ page: page("three"), "nginx.conf": GOOD, awkward: "x" }, "--canary", "1,all");
-  expect(ended.status).toBe(3);
+  const result = await upload(
+    { page: page("three"), "nginx.conf": VALID_NGINX_CONFIG, awkward: "x" },
+    "--canary",
+    "1,all",
+  );
+  expect(result.status).toBe(3);
   await until("all servers have the version before", () =>
-    SERVERS.every((server) => here(server) === page("one")),
+    SERVERS.every((server) => pageOn(server) === page("one")),
   );
   console.log(`back after ${Math.round(performance.now() - begin)} ms`);
   clearInterval(watch);
-  expect([...seen]).toEqual([1]);
+  expect([...changedServers]).toEqual([1]);
 }, 120_000);

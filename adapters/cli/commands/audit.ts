@@ -3,69 +3,69 @@ import { existsSync, renameSync, writeFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { InvalidArgumentError } from "commander";
 import {
-  type Expectation,
-  expectationOf,
-  type Finding,
-  findingOf,
-  judged,
+  type AuditExpectation,
+  chooseExpectedImage,
+  type AuditFinding,
+  auditServerIndex,
+  adjustFinding,
   mayBeChanging,
-  nowhere,
-  readingOfRelayed,
-  stalledAt,
+  reasonNothingToAudit,
+  resultForRelayedServer,
+  stalledImageOf,
 } from "../../../kernel/client/audit.ts";
-import type { Reading } from "../../../kernel/client/reader.ts";
-import { isCutOff } from "../../../kernel/client/survey.ts";
-import { contactWords } from "../../../kernel/contact.ts";
+import type { ReadResult } from "../../../kernel/client/reader.ts";
+import { isIsolationProblem } from "../../../kernel/client/survey.ts";
+import { formatConnectivityError } from "../../../kernel/contact.ts";
 import { type ImageId, parseImageId, type VPath } from "../../../kernel/ids.ts";
 import { entryOf } from "../../../kernel/index/view.ts";
-import { accepted, refused, type Result } from "../../../kernel/result.ts";
+import { okResult, errorResult, type Result } from "../../../kernel/result.ts";
 import { errnoOf } from "../../os-error.ts";
-import { command, type Decided } from "../command.ts";
-import { STATUSES, SYSEXIT } from "../exit.ts";
-import { reading } from "../opening.ts";
+import { defineCommand, type ParsedCommand } from "../command.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../exit.ts";
+import { withTrustedKeys } from "../opening.ts";
 import { jsonObject } from "../output/objects.ts";
-import { originObject, originSentence } from "../output/origin.ts";
+import { originToJson, formatOrigin } from "../output/origin.ts";
 import {
-  nameOfServer,
-  objectOfServer,
-  problemsSentence,
-  silenceObject,
-  silenceSentence,
-  tellUncounted,
+  formatServerName,
+  serverToJson,
+  formatServerProblems,
+  connectivityToJson,
+  describeConnectivity,
+  noteIncompleteServerList,
 } from "../output/servers.ts";
 import { printable, quoted, textOfPath } from "../output/text.ts";
-import { denialWords, isOfUser, reasonOfDenial } from "../output/unreachable.ts";
-import type { Voice } from "../output/voice.ts";
-import { allOf, dirOf } from "../words/arguments.ts";
-import { entryPointsOf, parseClusters } from "../words/entry-points.ts";
-import { DIR, flag, optional, readOptions, repeated, type Values } from "../words/options.ts";
-import { mayNotRead, type Seen } from "../steps/denials.ts";
-import { indexInFile, indexOfDirectory } from "../steps/local-index.ts";
-import { lineOf, objectOf } from "../steps/look.ts";
-import { failed, MAY_NOT_READ, patientSurvey, read, readingSentence } from "../steps/read.ts";
-import type { Trust } from "../steps/trust.ts";
+import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../output/unreachable.ts";
+import type { Reporter } from "../output/voice.ts";
+import { combineResults, parseDirOption } from "../words/arguments.ts";
+import { parseEntryPoints, parseClusters } from "../words/entry-points.ts";
+import { DIR_OPTION, flag, optional, readOptions, repeated, type OptionValues } from "../words/options.ts";
+import { isReadAccessDenied, type SurveyedServerAccess } from "../steps/denials.ts";
+import { readIndexFile, scanDirectoryIndex } from "../steps/local-index.ts";
+import { formatEntryLine, entryToJson } from "../steps/look.ts";
+import { failRead, READ_ACCESS_DENIED, surveyWithRetry, readImage, formatReadError } from "../steps/read.ts";
+import type { TrustPolicy } from "../steps/trust.ts";
 
-const AT_ONCE = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.
+const CONCURRENT_SERVERS_MAX = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.
 /** Time limit for reading one server. A server that still sends a different image than it lists is then reported. */
-const SERVER_MS = 10_000;
+const SERVER_TIMEOUT_MS = 10_000;
 /** Delays before repeating the audit when servers differ, since they may be about to converge. */
-const AGAIN_MS = [2_000, 4_000];
+const RETRY_DELAYS_MS = [2_000, 4_000];
 /** Maximum number of differing entries printed for each server in text output. JSON output lists them all. */
-const LINES_MAX = 1_000;
+const DIFFERENCE_LINES_MAX = 1_000;
 
-type Audited = { readonly server: Seen; readonly reading: Reading };
-type Expected = Expectation & { readonly name: string };
-type Row = Audited & { readonly finding: Finding | null };
+type AuditedServer = { readonly server: SurveyedServerAccess; readonly reading: ReadResult };
+type ExpectedVersion = AuditExpectation & { readonly name: string };
+type AuditRow = AuditedServer & { readonly finding: AuditFinding | null };
 /**
  * The comparison of all servers with one expected version, which is null if none was specified and no server sent a
  * valid index.
  */
-type Compared = { readonly expected: Expected | null; readonly rows: readonly Row[] };
+type AuditComparison = { readonly expected: ExpectedVersion | null; readonly rows: readonly AuditRow[] };
 
 const OPTIONS = {
   ...readOptions("30s"),
-  dir: DIR,
-  expect: optional("--expect <HASH>", "expect the version with this image ID", imageId),
+  dir: DIR_OPTION,
+  expect: optional("--expect <HASH>", "expect the version with this image ID", parseFullImageId),
   local: optional("--local <DIR>", "expect the contents of this local directory"),
   index: optional("--index <FILE>", "expect the index in this file, such as one saved by --remember"),
   remember: optional(
@@ -75,9 +75,9 @@ const OPTIONS = {
   against: repeated("--against <HOST>", "expect the version deployed on the cluster of HOST"),
   list: flag("--list", "list the entries of the expected version"),
 };
-type AuditCommand = Decided<typeof OPTIONS, typeof parse>;
+type AuditCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
-export default command({
+export default defineCommand({
   options: OPTIONS,
   common: ["--dir", "--expect", "--local"],
   examples: [
@@ -90,7 +90,7 @@ export default command({
     "If a server differs, each differing entry is listed below it as missing, extra, type, mode (the executable bit), content or target (of a symbolic link).",
   ],
   statuses: {
-    ...STATUSES,
+    ...DEFAULT_STATUSES,
     [SYSEXIT.ok]: "every server that is configured for the path has the expected version",
     [SYSEXIT.different]: "at least one server differs from the expected version",
     [SYSEXIT.noInput]: "a local directory or index cannot be read",
@@ -100,10 +100,10 @@ export default command({
       "no difference was found, but a server is unreachable or still downloading; try again later",
   },
   parse,
-  run: reading(audit, ({ against }) => against.length === 0),
+  run: withTrustedKeys(audit, ({ against }) => against.length === 0),
 });
 
-function imageId(text: string): ImageId {
+function parseFullImageId(text: string): ImageId {
   const image = parseImageId(text.toLowerCase());
   if (image === null)
     throw new InvalidArgumentError(
@@ -112,87 +112,96 @@ function imageId(text: string): ImageId {
   return image;
 }
 
-function parse({ dir, against }: Values<typeof OPTIONS>, hosts: readonly string[]) {
+function parse({ dir, against }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
   const others = parseClusters(against, true);
-  return allOf({
-    entryPoints: entryPointsOf(hosts),
-    path: dirOf(dir),
-    against: others.ok ? accepted(others.value[0]?.entryPoints ?? []) : others,
+  return combineResults({
+    entryPoints: parseEntryPoints(hosts),
+    path: parseDirOption(dir),
+    against: others.ok ? okResult(others.value[0]?.entryPoints ?? []) : others,
   });
 }
 
-async function audit(command: AuditCommand, voice: Voice, trust: Trust): Promise<number> {
-  const until = performance.now() + command.deadlineMs;
-  const named = await expectationsOf(command, trust, voice);
-  if (!named.ok) return voice.fail(named.code, named.detail, STATUS_OF[named.code]);
-  let found = compare(named.value, await readAll(command, trust));
-  for (const ms of AGAIN_MS) {
-    const isOver = performance.now() + ms + SERVER_MS > until;
-    if (isOver || !found.some(({ rows }) => mayBeChanging(rows.map(({ finding }) => finding)))) break;
+async function audit(command: AuditCommand, reporter: Reporter, trust: TrustPolicy): Promise<number> {
+  const deadline = performance.now() + command.deadlineMs;
+  const expectedVersions = await loadExpectedVersions(command, trust, reporter);
+  if (!expectedVersions.ok)
+    return reporter.fail(
+      expectedVersions.code,
+      expectedVersions.detail,
+      EXIT_STATUS_BY_ERROR[expectedVersions.code],
+    );
+  let found = compare(expectedVersions.value, await readAllIndexes(command, trust));
+  for (const ms of RETRY_DELAYS_MS) {
+    const isOutOfTime = performance.now() + ms + SERVER_TIMEOUT_MS > deadline;
+    if (isOutOfTime || !found.some(({ rows }) => mayBeChanging(rows.map(({ finding }) => finding)))) break;
     await setTimeout(ms);
-    found = compare(named.value, await readAll(command, trust));
+    found = compare(expectedVersions.value, await readAllIndexes(command, trust));
   }
   const rows = found.flatMap((each) => each.rows);
   const readings = (found[0]?.rows ?? []).map(({ reading }) => reading);
-  if (mayNotRead(rows.map(({ server }) => server))) return failed(voice, command.path, MAY_NOT_READ);
-  if (readings.every(isSilent) && rows.every(({ server }) => server.relayedBy === undefined))
-    return failed(voice, command.path, refused("unreachable", detailOf(readings)));
-  for (const each of found) tellCompared(each, voice);
-  tellNowhere(command.path, found[0]?.rows ?? [], voice);
-  tellUncounted(
+  if (isReadAccessDenied(rows.map(({ server }) => server)))
+    return failRead(reporter, command.path, READ_ACCESS_DENIED);
+  if (readings.every(isUnreachable) && rows.every(({ server }) => server.relayedBy === undefined))
+    return failRead(reporter, command.path, errorResult("unreachable", firstErrorDetail(readings)));
+  for (const each of found) printComparison(each, reporter);
+  noteIfPathMissing(command.path, found[0]?.rows ?? [], reporter);
+  noteIncompleteServerList(
     (found[0]?.rows ?? []).map(({ server }) => server),
-    voice,
+    reporter,
   );
   const index = found[0]?.expected?.index ?? null;
   if (command.list && index !== null)
     for (let at = 0; at < index.entryCount; at++) {
       const entry = entryOf(index, at);
-      voice.data(lineOf(entry), objectOf(entry));
+      reporter.data(formatEntryLine(entry), entryToJson(entry));
     }
   const kinds = new Set(rows.map(({ finding }) => finding?.kind ?? "ok"));
-  const open = ["silent", "arriving"].filter((kind) => kinds.delete(kind as Finding["kind"]));
-  const isHere = kinds.delete("ok");
-  const isElsewhere = kinds.delete("not_configured");
-  if (kinds.size > 0 || (isElsewhere && !isHere && open.length === 0)) return SYSEXIT.different;
-  if (open.includes("arriving")) return SYSEXIT.again;
-  const remembered = remember(command, readings, voice);
-  if (remembered !== SYSEXIT.ok || open.length === 0) return remembered;
-  const isForKeys = rows.every(
-    ({ server, finding }) => finding?.kind !== "silent" || isOfUser(server.denial),
+  const unresolvedKinds = ["silent", "arriving"].filter((kind) => kinds.delete(kind as AuditFinding["kind"]));
+  const hasMatch = kinds.delete("ok");
+  const hasUnconfigured = kinds.delete("not_configured");
+  if (kinds.size > 0 || (hasUnconfigured && !hasMatch && unresolvedKinds.length === 0))
+    return SYSEXIT.different;
+  if (unresolvedKinds.includes("arriving")) return SYSEXIT.again;
+  const saveStatus = saveIndex(command, readings, reporter);
+  if (saveStatus !== SYSEXIT.ok || unresolvedKinds.length === 0) return saveStatus;
+  const isCausedByUserKeys = rows.every(
+    ({ server, finding }) => finding?.kind !== "silent" || isCausedByUserKey(server.denial),
   );
-  return isForKeys ? SYSEXIT.refused : SYSEXIT.again;
+  return isCausedByUserKeys ? SYSEXIT.refused : SYSEXIT.again;
 }
 
 /** Returns true if the read failed without revealing anything about the server's version. */
-function isSilent(reading: Reading): boolean {
-  return findingOf(NOTHING, reading)?.kind === "silent";
+function isUnreachable(reading: ReadResult): boolean {
+  return auditServerIndex(NO_EXPECTATION, reading)?.kind === "silent";
 }
 
-const STATUS_OF = { source: SYSEXIT.noInput, other_cluster: SYSEXIT.unreachable } as const;
+const EXIT_STATUS_BY_ERROR = { source: SYSEXIT.noInput, other_cluster: SYSEXIT.unreachable } as const;
 /** Placeholder for the expected version when the user specified none and no server sent a valid index. */
-const NOTHING: Expectation = { image: "0".repeat(64) as ImageId, index: null };
+const NO_EXPECTATION: AuditExpectation = { image: "0".repeat(64) as ImageId, index: null };
 
-function detailOf(readings: readonly Reading[]): string {
+function firstErrorDetail(readings: readonly ReadResult[]): string {
   const [first] = readings.flatMap((each) => (each.ok ? [] : [each.detail]));
   return first ?? "no address";
 }
 
 /** Loads the expected versions that the options specify, in the order in which `--help` lists those options. */
-async function expectationsOf(
+async function loadExpectedVersions(
   command: AuditCommand,
-  trust: Trust,
-  voice: Voice,
-): Promise<Result<Expected[], keyof typeof STATUS_OF>> {
+  trust: TrustPolicy,
+  reporter: Reporter,
+): Promise<Result<ExpectedVersion[], keyof typeof EXIT_STATUS_BY_ERROR>> {
   const { expect, local, index, remember: file, against, path } = command;
-  const out: Expected[] = [];
+  const out: ExpectedVersion[] = [];
   if (expect !== null) out.push({ name: "--expect", image: expect, index: null });
   const files = [index, file !== null && existsSync(file) ? file : null];
   const found = [
-    ...(local === null ? [] : [[`--local ${quoted(local)}`, await indexOfDirectory(local, voice)] as const]),
+    ...(local === null
+      ? []
+      : [[`--local ${quoted(local)}`, await scanDirectoryIndex(local, reporter)] as const]),
     ...(await Promise.all(
       files
         .flatMap((each) => (each === null ? [] : [each]))
-        .map(async (each) => [quoted(each), await indexInFile(each)] as const),
+        .map(async (each) => [quoted(each), await readIndexFile(each)] as const),
     )),
   ];
   for (const [name, own] of found) {
@@ -200,44 +209,44 @@ async function expectationsOf(
     out.push({ name, image: own.value.image, index: own.value });
   }
   if (against.length > 0) {
-    const other = await read(path, { kind: "index" }, { ...command, entryPoints: against }, trust);
+    const other = await readImage(path, { kind: "index" }, { ...command, entryPoints: against }, trust);
     if (!other.ok)
-      return refused("other_cluster", readingSentence(`--against ${against.join(" ")}: ${path}`, other));
+      return errorResult("other_cluster", formatReadError(`--against ${against.join(" ")}: ${path}`, other));
     out.push({ name: `--against ${against.join(" ")}`, image: other.index.image, index: other.index });
   }
-  return accepted(out);
+  return okResult(out);
 }
 
 /** If only the ID of the expected image is known, fills in its index from a server that has that image. */
-function complete(expected: Expected, readings: readonly Reading[]): Expected {
+function withIndexFromServers(expected: ExpectedVersion, readings: readonly ReadResult[]): ExpectedVersion {
   if (expected.index !== null) return expected;
   const holder = readings.find((each) => each.ok && each.index.image === expected.image);
   return holder?.ok === true ? { ...expected, index: holder.index } : expected;
 }
 
-async function readAll(command: AuditCommand, trust: Trust): Promise<readonly Audited[]> {
-  const waiting = [...(await patientSurvey(command.path, { ...command, prefersDirect: true }))];
-  const out: Audited[] = [];
+async function readAllIndexes(command: AuditCommand, trust: TrustPolicy): Promise<readonly AuditedServer[]> {
+  const waiting = [...(await surveyWithRetry(command.path, { ...command, prefersDirect: true }))];
+  const out: AuditedServer[] = [];
   const { port, features } = command;
-  const deadlineMs = Math.min(SERVER_MS, command.deadlineMs);
+  const deadlineMs = Math.min(SERVER_TIMEOUT_MS, command.deadlineMs);
   const work = async (): Promise<void> => {
     for (let server = waiting.shift(); server !== undefined; server = waiting.shift()) {
       const from = { port, features, entryPoints: [server.address], deadlineMs, asksOthers: false };
-      const isUnheard = !server.answered && server.machine === null && server.silence !== null;
-      const reading: Reading = isUnheard
+      const isDown = !server.answered && server.machine === null && server.silence !== null;
+      const reading: ReadResult = isDown
         ? { ok: false, code: "unreachable", detail: `${server.address}: no response` }
-        : (readingOfDenied(server) ??
-          readingOfRelayed(server) ??
-          (await read(command.path, { kind: "index" }, from, trust)));
+        : (deniedReadResult(server) ??
+          resultForRelayedServer(server) ??
+          (await readImage(command.path, { kind: "index" }, from, trust)));
       out.push({ server, reading });
     }
   };
-  await Promise.all(Array.from({ length: AT_ONCE }, work));
+  await Promise.all(Array.from({ length: CONCURRENT_SERVERS_MAX }, work));
   return out.toSorted((a, b) => (a.server.address < b.server.address ? -1 : 1));
 }
 
 /** Returns a failed read result if the server denied access, or null if its index should be requested. */
-function readingOfDenied({ denial, isConfigured }: Seen): Reading | null {
+function deniedReadResult({ denial, isConfigured }: SurveyedServerAccess): ReadResult | null {
   if (denial === null) return null;
   return {
     ok: false,
@@ -249,104 +258,124 @@ function readingOfDenied({ denial, isConfigured }: Seen): Reading | null {
 /**
  * Compares every server with every expected version. If none was specified, expects the most recently signed version.
  */
-function compare(named: readonly Expected[], audited: readonly Audited[]): readonly Compared[] {
-  const readings = audited.map(({ reading }) => reading);
-  const servers = audited.map(({ server }) => server);
-  const among = expectationOf(readings);
-  const compared = (expected: Expected | null, image: ImageId | null): Compared => ({
+function compare(
+  expectedVersions: readonly ExpectedVersion[],
+  auditedServers: readonly AuditedServer[],
+): readonly AuditComparison[] {
+  const readings = auditedServers.map(({ reading }) => reading);
+  const servers = auditedServers.map(({ server }) => server);
+  const newest = chooseExpectedImage(readings);
+  const compareWith = (expected: ExpectedVersion | null, image: ImageId | null): AuditComparison => ({
     expected,
-    rows: audited.map(({ server, reading }) => {
-      const finding = findingOf(expected ?? NOTHING, reading);
-      return { server, reading, finding: judged(finding, server, image, servers) };
+    rows: auditedServers.map(({ server, reading }) => {
+      const finding = auditServerIndex(expected ?? NO_EXPECTATION, reading);
+      return { server, reading, finding: adjustFinding(finding, server, image, servers) };
     }),
   });
-  if (named.length > 0) return named.map((each) => compared(complete(each, readings), each.image));
-  return [compared(among === null ? null : { ...among, name: "the most recently signed version" }, null)];
+  if (expectedVersions.length > 0)
+    return expectedVersions.map((each) => compareWith(withIndexFromServers(each, readings), each.image));
+  return [
+    compareWith(newest === null ? null : { ...newest, name: "the most recently signed version" }, null),
+  ];
 }
 
 /** Prints the expected version, followed by the result for each server. */
-function tellCompared({ expected, rows }: Compared, voice: Voice): void {
+function printComparison({ expected, rows }: AuditComparison, reporter: Reporter): void {
   if (expected !== null)
-    voice.note(
+    reporter.note(
       `compared with ${expected.name}: ${expected.image}`,
       jsonObject("expected", { by: expected.name, image: expected.image }),
     );
-  for (const row of rows) tellRow(row, expected, voice);
+  for (const row of rows) printRow(row, expected, reporter);
 }
 
-function tellNowhere(path: VPath, rows: readonly Row[], voice: Voice): void {
-  const why = nowhere(rows);
+function noteIfPathMissing(path: VPath, rows: readonly AuditRow[], reporter: Reporter): void {
+  const why = reasonNothingToAudit(rows);
   if (why === null) return;
   const none = rows.some(({ finding }) => finding?.kind === "silent") ? "no reachable server" : "no server";
   const what = why === "absent" ? "has a version at this path" : "is configured for this path";
-  voice.note(
+  reporter.note(
     `${printable(path)}: ${none} ${what}: check the path, or run \`ciruela status\` to list the deployed paths`,
   );
 }
 
-function tellRow({ server, reading, finding }: Row, expected: Expected | null, voice: Voice): void {
+function printRow(
+  { server, reading, finding }: AuditRow,
+  expected: ExpectedVersion | null,
+  reporter: Reporter,
+): void {
   const { address, problems } = server;
   const denial = finding?.kind === "silent" ? server.denial : null;
   const state = denial === null ? (finding?.kind ?? "ok") : "refused";
-  const stalled = finding === null ? null : stalledAt(server);
-  const standing = stalled === null ? "" : `its download of ${stalled} has stalled`;
-  const detail = finding !== null && "detail" in finding ? finding.detail : standing;
+  const stalled = finding === null ? null : stalledImageOf(server);
+  const stallMessage = stalled === null ? "" : `its download of ${stalled} has stalled`;
+  const detail = finding !== null && "detail" in finding ? finding.detail : stallMessage;
   const image = reading.ok ? reading.index.image : null;
-  const said = reading.ok ? `  ${originSentence("sent", reading.index.image, reading.origin)}` : "";
-  const reasons = finding === null ? problems.filter(isCutOff) : problems; // An unreachable server reports no problems.
-  const isSilent = finding?.kind === "silent";
+  const originText = reading.ok ? `  ${formatOrigin("sent", reading.index.image, reading.origin)}` : "";
+  const reasons = finding === null ? problems.filter(isIsolationProblem) : problems; // An unreachable server reports no problems.
+  const isUnreachable = finding?.kind === "silent";
   const unknown =
-    denial === null ? contactWords(server.answered ? "slow" : "unreachable", address) : denialWords(denial);
+    denial === null
+      ? formatConnectivityError(server.answered ? "slow" : "unreachable", address)
+      : describeDenial(denial);
   const silence =
-    isSilent && server.answered && server.relayedBy === undefined
+    isUnreachable && server.answered && server.relayedBy === undefined
       ? unknown
-      : (silenceSentence(server) ?? unknown);
+      : (describeConnectivity(server) ?? unknown);
   // For an unreachable server, omit the read error, because the connectivity message below is more informative.
-  const about = isSilent && !server.answered ? "" : printable(detail);
+  const about = isUnreachable && !server.answered ? "" : printable(detail);
   const why = [
     about,
-    (isSilent && server.relayedBy === undefined) || (server.answered && !server.isHeard) ? silence : "",
-    problemsSentence(reasons),
+    (isUnreachable && server.relayedBy === undefined) || (server.answered && !server.isHeard) ? silence : "",
+    formatServerProblems(reasons),
   ]
     .filter((each) => each !== "")
     .join("; ");
   const word = state === "absent" && stalled !== null ? "stalled" : state;
-  const line = `${nameOfServer(server)}  ${word}${said}${why === "" ? "" : `  (${why})`}`;
+  const line = `${formatServerName(server)}  ${word}${originText}${why === "" ? "" : `  (${why})`}`;
   const object = jsonObject("server of audit", {
-    ...objectOfServer(server),
+    ...serverToJson(server),
     state,
     image,
     expected: expected?.image ?? null,
     ...(detail === "" ? {} : { detail }),
-    ...(finding?.kind === "silent" ? silenceObject(server) : {}),
+    ...(finding?.kind === "silent" ? connectivityToJson(server) : {}),
     ...(reasons.length === 0 ? {} : { problems: reasons }),
-    ...(reading.ok ? originObject(reading.origin) : {}),
+    ...(reading.ok ? originToJson(reading.origin) : {}),
   });
-  voice.data(line, object);
+  reporter.data(line, object);
   const differences = finding !== null && "differences" in finding ? finding.differences : [];
   for (const [at, { kind, path }] of differences.entries()) {
-    const differing = at < LINES_MAX ? `  ${kind}  ${printable(textOfPath(path))}` : null;
-    voice.data(differing, jsonObject("difference", { address, kind, path: textOfPath(path) }));
+    const differing = at < DIFFERENCE_LINES_MAX ? `  ${kind}  ${printable(textOfPath(path))}` : null;
+    reporter.data(differing, jsonObject("difference", { address, kind, path: textOfPath(path) }));
   }
-  if (differences.length > LINES_MAX)
-    voice.note(`  and ${differences.length - LINES_MAX} more (use --json to list them all)`);
+  if (differences.length > DIFFERENCE_LINES_MAX)
+    reporter.note(`  and ${differences.length - DIFFERENCE_LINES_MAX} more (use --json to list them all)`);
 }
 
 /**
  * Saves the index to the `--remember` file after a clean audit. An existing file was already compared, so it is left
  * unchanged.
  */
-function remember({ remember: file }: AuditCommand, readings: readonly Reading[], voice: Voice): number {
-  const sound = readings.find((each) => each.ok);
-  if (file === null || existsSync(file) || sound?.ok !== true) return SYSEXIT.ok;
+function saveIndex(
+  { remember: file }: AuditCommand,
+  readings: readonly ReadResult[],
+  reporter: Reporter,
+): number {
+  const validRead = readings.find((each) => each.ok);
+  if (file === null || existsSync(file) || validRead?.ok !== true) return SYSEXIT.ok;
   try {
-    const aside = `${file}.${process.pid}.tmp`;
-    writeFileSync(aside, sound.text, { flag: "wx" });
-    renameSync(aside, file);
+    const temporaryFile = `${file}.${process.pid}.tmp`;
+    writeFileSync(temporaryFile, validRead.text, { flag: "wx" });
+    renameSync(temporaryFile, file);
   } catch (error) {
-    return voice.fail("local_disk", `${quoted(file)} cannot be written (${errnoOf(error)})`, SYSEXIT.local);
+    return reporter.fail(
+      "local_disk",
+      `${quoted(file)} cannot be written (${errnoOf(error)})`,
+      SYSEXIT.local,
+    );
   }
-  const { image } = sound.index;
-  voice.note(`${quoted(file)}: saved the index of ${image}`, jsonObject("remembered", { file, image }));
+  const { image } = validRead.index;
+  reporter.note(`${quoted(file)}: saved the index of ${image}`, jsonObject("remembered", { file, image }));
   return SYSEXIT.ok;
 }

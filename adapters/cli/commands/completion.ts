@@ -3,20 +3,24 @@
  * `--help` definitions.
  */
 import { Argument } from "commander";
-import { accepted } from "../../../kernel/result.ts";
-import { describeServer } from "../../config/server-options.ts";
-import { command } from "../command.ts";
-import { bashCompletion } from "../completion/bash.ts";
-import { fishCompletion } from "../completion/fish.ts";
-import { zshCompletion } from "../completion/zsh.ts";
+import { okResult } from "../../../kernel/result.ts";
+import { defineServerCommand } from "../../config/server-options.ts";
+import { defineCommand } from "../command.ts";
+import { generateBashCompletion } from "../completion/bash.ts";
+import { generateFishCompletion } from "../completion/fish.ts";
+import { generateZshCompletion } from "../completion/zsh.ts";
 import { SYSEXIT } from "../exit.ts";
-import { type Table, tableOf } from "../words/option-table.ts";
+import { type CommandModel, buildHelpModel } from "../words/option-table.ts";
 
 export const SHELLS = ["bash", "zsh", "fish"] as const;
 export type Shell = (typeof SHELLS)[number];
-const WRITERS = { bash: bashCompletion, zsh: zshCompletion, fish: fishCompletion };
+const SCRIPT_GENERATORS = {
+  bash: generateBashCompletion,
+  zsh: generateZshCompletion,
+  fish: generateFishCompletion,
+};
 
-export default command({
+export default defineCommand({
   usage: "[options] <shell>",
   argument: new Argument("<shell>", "the shell to generate the script for").choices(SHELLS),
   options: {},
@@ -30,13 +34,13 @@ export default command({
     [SYSEXIT.usage]: "the shell is not supported",
     [SYSEXIT.local]: "the command succeeded, but stdout could not be written",
   },
-  parse: (_, [shell]) => accepted({ shell: shell as Shell }),
-  async run({ shell }, { reporter: voice, version, loadHelpModel: table }) {
-    voice.bytes(Buffer.from(completionOf(shell, await table(), version)));
+  parse: (_, [shell]) => okResult({ shell: shell as Shell }),
+  async run({ shell }, { reporter, version, loadHelpModel }) {
+    reporter.bytes(Buffer.from(generateCompletionScript(shell, await loadHelpModel(), version)));
     return SYSEXIT.ok;
   },
 });
 
-export function completionOf(shell: Shell, client: Table, version: string): string {
-  return WRITERS[shell]([client, tableOf((write) => describeServer(version, write))]);
+export function generateCompletionScript(shell: Shell, client: CommandModel, version: string): string {
+  return SCRIPT_GENERATORS[shell]([client, buildHelpModel((write) => defineServerCommand(version, write))]);
 }

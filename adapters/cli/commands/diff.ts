@@ -1,31 +1,39 @@
 /** `ciruela diff`: lists the entries that differ between two versions of a path. */
-import { predecessorIn } from "../../../kernel/client/releases.ts";
-import { accepted, refused } from "../../../kernel/result.ts";
-import { command } from "../command.ts";
+import { findPredecessor } from "../../../kernel/client/releases.ts";
+import { okResult, errorResult } from "../../../kernel/result.ts";
+import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
-import { reading } from "../opening.ts";
-import { parseReading } from "../words/arguments.ts";
-import { DIR, optional, readOptions, version } from "../words/options.ts";
-import { changesBetween, tellChanges } from "../steps/changes.ts";
-import { failed } from "../steps/read.ts";
+import { withTrustedKeys } from "../opening.ts";
+import { parseReadArguments } from "../words/arguments.ts";
+import { DIR_OPTION, optional, readOptions, parseImageIdPrefix } from "../words/options.ts";
+import { changesBetween, printEntryChanges } from "../steps/changes.ts";
+import { failRead } from "../steps/read.ts";
 import {
-  acceptedIn,
-  chosenIn,
-  failedVersions,
-  lackOf,
-  readVersion,
-  signedSentence,
-  silenceRefusal,
+  filterTrustedVersions,
+  findVersionByPrefix,
+  failVersionLookup,
+  explainUntrustedVersion,
+  readVersionIndex,
+  formatSignedBy,
+  incompleteHistoryError,
   VERSION_STATUSES,
-  versionsAt,
+  fetchVersionHistory,
 } from "../steps/versions.ts";
 
-export default command({
+export default defineCommand({
   options: {
     ...readOptions("60s"),
-    dir: DIR,
-    from: optional("--from <VERSION>", "older version to compare (default: the one before --to)", version),
-    to: optional("--to <VERSION>", "newer version to compare (default: the current version)", version),
+    dir: DIR_OPTION,
+    from: optional(
+      "--from <VERSION>",
+      "older version to compare (default: the one before --to)",
+      parseImageIdPrefix,
+    ),
+    to: optional(
+      "--to <VERSION>",
+      "newer version to compare (default: the current version)",
+      parseImageIdPrefix,
+    ),
   },
   common: ["--dir", "--from", "--to"],
   examples: [
@@ -36,34 +44,41 @@ export default command({
     "By default, the current version is compared with the previous one. VERSION is an image ID from `ciruela history`, or a prefix of at least four digits.",
   ],
   statuses: VERSION_STATUSES,
-  parse: parseReading,
-  run: reading(async (command, voice, trust) => {
+  parse: parseReadArguments,
+  run: withTrustedKeys(async (command, reporter, trust) => {
     const { path, from, to } = command;
-    const versions = await versionsAt(path, command, trust, voice);
-    if (!versions.ok) return failedVersions(voice, path, versions);
-    const found = versions.value;
-    const present = found.versions.find(({ isPresent }) => isPresent) ?? found.versions[0];
-    const newer = to === null ? accepted(present) : chosenIn(found, to);
-    if (!newer.ok) return failedVersions(voice, path, newer);
-    const before = newer.value === undefined ? undefined : (predecessorIn(found, newer.value) ?? undefined);
-    const older = from === null ? accepted(before) : chosenIn(found, from);
-    if (!older.ok) return failedVersions(voice, path, older);
+    const versions = await fetchVersionHistory(path, command, trust, reporter);
+    if (!versions.ok) return failVersionLookup(reporter, path, versions);
+    const history = versions.value;
+    const current = history.versions.find(({ isPresent }) => isPresent) ?? history.versions[0];
+    const newer = to === null ? okResult(current) : findVersionByPrefix(history, to);
+    if (!newer.ok) return failVersionLookup(reporter, path, newer);
+    const before =
+      newer.value === undefined ? undefined : (findPredecessor(history, newer.value) ?? undefined);
+    const older = from === null ? okResult(before) : findVersionByPrefix(history, from);
+    if (!older.ok) return failVersionLookup(reporter, path, older);
     if (older.value === undefined || newer.value === undefined)
-      return failedVersions(
-        voice,
+      return failVersionLookup(
+        reporter,
         path,
-        silenceRefusal(found) ?? refused("no_such_version", "there is no earlier version to compare with"),
+        incompleteHistoryError(history) ??
+          errorResult("no_such_version", "there is no earlier version to compare with"),
       );
-    const [other] = [newer.value, older.value].filter((each) => acceptedIn([each], trust).length === 0);
-    if (other !== undefined)
-      return failedVersions(voice, path, { code: "not_signed", detail: lackOf(other, trust) });
-    const one = await readVersion(command, older.value);
-    const next = await readVersion(command, newer.value);
-    if (!one.ok) return failed(voice, `${path} ${older.value.image}`, one);
-    if (!next.ok) return failed(voice, `${path} ${newer.value.image}`, next);
-    tellChanges(changesBetween(one.index, next.index), voice);
-    voice.note(`from ${older.value.image}, ${signedSentence(older.value)}`);
-    voice.note(`to   ${newer.value.image}, ${signedSentence(newer.value)}`);
+    const [untrusted] = [newer.value, older.value].filter(
+      (each) => filterTrustedVersions([each], trust).length === 0,
+    );
+    if (untrusted !== undefined)
+      return failVersionLookup(reporter, path, {
+        code: "not_signed",
+        detail: explainUntrustedVersion(untrusted, trust),
+      });
+    const olderRead = await readVersionIndex(command, older.value);
+    const newerRead = await readVersionIndex(command, newer.value);
+    if (!olderRead.ok) return failRead(reporter, `${path} ${older.value.image}`, olderRead);
+    if (!newerRead.ok) return failRead(reporter, `${path} ${newer.value.image}`, newerRead);
+    printEntryChanges(changesBetween(olderRead.index, newerRead.index), reporter);
+    reporter.note(`from ${older.value.image}, ${formatSignedBy(older.value)}`);
+    reporter.note(`to   ${newer.value.image}, ${formatSignedBy(newer.value)}`);
     return SYSEXIT.ok;
   }),
 });

@@ -5,50 +5,50 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { isPipe } from "../../keys/piped.ts";
-import { command } from "../command.ts";
-import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
-import { signing } from "../opening.ts";
-import { quoted, shellWord } from "../output/text.ts";
-import type { Voice } from "../output/voice.ts";
-import { hostWords } from "../words/entry-points.ts";
+import { defineCommand } from "../command.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../exit.ts";
+import { withSigningKeys } from "../opening.ts";
+import { quoted, shellQuote } from "../output/text.ts";
+import type { Reporter } from "../output/voice.ts";
+import { formatHostArguments } from "../words/entry-points.ts";
 import {
   CONDITIONAL_REMARK,
-  DIR,
+  DIR_OPTION,
   flag,
   hidden,
-  PORT,
-  PLAIN,
-  REDO,
+  DEFAULT_PORT,
+  PLAIN_OPTION,
+  REDO_OPTION,
   required,
-  TRUSTED_BASE,
+  TRUSTED_BASE_OPTION,
   UPLOAD_OPTIONS,
 } from "../words/options.ts";
 import {
   changeFile,
   type FileCommand,
   parseFileCommand,
-  type Place,
-  type Way,
+  type StagingPaths,
+  type FileChangeStrategy,
 } from "../steps/change-file.ts";
-import { agrees, differenceOf, edit, isTerminal } from "../steps/editor.ts";
+import { promptYesNo, renderFileDiff, editFile, isInteractive } from "../steps/editor.ts";
 
 /** If the editor exits this quickly without changes, it has probably opened a window and not waited for it to close. */
-const SOON_MS = 3_000;
-const WINDOW = " If the editor opens its own window, make it wait, as in `EDITOR='code --wait'`.";
+const QUICK_EXIT_MS = 3_000;
+const GUI_EDITOR_HINT = " If the editor opens its own window, make it wait, as in `EDITOR='code --wait'`.";
 
-export default command({
+export default defineCommand({
   options: {
     ...UPLOAD_OPTIONS,
-    dir: DIR,
+    dir: DIR_OPTION,
     file: required("-f, --file <PATH>", "file to edit, such as /data.json"),
-    redo: REDO,
-    trustedKeys: TRUSTED_BASE,
+    redo: REDO_OPTION,
+    trustedKeys: TRUSTED_BASE_OPTION,
     yes: flag(
       "-y, --yes",
       "do not prompt: upload without showing the diff, and only warn about an untrusted signer",
     ),
     editor: { options: [hidden("--editor <PROGRAM>", "ignored; accepted for compatibility with 0.6.12")] },
-    plain: PLAIN,
+    plain: PLAIN_OPTION,
   },
   common: ["--dir", "--file", "--identity", "--yes"],
   examples: [
@@ -60,7 +60,7 @@ export default command({
     CONDITIONAL_REMARK,
   ],
   statuses: {
-    ...OLD_STATUSES,
+    ...LEGACY_STATUSES,
     [EXIT.ok]: "the edited file was uploaded, or the editor left it unchanged",
     [EXIT.destination]:
       "a path is invalid, temporary files cannot be written, the editor failed, or you declined the signer or the upload; your edits are kept in a local file",
@@ -68,30 +68,38 @@ export default command({
       "the path or file does not exist, `--file` is a directory, the current version is not signed by a key in `--trusted-keys`, another change was deployed first, a server rejected the upload, no server responded, or the deadline passed",
   },
   uploads: true,
-  exits: EXIT_OF,
+  exits: EXIT_BY_ERROR,
   parse: parseFileCommand,
-  run: signing((command, voice, keys) => {
-    const asks = !command.yes && !command.json && isTerminal();
-    return changeFile(command, voice, keys, byEditor(command, voice, asks));
+  run: withSigningKeys((command, reporter, keys) => {
+    const canPrompt = !command.yes && !command.json && isInteractive();
+    return changeFile(command, reporter, keys, createEditorStrategy(command, reporter, canPrompt));
   }),
 });
 
-function byEditor(command: FileCommand, voice: Voice, asks: boolean): Way {
+function createEditorStrategy(
+  command: FileCommand,
+  reporter: Reporter,
+  canPrompt: boolean,
+): FileChangeStrategy {
   /**
    * The file's contents on the servers, as last downloaded. Used to detect whether the user has edited the local copy.
    */
-  let fetched: Uint8Array | null = null;
+  let downloadedBytes: Uint8Array | null = null;
   let isEditing = false; // A running editor may still save, so its file must be kept.
   return {
     mustExist: true,
-    canPrompt: asks,
-    describeUnsavedEdits: (place) => (isEditing || differs(copyAt(place), fetched) ? keptSentence(command, place) : null),
-    async prepare(place, before, now) {
-      const { name, directory: folder, staged } = place;
-      const file = copyAt(place);
-      const there = now.file?.bytes ?? new Uint8Array();
-      const touched = before !== null && Buffer.compare(before.file?.bytes ?? new Uint8Array(), there) !== 0;
-      if (touched && !asks)
+    canPrompt,
+    describeUnsavedEdits: (paths) =>
+      isEditing || hasUnsavedEdits(editorCopyPath(paths), downloadedBytes)
+        ? formatRecoveryHint(command, paths)
+        : null,
+    async prepare(paths, before, now) {
+      const { name, directory, staged } = paths;
+      const file = editorCopyPath(paths);
+      const remoteBytes = now.file?.bytes ?? new Uint8Array();
+      const wasChangedRemotely =
+        before !== null && Buffer.compare(before.file?.bytes ?? new Uint8Array(), remoteBytes) !== 0;
+      if (wasChangedRemotely && !canPrompt)
         return {
           kind: "failed",
           code: "remote",
@@ -99,27 +107,27 @@ function byEditor(command: FileCommand, voice: Voice, asks: boolean): Way {
         };
       if (before === null) {
         mkdirSync(dirname(file));
-        writeFileSync(file, there, { flag: "wx" });
+        writeFileSync(file, remoteBytes, { flag: "wx" });
       }
-      fetched = there;
+      downloadedBytes = remoteBytes;
       const startedAt = performance.now();
-      if (before === null || touched) {
+      if (before === null || wasChangedRemotely) {
         isEditing = true;
-        const wrong = await edit(file);
+        const editorError = await editFile(file);
         isEditing = false;
-        if (wrong !== null) return { kind: "failed", code: "source", message: wrong };
+        if (editorError !== null) return { kind: "failed", code: "source", message: editorError };
       }
-      const edited = readFileSync(file);
-      if (Buffer.compare(edited, there) === 0) {
-        const advice = performance.now() - startedAt < SOON_MS ? WINDOW : "";
+      const editedBytes = readFileSync(file);
+      if (Buffer.compare(editedBytes, remoteBytes) === 0) {
+        const advice = performance.now() - startedAt < QUICK_EXIT_MS ? GUI_EDITOR_HINT : "";
         return { kind: "unchanged", message: `warning: file is unchanged.${advice}` };
       }
-      if (asks) {
-        for (const line of differenceOf(there, file, folder, name)) voice.note(line);
-        if (!(await agrees(`Upload it to ${command.path}?`)))
+      if (canPrompt) {
+        for (const line of renderFileDiff(remoteBytes, file, directory, name)) reporter.note(line);
+        if (!(await promptYesNo(`Upload it to ${command.path}?`)))
           return { kind: "failed", code: "source", message: "you declined the upload: nothing was changed" };
       }
-      writeFileSync(staged, edited);
+      writeFileSync(staged, editedBytes);
       return null;
     },
   };
@@ -129,22 +137,22 @@ function byEditor(command: FileCommand, voice: Voice, asks: boolean): Way {
  * Returns the path of the copy that the editor opens. It has its own directory, so that backup and swap files are not
  * uploaded.
  */
-function copyAt({ directory: folder, name }: Place): string {
-  return join(folder, "edited", basename(name));
+function editorCopyPath({ directory, name }: StagingPaths): string {
+  return join(directory, "edited", basename(name));
 }
 
 /** Returns true if the temporary file contains edits that the servers do not have. */
-function differs(file: string, fetched: Uint8Array | null): boolean {
+function hasUnsavedEdits(file: string, downloadedBytes: Uint8Array | null): boolean {
   try {
-    return fetched !== null && Buffer.compare(readFileSync(file), fetched) !== 0;
+    return downloadedBytes !== null && Buffer.compare(readFileSync(file), downloadedBytes) !== 0;
   } catch {
     return existsSync(file);
   }
 }
 
 /** Builds a message that gives the location of the user's edits and a `put-file` command that uploads them. */
-function keptSentence(command: FileCommand, place: Place): string {
-  const file = copyAt(place);
+function formatRecoveryHint(command: FileCommand, paths: StagingPaths): string {
+  const file = editorCopyPath(paths);
   const { port, identityFiles, identityVariables, path, confirm, clusters, trustedKeys } = command;
   const options = [
     // A pipe cannot be read a second time.
@@ -153,9 +161,9 @@ function keptSentence(command: FileCommand, place: Place): string {
     ...(trustedKeys === null || isPipe(trustedKeys) ? [] : ["--trusted-keys", trustedKeys]),
     ...(confirm === null ? [] : ["--confirm", String(confirm)]),
   ];
-  const change = ["-d", path, "-s", file, "-f", place.name];
-  const global = port === PORT ? [] : ["--port", String(port)];
-  const words = ["ciruela", ...global, "put-file", ...options, ...change, ...hostWords(clusters)];
-  const line = words.map(shellWord).join(" ");
+  const change = ["-d", path, "-s", file, "-f", paths.name];
+  const global = port === DEFAULT_PORT ? [] : ["--port", String(port)];
+  const args = ["ciruela", ...global, "put-file", ...options, ...change, ...formatHostArguments(clusters)];
+  const line = args.map(shellQuote).join(" ");
   return `your edits are kept in ${quoted(file)}; to overwrite the deployed file with them, run: ${line}`;
 }

@@ -5,23 +5,23 @@ import { basename, dirname, resolve } from "node:path";
 import { IMAGE_NAME_BYTES_MAX } from "../../../kernel/catalog/image-name.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { errnoOf } from "../../os-error.ts";
-import { command } from "../command.ts";
+import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
-import { reading } from "../opening.ts";
+import { withTrustedKeys } from "../opening.ts";
 import { createFetchProgress } from "../output/fetch-progress.ts";
 import { jsonObject } from "../output/objects.ts";
 import { formatBytes, quoted } from "../output/text.ts";
-import { parseReading } from "../words/arguments.ts";
-import { DIR, readOptions, required } from "../words/options.ts";
-import { READING_STATUSES, tellOrigin, VERIFIED } from "../steps/look.ts";
-import { failed, read } from "../steps/read.ts";
-import { beginsNowhere } from "../steps/working-directory.ts";
-import { counted } from "../../plural.ts";
+import { parseReadArguments } from "../words/arguments.ts";
+import { DIR_OPTION, readOptions, required } from "../words/options.ts";
+import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../steps/look.ts";
+import { failRead, readImage } from "../steps/read.ts";
+import { isInRemovedWorkingDirectory } from "../steps/working-directory.ts";
+import { pluralise } from "../../plural.ts";
 
-export default command({
+export default defineCommand({
   options: {
     ...readOptions("30min"),
-    dir: DIR,
+    dir: DIR_OPTION,
     output: required(
       "-o, --output <DIR>",
       "local directory to create; it appears only once the download is complete",
@@ -32,29 +32,29 @@ export default command({
     "ciruela get -d /site/current -o ./copy web1",
     "ciruela get -d /site/current -o ./copy -t 2h web1 web2",
   ],
-  remarks: [VERIFIED],
+  remarks: [VERIFICATION_REMARK],
   statuses: {
-    ...READING_STATUSES,
+    ...READ_STATUSES,
     [SYSEXIT.local]: "the output directory already exists, or the local disk or stdout cannot be written",
   },
-  parse: parseReading,
-  run: reading(async (command, voice, trust, stop) => {
+  parse: parseReadArguments,
+  run: withTrustedKeys(async (command, reporter, trust, stop) => {
     const { path, output } = command;
-    const wrong = wrongTarget(output);
-    if (wrong !== null)
-      return voice.fail("destination", `--output ${quoted(output)} ${wrong}`, SYSEXIT.local);
+    const problem = validateOutputDirectory(output);
+    if (problem !== null)
+      return reporter.fail("destination", `--output ${quoted(output)} ${problem}`, SYSEXIT.local);
     const target = resolve(output);
     const stage = randomBytes(4).toString("hex");
     const root = dirname(target) as RootName;
-    const progress = createFetchProgress(command.json, voice);
+    const progress = createFetchProgress(command.json, reporter);
     const wanted = { kind: "tree", root, name: basename(target), stage } as const;
-    const found = await read(path, wanted, command, trust, stop, (report) => progress.report(report));
+    const result = await readImage(path, wanted, command, trust, stop, (report) => progress.report(report));
     progress.end();
-    if (!found.ok) return failed(voice, path, found);
-    tellOrigin(voice, path, found, trust);
-    const { totalBytes, entryCount, image } = found.index;
-    voice.data(
-      `${quoted(output)}: ${counted(entryCount, "entry", "entries")}, ${formatBytes(totalBytes)}`,
+    if (!result.ok) return failRead(reporter, path, result);
+    printOrigin(reporter, path, result, trust);
+    const { totalBytes, entryCount, image } = result.index;
+    reporter.data(
+      `${quoted(output)}: ${pluralise(entryCount, "entry", "entries")}, ${formatBytes(totalBytes)}`,
       jsonObject("fetched", { output, image, entries: entryCount, bytes: totalBytes }),
     );
     return SYSEXIT.ok;
@@ -62,8 +62,8 @@ export default command({
 });
 
 /** Returns the reason why the output directory cannot be created, or null if it can be. */
-function wrongTarget(output: string): string | null {
-  if (beginsNowhere(output))
+function validateOutputDirectory(output: string): string | null {
+  if (isInRemovedWorkingDirectory(output))
     return "cannot be created: the working directory was removed; change to another directory";
   const target = resolve(output);
   if (Buffer.byteLength(basename(target)) > IMAGE_NAME_BYTES_MAX || basename(target) === "")

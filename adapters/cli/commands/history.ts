@@ -1,36 +1,36 @@
 /** `ciruela history`: lists the current and retained versions of a path. */
-import { predecessorIn, RELEASE_END_MS } from "../../../kernel/client/releases.ts";
+import { findPredecessor, RELEASE_END_OFFSET_MS } from "../../../kernel/client/releases.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import { printPublicKey } from "../../keys/public.ts";
-import { command } from "../command.ts";
+import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
-import { reading } from "../opening.ts";
+import { withTrustedKeys } from "../opening.ts";
 import { jsonObject } from "../output/objects.ts";
-import { namesOf } from "../output/servers.ts";
+import { formatServerNames } from "../output/servers.ts";
 import { type HistoryEntry, renderHistory } from "../output/terminal/history-table.ts";
-import type { Voice } from "../output/voice.ts";
-import { parseReading } from "../words/arguments.ts";
-import { DIR, PLAIN, readOptions, type ReadOptions } from "../words/options.ts";
-import { amountsOf, amountsSentence, changesBetween } from "../steps/changes.ts";
-import { byCause } from "../steps/denials.ts";
-import type { Trust } from "../steps/trust.ts";
+import type { Reporter } from "../output/voice.ts";
+import { parseReadArguments } from "../words/arguments.ts";
+import { DIR_OPTION, PLAIN_OPTION, readOptions, type ReadOptions } from "../words/options.ts";
+import { changeTotalsOf, formatChangeTotals, changesBetween } from "../steps/changes.ts";
+import { groupByFailureCause } from "../steps/denials.ts";
+import type { TrustPolicy } from "../steps/trust.ts";
 import {
-  acceptedIn,
-  failedVersions,
-  lackOf,
-  readVersion,
-  type ShownVersion,
-  type Signed,
-  signedSentence,
-  signingSentence,
+  filterTrustedVersions,
+  failVersionLookup,
+  explainUntrustedVersion,
+  readVersionIndex,
+  type HistoryVersion,
+  type SignatureInfo,
+  formatSignedBy,
+  formatSignature,
   VERSION_STATUSES,
-  type Versions,
-  versionsAt,
+  type VersionHistory,
+  fetchVersionHistory,
 } from "../steps/versions.ts";
 
-export default command({
-  options: { ...readOptions("60s"), dir: DIR, plain: PLAIN },
+export default defineCommand({
+  options: { ...readOptions("60s"), dir: DIR_OPTION, plain: PLAIN_OPTION },
   common: ["--dir", "--json"],
   examples: ["ciruela history -d /site/current web1", "ciruela history -d /site/current --json web1"],
   remarks: [
@@ -38,59 +38,60 @@ export default command({
     "The `keep-versions` setting in server.yaml controls how many earlier versions a server keeps.",
   ],
   statuses: VERSION_STATUSES,
-  parse: parseReading,
-  run: reading(history),
+  parse: parseReadArguments,
+  run: withTrustedKeys(history),
 });
 
 async function history(
   command: ReadOptions & { readonly path: VPath },
-  voice: Voice,
-  trust: Trust,
+  reporter: Reporter,
+  trust: TrustPolicy,
 ): Promise<number> {
   const { path } = command;
-  const found = await versionsAt(path, command, trust, voice);
-  if (!found.ok) return failedVersions(voice, path, found);
-  const versions = acceptedIn(found.value.versions, trust);
+  const found = await fetchVersionHistory(path, command, trust, reporter);
+  if (!found.ok) return failVersionLookup(reporter, path, found);
+  const versions = filterTrustedVersions(found.value.versions, trust);
   const indexes = new Map<ImageId, Promise<PackedIndex | null>>();
   /**
    * Downloads a version's index once and caches it. Resolves to null if no server sends it, for example because it was
    * just deleted.
    */
-  const known = (version: ShownVersion): Promise<PackedIndex | null> => {
+  const loadIndex = (version: HistoryVersion): Promise<PackedIndex | null> => {
     const index =
       indexes.get(version.image) ??
-      readVersion(command, version).then((read) => (read.ok ? read.index : null));
+      readVersionIndex(command, version).then((read) => (read.ok ? read.index : null));
     indexes.set(version.image, index);
     return index;
   };
   const entries: HistoryEntry[] = [];
   for (const version of versions) {
-    const before = predecessorIn({ versions }, version);
-    const [newer, older] = before === null ? [null, null] : [await known(version), await known(before)];
-    const amounts = newer === null || older === null ? null : amountsOf(changesBetween(older, newer));
+    const before = findPredecessor({ versions }, version);
+    const [newer, older] =
+      before === null ? [null, null] : [await loadIndex(version), await loadIndex(before)];
+    const totals = newer === null || older === null ? null : changeTotalsOf(changesBetween(older, newer));
     const entry = {
       ...version,
-      original: originalOf(version),
-      servers: serversOf(version, found.value),
-      changes: amounts,
+      original: originalDeploymentOf(version),
+      servers: countServers(version, found.value),
+      changes: totals,
     };
-    if (voice.terminal === undefined) tellVersion(path, version, entry, voice);
+    if (reporter.terminal === undefined) printVersion(path, version, entry, reporter);
     else entries.push(entry);
   }
-  for (const other of found.value.versions.filter((each) => !versions.includes(each))) {
-    const message = `--trusted-keys excludes ${other.isPresent ? "the current" : "a kept"} version: ${lackOf(other, trust)}`;
-    voice.note(
+  for (const untrusted of found.value.versions.filter((each) => !versions.includes(each))) {
+    const message = `--trusted-keys excludes ${untrusted.isPresent ? "the current" : "a kept"} version: ${explainUntrustedVersion(untrusted, trust)}`;
+    reporter.note(
       `warning: ${message}`,
-      jsonObject("warning", { reason: "not_signed", message, path, image: other.image }),
+      jsonObject("warning", { reason: "not_signed", message, path, image: untrusted.image }),
     );
   }
   const { silent, arriving } = found.value;
-  if (voice.terminal === undefined)
-    for (const [words, some] of byCause(silent))
-      voice.note(`note: ${namesOf(some)} ${words}, and may have other versions`);
+  if (reporter.terminal === undefined)
+    for (const [cause, affected] of groupByFailureCause(silent))
+      reporter.note(`note: ${formatServerNames(affected)} ${cause}, and may have other versions`);
   else {
     const facts = { path, entries, arriving: arriving?.image ?? null, silent, nowMs: Date.now() };
-    voice.terminal.conclude(renderHistory(facts, voice.terminal.columns()));
+    reporter.terminal.conclude(renderHistory(facts, reporter.terminal.columns()));
   }
   return SYSEXIT.ok;
 }
@@ -99,8 +100,8 @@ async function history(
  * Returns the first deployment of a version that was later redeployed, or null. The final signature of a canary rollout
  * does not count as a redeployment.
  */
-function originalOf({ first, key, timestamp }: ShownVersion): Signed | null {
-  return first === null || (first.key === key && timestamp - first.timestamp <= RELEASE_END_MS)
+function originalDeploymentOf({ first, key, timestamp }: HistoryVersion): SignatureInfo | null {
+  return first === null || (first.key === key && timestamp - first.timestamp <= RELEASE_END_OFFSET_MS)
     ? null
     : first;
 }
@@ -109,27 +110,33 @@ function originalOf({ first, key, timestamp }: ShownVersion): Signed | null {
  * Returns how many servers have the version, and out of how many. The total includes unreachable servers. For a
  * retained version, it excludes servers that are too old to keep a history.
  */
-function serversOf(
-  { isPresent, shownBy, holders }: ShownVersion,
-  { servers, historyServerCount: telling, silent }: Versions,
+function countServers(
+  { isPresent, shownBy, holders }: HistoryVersion,
+  { servers, historyServerCount, silent }: VersionHistory,
 ): HistoryEntry["servers"] {
-  return isPresent ? [shownBy, servers + silent.length] : [holders.length, telling + silent.length];
+  return isPresent
+    ? [shownBy, servers + silent.length]
+    : [holders.length, historyServerCount + silent.length];
 }
 
-function tellVersion(
+function printVersion(
   path: VPath,
-  version: ShownVersion,
-  { servers: [on, total], changes: amounts, original }: HistoryEntry & { readonly original: Signed | null },
-  voice: Voice,
+  version: HistoryVersion,
+  {
+    servers: [holderCount, total],
+    changes: totals,
+    original,
+  }: HistoryEntry & { readonly original: SignatureInfo | null },
+  reporter: Reporter,
 ): void {
   const { image, isPresent, isTakenBack, afterFailed, timestamp, key, comment } = version;
   const first = version.first ?? version;
-  const what = amounts === null ? "" : `  ${amountsSentence(amounts)}`;
-  const where = `on ${on} of ${total} servers`;
-  const back = isTakenBack ? "  taken back" : afterFailed ? "  `after` failed" : "";
-  const published = original === null ? "" : `  published ${signingSentence(first)}`;
-  voice.data(
-    `${image}  ${isPresent ? "present" : "kept"}  ${signedSentence(version)}${what}  ${where}${back}${published}`,
+  const changesText = totals === null ? "" : `  ${formatChangeTotals(totals)}`;
+  const serversText = `on ${holderCount} of ${total} servers`;
+  const stateSuffix = isTakenBack ? "  taken back" : afterFailed ? "  `after` failed" : "";
+  const published = original === null ? "" : `  published ${formatSignature(first)}`;
+  reporter.data(
+    `${image}  ${isPresent ? "present" : "kept"}  ${formatSignedBy(version)}${changesText}  ${serversText}${stateSuffix}${published}`,
     jsonObject("version of history", {
       path,
       image,
@@ -137,13 +144,13 @@ function tellVersion(
       signed: new Date(timestamp).toISOString(),
       key: key === null ? null : printPublicKey(key),
       key_comment: comment,
-      servers: on,
+      servers: holderCount,
       taken_back: isTakenBack,
       after_failed: afterFailed,
       published: new Date(first.timestamp).toISOString(),
       published_key: first.key === null ? null : printPublicKey(first.key),
       published_key_comment: first.comment,
-      ...amounts,
+      ...totals,
     }),
   );
 }

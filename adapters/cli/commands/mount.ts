@@ -4,28 +4,28 @@
  */
 import { InvalidArgumentError } from "commander";
 import type { ClusterJob } from "../../../kernel/client/uploader.ts";
-import { accepted, refused } from "../../../kernel/result.ts";
+import { okResult, errorResult } from "../../../kernel/result.ts";
 import { parseSize } from "../../config/size.ts";
-import { command } from "../command.ts";
-import { STATUSES, SYSEXIT } from "../exit.ts";
-import { type MountWanted, VERBS } from "../mount/command.ts";
+import { defineCommand } from "../command.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../exit.ts";
+import { type MountRequest, MOUNT_SUBCOMMANDS } from "../mount/command.ts";
 import { quoted } from "../output/text.ts";
-import { dirOf } from "../words/arguments.ts";
+import { parseDirOption } from "../words/arguments.ts";
 import { parseClusters } from "../words/entry-points.ts";
 import {
   CONDITIONAL_REMARK,
   accessOptions,
-  ALLOW_EMPTY,
+  ALLOW_EMPTY_OPTION,
   flag,
   optional,
-  trustedKeys,
-  usually,
-  type Values,
-  duration,
+  trustedKeysOption,
+  withDefault,
+  type OptionValues,
+  parseDurationOption,
 } from "../words/options.ts";
 
 /** Success criteria for uploading a mount's changes. They match the option defaults of the other upload commands. */
-const ENOUGH = {
+const UPLOAD_DEFAULTS = {
   earlyMs: 30_000,
   earlyShare: 750,
   earlyHosts: 3,
@@ -45,24 +45,24 @@ const OPTIONS = {
     "--commit-only",
     "upload changes only on `ciruela mount commit`; unmounting keeps them on this machine",
   ),
-  cacheBytes: usually(
+  cacheBytes: withDefault(
     "4Gi",
     "--cache-size <SIZE>",
     "maximum size of the local block cache, such as 500Mi",
-    size,
+    parseCacheSize,
   ),
   redo: flag("--redo", "if another change was deployed first, reapply yours on top of it"),
-  allowEmpty: ALLOW_EMPTY,
-  trustedKeys: trustedKeys("accept only versions signed by a key in FILE (authorized_keys format)"),
-  accessMs: usually(
+  allowEmpty: ALLOW_EMPTY_OPTION,
+  trustedKeys: trustedKeysOption("accept only versions signed by a key in FILE (authorized_keys format)"),
+  accessMs: withDefault(
     "30s",
     "-t, --deadline <DUR>",
     "fail a file access if no server responds within this time",
-    duration,
+    parseDurationOption,
   ),
 };
 
-export default command({
+export default defineCommand({
   usage: "[options] -d PATH DIR HOST... | status DIR | commit DIR | discard DIR | end DIR | list",
   options: OPTIONS,
   common: ["--dir", "--write", "--follow"],
@@ -81,7 +81,7 @@ export default command({
     CONDITIONAL_REMARK,
   ],
   statuses: {
-    ...STATUSES,
+    ...DEFAULT_STATUSES,
     [SYSEXIT.ok]:
       "the operation succeeded; with `--foreground`, the directory was unmounted and its changes were committed, or kept because of `--commit-only` or a shutdown",
     [SYSEXIT.data]:
@@ -94,19 +94,21 @@ export default command({
     [SYSEXIT.refused]: "a server rejected the changes (they are kept), or none of your keys has read access",
   },
   parse,
-  async run(command, run) {
+  async run(command, context) {
     const { wanted } = command;
     // A signal unmounts the directory and may still upload its changes, so the command determines the exit status.
-    run.behaviour.keepsStatusOnSignal = true;
-    run.behaviour.reportsUploads = wanted.kind === "commit" || wanted.kind === "end";
-    if (wanted.kind === "begin") return (await import("../mount/begin.ts")).begin(command, wanted, run);
-    if (wanted.kind === "list") return (await import("../mount/list.ts")).list(run);
-    if (wanted.kind === "status") return (await import("../mount/list.ts")).status(wanted.directory, run);
-    return (await import("../mount/later.ts")).perform(command, wanted, run);
+    context.behaviour.keepsStatusOnSignal = true;
+    context.behaviour.reportsUploads = wanted.kind === "commit" || wanted.kind === "end";
+    if (wanted.kind === "begin")
+      return (await import("../mount/begin.ts")).startMount(command, wanted, context);
+    if (wanted.kind === "list") return (await import("../mount/list.ts")).printMountList(context);
+    if (wanted.kind === "status")
+      return (await import("../mount/list.ts")).printMountStatus(wanted.directory, context);
+    return (await import("../mount/later.ts")).runMountSubcommand(command, wanted, context);
   },
 });
 
-function size(text: string): number {
+function parseCacheSize(text: string): number {
   const parsed = parseSize(text);
   if (parsed.ok) return parsed.value;
   throw new InvalidArgumentError(`Expected a size in bytes, such as 500Mi or 4Gi.`);
@@ -115,31 +117,37 @@ function size(text: string): number {
 /**
  * Parses the positional arguments: either a mount point followed by hosts, or a subcommand followed by a mount point.
  */
-function parse(values: Values<typeof OPTIONS>, words: readonly string[]) {
+function parse(values: OptionValues<typeof OPTIONS>, args: readonly string[]) {
   const { dir, write, follow, cacheBytes, accessMs, isShared, isForeground, isCommitOnly } = values;
-  const [first, ...others] = words.filter((word) => word !== "--");
-  const decided = (wanted: MountWanted, clusters: readonly ClusterJob[] = []) =>
-    accepted({ ...ENOUGH, wanted, clusters, redo: values.redo ? REDO_MAX : 0 });
+  const [first, ...others] = args.filter((arg) => arg !== "--");
+  const acceptRequest = (wanted: MountRequest, clusters: readonly ClusterJob[] = []) =>
+    okResult({ ...UPLOAD_DEFAULTS, wanted, clusters, redo: values.redo ? REDO_MAX : 0 });
   if (dir === null) {
-    const verb = VERBS.find((name) => name === first);
+    const verb = MOUNT_SUBCOMMANDS.find((name) => name === first);
     const [directory, ...more] = others;
-    if (first === "list" && directory === undefined) return decided({ kind: "list" });
+    if (first === "list" && directory === undefined) return acceptRequest({ kind: "list" });
     if (verb !== undefined && directory !== undefined && more.length === 0)
-      return decided({ kind: verb, directory });
+      return acceptRequest({ kind: verb, directory });
     const verbs = "`status DIR`, `commit DIR`, `discard DIR`, `end DIR` or `list`";
-    return refused("see_help", `give the path to mount with -d, or use ${verbs}`);
+    return errorResult("see_help", `give the path to mount with -d, or use ${verbs}`);
   }
-  const path = dirOf(dir);
+  const path = parseDirOption(dir);
   if (!path.ok) return path;
   if (first === undefined || first === "")
-    return refused("see_help", "no mount point given: add a local directory");
+    return errorResult("see_help", "no mount point given: add a local directory");
   const clusters = parseClusters(others, true);
   if (!clusters.ok) return clusters;
   if (clusters.value.length === 0)
-    return refused("see_help", `no server given: add a host after the mount point ${quoted(first)}`);
+    return errorResult("see_help", `no server given: add a host after the mount point ${quoted(first)}`);
   if (write && follow)
-    return refused("see_help", "--write and --follow exclude each other: changes need a version that stays");
-  const way = write ? "write" : follow ? "follow" : "pinned";
-  const how = { cacheBytes, accessMs, isShared, isForeground, isCommitOnly };
-  return decided({ kind: "begin", path: path.value, directory: first, mode: way, ...how }, clusters.value);
+    return errorResult(
+      "see_help",
+      "--write and --follow exclude each other: changes need a version that stays",
+    );
+  const mode = write ? "write" : follow ? "follow" : "pinned";
+  const settings = { cacheBytes, accessMs, isShared, isForeground, isCommitOnly };
+  return acceptRequest(
+    { kind: "begin", path: path.value, directory: first, mode, ...settings },
+    clusters.value,
+  );
 }

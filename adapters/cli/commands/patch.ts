@@ -10,86 +10,106 @@ import { buffer } from "node:stream/consumers";
 import { Option } from "commander";
 import { unreachable } from "../../../kernel/assert.ts";
 import { differencesBetween } from "../../../kernel/index/difference.ts";
-import { applyEdits, type Edited } from "../../../kernel/index/edit.ts";
+import { applyEdits, type EditResult } from "../../../kernel/index/edit.ts";
 import { overlay } from "../../../kernel/index/overlay.ts";
 import { BLOCK_BYTES } from "../../../kernel/index/packed.ts";
-import { requestedOf } from "../../../kernel/index/requested.ts";
-import type { Report } from "../../../kernel/report.ts";
-import { accepted, refused, type Refused } from "../../../kernel/result.ts";
+import { legacyRequestsOf } from "../../../kernel/index/requested.ts";
+import type { UploaderReport } from "../../../kernel/report.ts";
+import { okResult, errorResult, type ErrorResult } from "../../../kernel/result.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { byteString, byteStringOfText } from "../../../kernel/text.ts";
-import { streamOf } from "../../byte-stream.ts";
+import { openReadStream } from "../../byte-stream.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { errnoOf, removeQuietly } from "../../os-error.ts";
-import { command, type Decided } from "../command.ts";
-import { STATUSES, SYSEXIT } from "../exit.ts";
-import { signing } from "../opening.ts";
-import { counted } from "../../plural.ts";
+import { defineCommand, type ParsedCommand } from "../command.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../exit.ts";
+import { withSigningKeys } from "../opening.ts";
+import { pluralise } from "../../plural.ts";
 import { jsonObject } from "../output/objects.ts";
-import { newestOf } from "../output/origin.ts";
-import { CHANGE_REASONS, READING_REASONS, sentenceOf } from "../output/reasons.ts";
-import { followedSentence, supersededSentence } from "../output/sentences.ts";
+import { newestTimestampOf } from "../output/origin.ts";
+import { CHANGE_REASONS, READ_REASONS, formatReasonText } from "../output/reasons.ts";
+import { formatDeployedThenReplaced, formatSuperseded } from "../output/sentences.ts";
 import { formatBytes, quoted, shortId, textOfPath } from "../output/text.ts";
-import { displayId, type Voice } from "../output/voice.ts";
-import { allOf, dirOf } from "../words/arguments.ts";
-import { oneClusterOf } from "../words/entry-points.ts";
+import { displayId, type Reporter } from "../output/voice.ts";
+import { combineResults, parseDirOption } from "../words/arguments.ts";
+import { parseSingleCluster } from "../words/entry-points.ts";
 import {
   CONDITIONAL_REMARK,
   flag,
   ONE_CLUSTER_OPTIONS,
-  OLD_IMAGE,
+  OLD_IMAGE_OPTION,
   optional,
-  PLAIN,
-  REDO,
-  type Row,
-  TRUSTED_BASE,
-  type Values,
+  PLAIN_OPTION,
+  REDO_OPTION,
+  type OptionSpec,
+  TRUSTED_BASE_OPTION,
+  type OptionValues,
 } from "../words/options.ts";
 import { parseDestination } from "../words/upload-argument.ts";
-import { refusalOfRead } from "../steps/build-on.ts";
-import { tellDifferences } from "../steps/changes.ts";
-import { indexOfDirectory, sealTree } from "../steps/local-index.ts";
+import { checkSignerOfRead } from "../steps/build-on.ts";
+import { printDifferences } from "../steps/changes.ts";
+import { scanDirectoryIndex, buildIndex } from "../steps/local-index.ts";
 import { awaitRescan } from "../steps/local-snapshot.ts";
-import { type Change, DIRECTIVES, parseChange, parseChanges } from "../steps/patch-changes.ts";
-import { expand, type Expanded, stagePuts, stageRequested } from "../steps/patch-files.ts";
-import { noteAdvice, noteInSources, noteInTargets } from "../steps/patch-notes.ts";
-import { atServers, failed, type ForChange, otherImageSentence, readForChange } from "../steps/read.ts";
+import {
+  type PatchChange,
+  PATCH_DIRECTIVES,
+  parsePatchChange,
+  parseChangesFile,
+} from "../steps/patch-changes.ts";
+import {
+  expandPatch,
+  type ExpandedPatch,
+  stagePatchFiles,
+  stageRequestedFiles,
+} from "../steps/patch-files.ts";
+import { suspiciousNameHint, findSuspiciousSource, findSuspiciousTarget } from "../steps/patch-notes.ts";
+import {
+  withEntryPoints,
+  failRead,
+  type BaseVersionRead,
+  checkOldImage,
+  readBaseVersion,
+} from "../steps/read.ts";
 import { replaceVersion } from "../steps/replace-version.ts";
-import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "../steps/temporary.ts";
-import { scopeOf, trustOf } from "../steps/trust.ts";
-import { areAllOld, copyFromVersion } from "../steps/version-blocks.ts";
+import {
+  isWriteError,
+  runWithCleanup,
+  createTemporaryDirectory,
+  formatTemporaryFileError,
+} from "../steps/temporary.ts";
+import { trustScopeOf, loadTrustPolicy } from "../steps/trust.ts";
+import { areAllServersLegacy, copyFromVersion } from "../steps/version-blocks.ts";
 
-const NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
+const PRIVATE_NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 
-type Base = Extract<ForChange, { ok: true }>;
-type Written = readonly { readonly name: string; readonly text: string }[];
+type BaseVersion = Extract<BaseVersionRead, { ok: true }>;
+type ChangeArguments = readonly { readonly name: string; readonly text: string }[];
 
 /**
  * The change options, such as `--put` and `--remove`. They all append to one list, which preserves their command-line
  * order.
  */
-const WRITTEN: Row<Written> = {
-  options: Object.entries(DIRECTIVES).map(([name, [form, about]]) =>
-    new Option(`--${name} <${form}>`, `${about}; can be repeated`).argParser((text, before?: Written) => [
-      ...(before ?? []),
-      { name, text },
-    ]),
+const CHANGE_OPTIONS: OptionSpec<ChangeArguments> = {
+  options: Object.entries(PATCH_DIRECTIVES).map(([name, [form, about]]) =>
+    new Option(`--${name} <${form}>`, `${about}; can be repeated`).argParser(
+      (text, before?: ChangeArguments) => [...(before ?? []), { name, text }],
+    ),
   ),
   absent: [],
 };
 const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,
-  written: WRITTEN,
+  written: CHANGE_OPTIONS,
   changesFile: optional("--changes <FILE>", "read more changes from FILE, or from stdin if FILE is -"),
-  redo: REDO,
-  oldImage: OLD_IMAGE,
+  redo: REDO_OPTION,
+  oldImage: OLD_IMAGE_OPTION,
   dryRun: flag("--dry-run", "show the changes without deploying them"),
-  trustedKeys: TRUSTED_BASE,
-  plain: PLAIN,
+  trustedKeys: TRUSTED_BASE_OPTION,
+  plain: PLAIN_OPTION,
 };
-type PatchCommand = Decided<typeof OPTIONS, typeof parse>;
+type PatchCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
-export default command({
+export default defineCommand({
   options: OPTIONS,
   common: ["--dir", "--put", "--remove", "--rename", "--identity", "--redo", "--dry-run"],
   examples: [
@@ -102,7 +122,7 @@ export default command({
     "The --changes file has one change per line, such as `put ./app.js:/app.js` or `remove /old.js`. Comments start with # and must be on their own line. To catch mistakes, a new name that ends in a space or has a space before a # is rejected, unless its source has the same name.",
   ],
   statuses: {
-    ...STATUSES,
+    ...DEFAULT_STATUSES,
     [SYSEXIT.ok]: "all changes were deployed (with `--dry-run`, printed)",
     [SYSEXIT.data]:
       "a change cannot be applied, a server sent invalid data, or the current version is not signed by a key in `--trusted-keys`",
@@ -115,162 +135,182 @@ export default command({
   },
   uploads: true,
   parse,
-  run: signing(patch),
+  run: withSigningKeys(patch),
 });
 
-function parse({ dir, written, changesFile }: Values<typeof OPTIONS>, hosts: readonly string[]) {
-  const path = dirOf(dir, parseDestination);
+function parse({ dir, written, changesFile }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
+  const path = parseDirOption(dir, parseDestination);
   if (!path.ok) return path;
-  const changes: Change[] = [];
+  const changes: PatchChange[] = [];
   for (const { name, text } of written) {
-    const change = parseChange(name, byteStringOfText(text), "--");
-    if (!change.ok) return refused("usage", `--${name} ${quoted(text)}: ${change.detail}`);
+    const change = parsePatchChange(name, byteStringOfText(text), "--");
+    if (!change.ok) return errorResult("usage", `--${name} ${quoted(text)}: ${change.detail}`);
     changes.push(change.value);
   }
   if (changes.length === 0 && changesFile === null)
-    return refused("see_help", "nothing to change: add --put LOCAL:PATH or another change");
-  return allOf({ path, changes: accepted(changes), clusters: oneClusterOf(hosts) });
+    return errorResult("see_help", "nothing to change: add --put LOCAL:PATH or another change");
+  return combineResults({ path, changes: okResult(changes), clusters: parseSingleCluster(hosts) });
 }
 
-async function patch(command: PatchCommand, voice: Voice, keys: readonly SigningKey[]): Promise<number> {
-  const changes = await changesOf(command);
-  if (typeof changes === "string") return voice.fail("usage", changes, SYSEXIT.usage);
-  const first = await expand(changes);
-  if (!first.ok) return voice.fail("source", first.detail, SYSEXIT.noInput);
-  const trust = await trustOf(command, command.path, keys);
-  if (!trust.ok) return voice.fail("keys", trust.detail, SYSEXIT.config);
+async function patch(
+  command: PatchCommand,
+  reporter: Reporter,
+  keys: readonly SigningKey[],
+): Promise<number> {
+  const changes = await loadChanges(command);
+  if (typeof changes === "string") return reporter.fail("usage", changes, SYSEXIT.usage);
+  const first = await expandPatch(changes);
+  if (!first.ok) return reporter.fail("source", first.detail, SYSEXIT.noInput);
+  const trust = await loadTrustPolicy(command, command.path, keys);
+  if (!trust.ok) return reporter.fail("keys", trust.detail, SYSEXIT.config);
   const { path } = command;
   let expanded = first.value;
-  let left = command.redo;
+  let redosLeft = command.redo;
   let scans = 1;
   /**
    * Scans the local files again after one has changed. Returns null if the attempt can be retried, or else an exit
    * status.
    */
   const rescan = async (changed: Buffer): Promise<number | null> => {
-    const refusal = await awaitRescan(changed, scans++, voice);
-    if (refusal !== null) return voice.fail("source_changed", refusal, SYSEXIT.local);
-    const again = await expand(changes, expanded);
-    if (!again.ok) return voice.fail("source", again.detail, SYSEXIT.noInput);
-    expanded = again.value;
+    const refusal = await awaitRescan(changed, scans++, reporter);
+    if (refusal !== null) return reporter.fail("source_changed", refusal, SYSEXIT.local);
+    const rescanned = await expandPatch(changes, expanded);
+    if (!rescanned.ok) return reporter.fail("source", rescanned.detail, SYSEXIT.noInput);
+    expanded = rescanned.value;
     return null;
   };
   for (;;) {
-    const reading = await readForChange(
+    const baseVersion = await readBaseVersion(
       command,
       { kind: "index" },
       trust.value,
-      voice,
+      reporter,
       command.dryRun ? { waitMs: 0 } : {},
     );
-    if (!reading.ok) return failed(voice, path, reading);
-    if (reading.index.hashName !== "blake2b/256" || reading.index.blockBytes !== BLOCK_BYTES)
-      return failed(voice, path, refused("unsupported"));
-    const other = otherImageSentence(command, reading.index.image);
-    if (other !== null)
-      return voice.fail("superseded", other, SYSEXIT.again, { winner: reading.index.image });
-    const note = noteInTargets(changes, reading.index);
-    if (note !== null)
-      return voice.fail("usage", `--changes ${quoted(command.changesFile ?? "")}: ${note}`, SYSEXIT.usage);
-    const edited = applyEdits(reading.index, expanded.edits);
+    if (!baseVersion.ok) return failRead(reporter, path, baseVersion);
+    if (baseVersion.index.hashName !== "blake2b/256" || baseVersion.index.blockBytes !== BLOCK_BYTES)
+      return failRead(reporter, path, errorResult("unsupported"));
+    const mismatch = checkOldImage(command, baseVersion.index.image);
+    if (mismatch !== null)
+      return reporter.fail("superseded", mismatch, SYSEXIT.again, { winner: baseVersion.index.image });
+    const suspiciousName = findSuspiciousTarget(changes, baseVersion.index);
+    if (suspiciousName !== null)
+      return reporter.fail(
+        "usage",
+        `--changes ${quoted(command.changesFile ?? "")}: ${suspiciousName}`,
+        SYSEXIT.usage,
+      );
+    const edited = applyEdits(baseVersion.index, expanded.edits);
     if (!edited.ok) {
       const change = changes[expanded.changeOf[Number(edited.detail)] ?? 0];
-      const advice = edited.code === "no_such_entry" ? noteAdvice(change) : "";
-      const message = `${path}: ${printChange(change)}: ${edited.code}: ${sentenceOf(CHANGE_REASONS[edited.code])}${advice}`;
-      return voice.fail(
+      const advice = edited.code === "no_such_entry" ? suspiciousNameHint(change) : "";
+      const message = `${path}: ${formatChange(change)}: ${edited.code}: ${formatReasonText(CHANGE_REASONS[edited.code])}${advice}`;
+      return reporter.fail(
         edited.code,
         message,
         edited.code === "no_such_entry" ? SYSEXIT.noInput : SYSEXIT.data,
       );
     }
-    const refusal = await refusalOfRead(scopeOf(command, path), reading, trust.value, voice);
-    if (refusal !== null) return voice.fail("not_signed", refusal, SYSEXIT.data);
-    const made = makeTemporary("ciruela-patch-");
-    if (!made.ok) return voice.fail(made.code, made.detail, SYSEXIT.local);
-    const folder = made.value;
+    const refusal = await checkSignerOfRead(trustScopeOf(command, path), baseVersion, trust.value, reporter);
+    if (refusal !== null) return reporter.fail("not_signed", refusal, SYSEXIT.data);
+    const temporary = createTemporaryDirectory("ciruela-patch-");
+    if (!temporary.ok) return reporter.fail(temporary.code, temporary.detail, SYSEXIT.local);
+    const directory = temporary.value;
     /** Stages and uploads the patch once. Returns the exit status, or null if the patch must be applied again. */
     const attempt = async (): Promise<number | null> => {
-      const staged = await stagePuts(edited.value, expanded, folder, scans);
+      const staged = await stagePatchFiles(edited.value, expanded, directory, scans);
       if (!staged.ok) {
         const status = staged.code === "source" ? SYSEXIT.noInput : SYSEXIT.local;
-        return voice.fail(staged.code, staged.detail, status);
+        return reporter.fail(staged.code, staged.detail, status);
       }
       if (staged.value !== null) return await rescan(staged.value);
       scans = 1;
-      if (command.dryRun) return await dryRun(reading, edited.value, folder, voice);
-      const missing = await stageForOld(command, reading, edited.value, folder);
+      if (command.dryRun) return await dryRun(baseVersion, edited.value, directory, reporter);
+      const missing = await stageForLegacyServers(command, baseVersion, edited.value, directory);
       if (missing !== null) {
         const status = missing.code === "local_disk" ? SYSEXIT.local : SYSEXIT.unreachable;
-        return voice.fail(missing.code, missing.detail, status);
+        return reporter.fail(missing.code, missing.detail, status);
       }
-      const { index, origin, entryPoints } = reading;
+      const { index, origin, entryPoints } = baseVersion;
       const source = {
-        source: folder as RootName,
+        source: directory as RootName,
         base: edited.value.base,
-        baseText: { text: reading.text, runs: edited.value.runs },
-        newest: newestOf(origin),
+        baseText: { text: baseVersion.text, runs: edited.value.runs },
+        newest: newestTimestampOf(origin),
         oldImage: index.image,
       };
-      const ended = await replaceVersion(atServers(command, entryPoints), source, keys, {
-        reporter: voice,
-        redosLeft: left,
+      const result = await replaceVersion(withEntryPoints(command, entryPoints), source, keys, {
+        reporter,
+        redosLeft,
         arriving: origin.arriving?.image ?? null,
-        change: { before: index, base: edited.value.base, directory: folder, trust: trust.value },
-        rewriteReport: (report) => ofPatch(report, path, expanded),
+        change: { before: index, base: edited.value.base, directory, trust: trust.value },
+        rewriteReport: (report) => rewriteScanReport(report, path, expanded),
       });
-      if (!("by" in ended)) return ended.status;
-      const message = supersededSentence(path, displayId(voice, ended.by));
-      if (ended.kind === "superseded")
-        return voice.fail("superseded", `${message}: run the command again, or use --redo`, SYSEXIT.again, {
-          winner: ended.by,
-        });
+      if (!("by" in result)) return result.status;
+      const message = formatSuperseded(path, displayId(reporter, result.by));
+      if (result.kind === "superseded")
+        return reporter.fail(
+          "superseded",
+          `${message}: run the command again, or use --redo`,
+          SYSEXIT.again,
+          {
+            winner: result.by,
+          },
+        );
       // The winning version already contains our edits, so retry only to get confirmations. A rename must not be
       // applied twice.
-      if (ended.isIn === true) expanded = { ...expanded, edits: [], entries: new Map() };
-      left -= 1;
-      voice.note(
-        ended.isIn === true
-          ? followedSentence(path, displayId(voice, ended.by))
+      if (result.isIn === true) expanded = { ...expanded, edits: [], entries: new Map() };
+      redosLeft -= 1;
+      reporter.note(
+        result.isIn === true
+          ? formatDeployedThenReplaced(path, displayId(reporter, result.by))
           : `${message}: reapplying your change on top of it`,
       );
       return null;
     };
-    const status = await leaveAfter(attempt, () => removeQuietly(folder));
+    const status = await runWithCleanup(attempt, () => removeQuietly(directory));
     if (status !== null) return status;
   }
 }
 
 /** Returns the changes from the command line followed by those in the `--changes` file, or an error message. */
-async function changesOf({ changes, changesFile }: PatchCommand): Promise<readonly Change[] | string> {
+async function loadChanges({ changes, changesFile }: PatchCommand): Promise<readonly PatchChange[] | string> {
   if (changesFile === null) return changes;
   const name = `--changes ${quoted(changesFile)}`;
   try {
-    const stream = changesFile === "-" ? process.stdin : streamOf(changesFile);
-    const more = parseChanges(byteString(await buffer(stream)));
+    const stream = changesFile === "-" ? process.stdin : openReadStream(changesFile);
+    const more = parseChangesFile(byteString(await buffer(stream)));
     if (!more.ok) return `${name}: ${more.detail}`;
-    const note = noteInSources(more.value);
-    return note === null ? [...changes, ...more.value] : `${name}: ${note}`;
+    const suspiciousName = findSuspiciousSource(more.value);
+    return suspiciousName === null ? [...changes, ...more.value] : `${name}: ${suspiciousName}`;
   } catch (error) {
     return `${name} cannot be read (${errnoOf(error)}): give a readable file, or - for stdin`;
   }
 }
 
-async function dryRun({ index }: Base, { base }: Edited, folder: string, voice: Voice): Promise<number> {
-  const staged = await indexOfDirectory(folder);
-  if (!staged.ok) return voice.fail("source", staged.detail, SYSEXIT.local);
-  const made = await sealTree(overlay(base, staged.value));
-  tellDifferences(differencesBetween(index, made), voice);
-  if (voice.terminal !== undefined) {
-    const change = `from ${shortId(index.image)} to ${shortId(made.image)}`;
+async function dryRun(
+  { index }: BaseVersion,
+  { base }: EditResult,
+  directory: string,
+  reporter: Reporter,
+): Promise<number> {
+  const staged = await scanDirectoryIndex(directory);
+  if (!staged.ok) return reporter.fail("source", staged.detail, SYSEXIT.local);
+  const patchedIndex = await buildIndex(overlay(base, staged.value));
+  printDifferences(differencesBetween(index, patchedIndex), reporter);
+  if (reporter.terminal !== undefined) {
+    const change = `from ${shortId(index.image)} to ${shortId(patchedIndex.image)}`;
     const size = `${formatBytes(staged.value.totalBytes)} of local files`;
-    voice.terminal.conclude([`Dry run: would change the version ${change} (${size}). Nothing was changed.`]);
+    reporter.terminal.conclude([
+      `Dry run: would change the version ${change} (${size}). Nothing was changed.`,
+    ]);
     return SYSEXIT.ok;
   }
-  const amount = `${counted(staged.value.totalBytes, "byte")} read from local files`;
-  voice.note(
-    `the version would change from ${index.image} to ${made.image}; ${amount}`,
+  const amount = `${pluralise(staged.value.totalBytes, "byte")} read from local files`;
+  reporter.note(
+    `the version would change from ${index.image} to ${patchedIndex.image}; ${amount}`,
     jsonObject("dry_run of patch", {
-      image: made.image,
+      image: patchedIndex.image,
       old_image: index.image,
       bytes: staged.value.totalBytes,
     }),
@@ -282,24 +322,24 @@ async function dryRun({ index }: Base, { base }: Edited, folder: string, voice: 
  * Stages renamed, copied and newly executable files, because 0.6.12 servers request them from the client. Returns null
  * on success.
  */
-async function stageForOld(
+async function stageForLegacyServers(
   command: PatchCommand,
-  { index, text, entryPoints }: Base,
-  { base, runs }: Edited,
-  folder: string,
-): Promise<Refused<"unreachable" | "local_disk"> | null> {
+  { index, text, entryPoints }: BaseVersion,
+  { base, runs }: EditResult,
+  directory: string,
+): Promise<ErrorResult<"unreachable" | "local_disk"> | null> {
   const { path } = command;
-  const files = requestedOf(base, index, runs);
+  const files = legacyRequestsOf(base, index, runs);
   const before = { path, index, text, entryPoints };
-  if (files.length === 0 || !(await areAllOld(before, command))) return null;
+  if (files.length === 0 || !(await areAllServersLegacy(before, command))) return null;
   try {
     const isRead = await copyFromVersion(before, command, (copy) =>
-      stageRequested(base, files, folder, copy),
+      stageRequestedFiles(base, files, directory, copy),
     );
     if (isRead) return null;
-    return refused("unreachable", `${path}: unreachable: ${sentenceOf(READING_REASONS.unreachable)}`);
+    return errorResult("unreachable", `${path}: unreachable: ${formatReasonText(READ_REASONS.unreachable)}`);
   } catch (error) {
-    if (isOfWriting(error)) return refused("local_disk", temporarySentence(error));
+    if (isWriteError(error)) return errorResult("local_disk", formatTemporaryFileError(error));
     throw error;
   }
 }
@@ -308,13 +348,17 @@ async function stageForOld(
  * Rewrites scan reports to name the destination path instead of the temporary directory, and adds the skipped and
  * private local files.
  */
-function ofPatch(report: Report, source: string, { skipped, closed }: Expanded): Report {
+function rewriteScanReport(
+  report: UploaderReport,
+  source: string,
+  { skipped, closed }: ExpandedPatch,
+): UploaderReport {
   if (report.type === "scan") return { ...report, source };
-  const odd = { skipped, closed: closed.slice(0, NAMES_MAX), closedCount: closed.length };
-  return report.type === "scanned" ? { ...report, source, ...odd } : report;
+  const warnings = { skipped, closed: closed.slice(0, PRIVATE_NAMES_MAX), closedCount: closed.length };
+  return report.type === "scanned" ? { ...report, source, ...warnings } : report;
 }
 
-function printChange(change: Change | undefined): string {
+function formatChange(change: PatchChange | undefined): string {
   if (change === undefined) return "a change";
   switch (change.kind) {
     case "put":

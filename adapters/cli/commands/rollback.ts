@@ -3,53 +3,53 @@
  * deployed, the command rolls back from that version.
  */
 import {
-  beforeIn,
-  comingBackIn,
-  newestIn,
-  rollbackTargetIn,
-  skippedForHookIn,
-  wayBackFrom,
+  findFallbackVersion,
+  findUnfinishedRollback,
+  newestReleaseIn,
+  findRollbackTarget,
+  findVersionSkippedForHook,
+  rollbackTimestampOf,
 } from "../../../kernel/client/releases.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { SigningKey } from "../../keys/private.ts";
-import { command, type Decided } from "../command.ts";
-import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
-import { signing } from "../opening.ts";
-import { namesOf } from "../output/servers.ts";
+import { defineCommand, type ParsedCommand } from "../command.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../exit.ts";
+import { withSigningKeys } from "../opening.ts";
+import { formatServerNames } from "../output/servers.ts";
 import { printable, shortId } from "../output/text.ts";
-import type { Operation } from "../output/terminal/operation.ts";
-import { displayId, type Voice } from "../output/voice.ts";
-import { allOf, dirOf } from "../words/arguments.ts";
-import { oneClusterOf } from "../words/entry-points.ts";
+import type { ReleaseOperation } from "../output/terminal/operation.ts";
+import { displayId, type Reporter } from "../output/voice.ts";
+import { combineResults, parseDirOption } from "../words/arguments.ts";
+import { parseSingleCluster } from "../words/entry-points.ts";
 import {
   flag,
   ONE_CLUSTER_OPTIONS,
   optional,
-  PLAIN,
-  trustedKeys,
-  type Values,
-  version,
+  PLAIN_OPTION,
+  trustedKeysOption,
+  type OptionValues,
+  parseImageIdPrefix,
 } from "../words/options.ts";
-import { amountsOf, amountsSentence, changesBetween, tellChanges } from "../steps/changes.ts";
-import { readingSentence } from "../steps/read.ts";
+import { changeTotalsOf, formatChangeTotals, changesBetween, printEntryChanges } from "../steps/changes.ts";
+import { formatReadError } from "../steps/read.ts";
 import {
-  announce,
-  failing,
+  announcePlan,
+  createPathFailer,
   failWithoutVersion,
-  type Plan,
-  refusedIn,
-  signAgain,
-  type Situation,
-  situationOf,
-  tellDryRun,
+  type ResignPlan,
+  checkTargetSigner,
+  resignVersion,
+  type ReleaseState,
+  fetchReleaseState,
+  printDryRun,
 } from "../steps/sign-again.ts";
 import {
-  acceptedIn,
-  chosenIn,
-  readVersion,
-  type ShownVersion,
-  signedSentence,
-  versionsSentence,
+  filterTrustedVersions,
+  findVersionByPrefix,
+  readVersionIndex,
+  type HistoryVersion,
+  formatSignedBy,
+  formatHistoryError,
 } from "../steps/versions.ts";
 
 const OPTIONS = {
@@ -57,15 +57,15 @@ const OPTIONS = {
   to: optional(
     "--to <VERSION>",
     "image ID or ID prefix from `ciruela history` (default: the previous version)",
-    version,
+    parseImageIdPrefix,
   ),
-  trustedKeys: trustedKeys("require the rollback target to be signed by a key in FILE"),
+  trustedKeys: trustedKeysOption("require the rollback target to be signed by a key in FILE"),
   dryRun: flag("--dry-run", "show the target version and the differences without rolling back"),
-  plain: PLAIN,
+  plain: PLAIN_OPTION,
 };
-type RollbackCommand = Decided<typeof OPTIONS, typeof parse>;
+type RollbackCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
-export default command({
+export default defineCommand({
   options: OPTIONS,
   common: ["--dir", "--to", "--identity", "--dry-run"],
   examples: [
@@ -77,7 +77,7 @@ export default command({
     "A second rollback without --to undoes the first. To go further back, choose a version with --to.",
   ],
   statuses: {
-    ...OLD_STATUSES,
+    ...LEGACY_STATUSES,
     [EXIT.ok]:
       "enough servers have the earlier version, by the same rules as `sync`; with `--dry-run`, the differences were printed",
     [EXIT.destination]: "the `--dir` path is invalid",
@@ -85,103 +85,106 @@ export default command({
       "no server has the target version, it is not signed by a key in `--trusted-keys`, another version was deployed first, a server rejected it, no server responded, or the deadline passed",
   },
   uploads: true,
-  exits: EXIT_OF,
+  exits: EXIT_BY_ERROR,
   parse,
-  run: signing(rollback),
+  run: withSigningKeys(rollback),
 });
 
-function parse({ dir }: Values<typeof OPTIONS>, hosts: readonly string[]) {
-  return allOf({ path: dirOf(dir), clusters: oneClusterOf(hosts) });
+function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
+  return combineResults({ path: parseDirOption(dir), clusters: parseSingleCluster(hosts) });
 }
 
 async function rollback(
   command: RollbackCommand,
-  voice: Voice,
+  reporter: Reporter,
   keys: readonly SigningKey[],
 ): Promise<number> {
   const { path, dryRun } = command;
-  const fail = failing(voice, path);
-  const found = await situationOf(command, keys, voice);
-  if (typeof found === "number") return found;
-  const named = command.to === null ? null : chosenIn(found, command.to);
-  if (named?.ok === false) return fail(named.code, versionsSentence(path, named));
-  const target = named?.value ?? defaultTargetOf(found);
-  if (target === null) return failWithoutVersion(voice, path, found, noTargetMessage(path, found, voice));
-  const newest = newestIn(found) ?? target;
-  const from = found.versions.find(({ image }) => image === newest.image);
-  const signed = from === undefined ? "which is still being deployed" : signedSentence(from);
+  const fail = createPathFailer(reporter, path);
+  const state = await fetchReleaseState(command, keys, reporter);
+  if (typeof state === "number") return state;
+  const selected = command.to === null ? null : findVersionByPrefix(state, command.to);
+  if (selected?.ok === false) return fail(selected.code, formatHistoryError(path, selected));
+  const target = selected?.value ?? defaultTargetOf(state);
+  if (target === null)
+    return failWithoutVersion(reporter, path, state, noTargetMessage(path, state, reporter));
+  const newest = newestReleaseIn(state) ?? target;
+  const from = state.versions.find(({ image }) => image === newest.image);
+  const signed = from === undefined ? "which is still being deployed" : formatSignedBy(from);
   const isSame = newest.image === target.image;
-  const isOnItsWay = found.arriving?.image === newest.image;
-  const lacking = [
-    ...((isOnItsWay ? found.arriving?.servers : null) ?? []),
-    ...found.behind,
-    ...found.silent,
+  const isInFlight = state.arriving?.image === newest.image;
+  const outdatedServers = [
+    ...((isInFlight ? state.arriving?.servers : null) ?? []),
+    ...state.behind,
+    ...state.silent,
   ];
-  if (isSame && lacking.length === 0) {
-    voice.note(
-      `${printable(path)}: ${displayId(voice, target.image)} is already the current version: nothing to do`,
+  if (isSame && outdatedServers.length === 0) {
+    reporter.note(
+      `${printable(path)}: ${displayId(reporter, target.image)} is already the current version: nothing to do`,
     );
     return EXIT.ok;
   }
-  const refusal = refusedIn(command, found, target.image, voice);
+  const refusal = checkTargetSigner(command, state, target.image, reporter);
   if (refusal !== null) return refusal;
-  const skipped = named === null ? skippedForHookIn(found, newest, target) : null;
+  const skipped = selected === null ? findVersionSkippedForHook(state, newest, target) : null;
   if (skipped !== null)
-    voice.note(
-      `${printable(path)}: skipped ${displayId(voice, skipped.image)} because its \`after\` hook failed; to roll back to it, use --to ${displayId(voice, skipped.image)}`,
+    reporter.note(
+      `${printable(path)}: skipped ${displayId(reporter, skipped.image)} because its \`after\` hook failed; to roll back to it, use --to ${displayId(reporter, skipped.image)}`,
     );
-  const sentence = isSame
-    ? `${printable(path)}: deploying ${target.image} again for ${namesOf(lacking)}; to roll back to another version, use --to`
-    : `${printable(path)}: from ${newest.image}, ${signed}, back to ${target.image}, ${signedSentence(target)}`;
-  if (named === null && !isSame && from !== undefined && wasRestoredAfter(from, target))
-    voice.note(
+  const message = isSame
+    ? `${printable(path)}: deploying ${target.image} again for ${formatServerNames(outdatedServers)}; to roll back to another version, use --to`
+    : `${printable(path)}: from ${newest.image}, ${signed}, back to ${target.image}, ${formatSignedBy(target)}`;
+  if (selected === null && !isSame && from !== undefined && wasRestoredAfter(from, target))
+    reporter.note(
       `warning: ${printable(path)} was already rolled back from ${shortId(target.image)} to ${shortId(from.image)}, so this rollback restores ${shortId(target.image)}; to go further back, use --to with an ID from \`ciruela history\``,
     );
-  const isStop = isOnItsWay && target === beforeIn(found, newest);
+  const isStop = isInFlight && target === findFallbackVersion(state, newest);
   const isReversible =
-    named === null && !isStop && from?.afterFailed === false && !wasRestoredAfter(from, target);
-  const operation: Operation = isSame
+    selected === null && !isStop && from?.afterFailed === false && !wasRestoredAfter(from, target);
+  const operation: ReleaseOperation = isSame
     ? { kind: "redeploy", path, target }
     : { kind: "rollback", path, target, from: newest.image, isReversible };
-  if (dryRun) return tellDifference(command, newest, from ?? null, target, { message: sentence, operation }, voice);
-  announce(voice, { message: sentence, operation });
-  if (isStop) return signAgain(command, target.image, { signedAt: wayBackFrom(newest) }, voice, keys);
+  if (dryRun)
+    return printRollbackPreview(command, newest, from ?? null, target, { message, operation }, reporter);
+  announcePlan(reporter, { message, operation });
+  if (isStop)
+    return resignVersion(command, target.image, { signedAt: rollbackTimestampOf(newest) }, reporter, keys);
   // The target is already being deployed. Reuse its timestamp, so that we only wait for it and any version it cancels
   // stays cancelled.
-  if (isSame && isOnItsWay)
-    return signAgain(command, target.image, { signedAt: newest.timestamp }, voice, keys);
-  const way = { oldImage: newest.image, newest: newest.timestamp };
-  return signAgain(command, target.image, way, voice, keys);
+  if (isSame && isInFlight)
+    return resignVersion(command, target.image, { signedAt: newest.timestamp }, reporter, keys);
+  const precondition = { oldImage: newest.image, newest: newest.timestamp };
+  return resignVersion(command, target.image, precondition, reporter, keys);
 }
 
 /**
  * Returns true if `current` was first deployed before `replaced`, which means that its latest deployment undid
  * `replaced`.
  */
-function wasRestoredAfter(current: ShownVersion, replaced: ShownVersion): boolean {
+function wasRestoredAfter(current: HistoryVersion, replaced: HistoryVersion): boolean {
   return current.first !== null && current.first.timestamp < replaced.timestamp;
 }
 
-function defaultTargetOf(found: Situation): ShownVersion | null {
-  const newest = newestIn(found);
+function defaultTargetOf(state: ReleaseState): HistoryVersion | null {
+  const newest = newestReleaseIn(state);
   if (newest === null) return null;
   return (
-    comingBackIn(found, Date.now()) ??
-    rollbackTargetIn(found, newest, acceptedIn(found.versions, found.trust)) ??
+    findUnfinishedRollback(state, Date.now()) ??
+    findRollbackTarget(state, newest, filterTrustedVersions(state.versions, state.trust)) ??
     // Fall back to an untrusted version, so that the caller can reject it and name its signing key.
-    rollbackTargetIn(found, newest)
+    findRollbackTarget(state, newest)
   );
 }
 
 /** Explains why there is no default target. Retained versions that were skipped remain available through `--to`. */
-function noTargetMessage(path: VPath, found: Situation, voice: Voice): string {
-  const newest = newestIn(found);
-  const skipped = found.versions.filter(
+function noTargetMessage(path: VPath, state: ReleaseState, reporter: Reporter): string {
+  const newest = newestReleaseIn(state);
+  const skipped = state.versions.filter(
     ({ image, afterFailed, isTakenBack }) => image !== newest?.image && (afterFailed || isTakenBack),
   );
   const suggested = skipped.find(({ isTakenBack }) => !isTakenBack) ?? skipped[0];
   if (suggested === undefined)
-    return versionsSentence(path, {
+    return formatHistoryError(path, {
       code: "no_such_version",
       detail: "no previous version was kept",
     });
@@ -189,26 +192,28 @@ function noTargetMessage(path: VPath, found: Situation, voice: Voice): string {
     skipped.map((each) => (each.isTakenBack ? "was cancelled" : "failed its `after` hook")),
   );
   const problem = `other versions are retained, but each of them ${[...causes].join(" or ")}, so nothing was changed`;
-  const remedy = `to roll back anyway, choose one from \`ciruela history\`, such as --to ${displayId(voice, suggested.image)}`;
+  const remedy = `to roll back anyway, choose one from \`ciruela history\`, such as --to ${displayId(reporter, suggested.image)}`;
   return `${printable(path)}: no_such_version: ${problem}; ${remedy}`;
 }
 
-async function tellDifference(
+async function printRollbackPreview(
   command: RollbackCommand,
   newest: { readonly image: ImageId },
-  from: ShownVersion | null,
-  target: ShownVersion,
-  plan: Plan,
-  voice: Voice,
+  from: HistoryVersion | null,
+  target: HistoryVersion,
+  plan: ResignPlan,
+  reporter: Reporter,
 ): Promise<number> {
-  const fail = failing(voice, command.path);
-  const then = await readVersion(command, target);
-  if (!then.ok) return fail(then.code, readingSentence(`${command.path} ${target.image}`, then));
-  const now = from === null ? null : await readVersion(command, from);
-  if (now?.ok === false) return fail(now.code, readingSentence(`${command.path} ${from?.image}`, now));
-  const changes = now === null ? [] : changesBetween(now.index, then.index);
-  tellChanges(changes, voice);
-  const amounts = now === null ? null : amountsSentence(amountsOf(changes));
+  const fail = createPathFailer(reporter, command.path);
+  const targetRead = await readVersionIndex(command, target);
+  if (!targetRead.ok)
+    return fail(targetRead.code, formatReadError(`${command.path} ${target.image}`, targetRead));
+  const currentRead = from === null ? null : await readVersionIndex(command, from);
+  if (currentRead?.ok === false)
+    return fail(currentRead.code, formatReadError(`${command.path} ${from?.image}`, currentRead));
+  const changes = currentRead === null ? [] : changesBetween(currentRead.index, targetRead.index);
+  printEntryChanges(changes, reporter);
+  const totals = currentRead === null ? null : formatChangeTotals(changeTotalsOf(changes));
   const change = { path: command.path, image: target.image, old_image: newest.image };
-  return tellDryRun(voice, plan, change, amounts);
+  return printDryRun(reporter, plan, change, totals);
 }

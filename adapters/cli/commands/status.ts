@@ -1,42 +1,52 @@
 /** `ciruela status`: shows which version each server has, and why a server is missing the newest one. */
-import { affectsCurrentVersion, type Hold, type Surveyed } from "../../../kernel/client/survey.ts";
-import { contactWords } from "../../../kernel/contact.ts";
-import { parseVPath } from "../../../kernel/ids.ts";
-import { accepted, refused } from "../../../kernel/result.ts";
-import { command } from "../command.ts";
-import { STATUSES, SYSEXIT } from "../exit.ts";
-import { reading } from "../opening.ts";
-import { jsonObject, type Members, type Part } from "../output/objects.ts";
 import {
-  nameOfServer,
-  objectOfServer,
-  problemsSentence,
-  silenceObject,
-  silenceSentence,
-  tellFeatures,
-  tellUncounted,
+  affectsCurrentVersion,
+  type CommitHold,
+  type SurveyedServer,
+} from "../../../kernel/client/survey.ts";
+import { formatConnectivityError } from "../../../kernel/contact.ts";
+import { parseVPath } from "../../../kernel/ids.ts";
+import { okResult, errorResult } from "../../../kernel/result.ts";
+import { defineCommand } from "../command.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../exit.ts";
+import { withTrustedKeys } from "../opening.ts";
+import { jsonObject, type JsonFields, type NestedJsonFields } from "../output/objects.ts";
+import {
+  formatServerName,
+  serverToJson,
+  formatServerProblems,
+  connectivityToJson,
+  describeConnectivity,
+  noteFeatureDifferences,
+  noteIncompleteServerList,
 } from "../output/servers.ts";
 import { renderStatus } from "../output/terminal/status-table.ts";
 import { printable } from "../output/text.ts";
-import { denialWords, reasonOfDenial } from "../output/unreachable.ts";
-import type { Voice } from "../output/voice.ts";
-import { allOf, wrongDir } from "../words/arguments.ts";
-import { entryPointsOf } from "../words/entry-points.ts";
-import { optional, PLAIN, readOptions, trustedKeys, type Values } from "../words/options.ts";
-import { mayNotRead, type Seen } from "../steps/denials.ts";
-import { failed, MAY_NOT_READ, patientSurvey } from "../steps/read.ts";
+import { describeDenial, reasonOfDenial } from "../output/unreachable.ts";
+import type { Reporter } from "../output/voice.ts";
+import { combineResults, invalidDirError } from "../words/arguments.ts";
+import { parseEntryPoints } from "../words/entry-points.ts";
+import {
+  optional,
+  PLAIN_OPTION,
+  readOptions,
+  trustedKeysOption,
+  type OptionValues,
+} from "../words/options.ts";
+import { isReadAccessDenied, type SurveyedServerAccess } from "../steps/denials.ts";
+import { failRead, READ_ACCESS_DENIED, surveyWithRetry } from "../steps/read.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),
-  trustedKeys: trustedKeys("has no effect, because `status` does not verify signatures"),
+  trustedKeys: trustedKeysOption("has no effect, because `status` does not verify signatures"),
   dir: optional(
     "-d, --dir <PATH>",
     "show only this path, such as /site/current, or this base directory, such as /site (default: all)",
   ),
-  plain: PLAIN,
+  plain: PLAIN_OPTION,
 };
 
-export default command({
+export default defineCommand({
   options: OPTIONS,
   common: ["--dir", "--json"],
   examples: [
@@ -47,87 +57,101 @@ export default command({
   remarks: [
     "The client queries every server of the cluster, and reports the version that each one has, its state and when it was last signed. In a terminal, the output is a table with one row for each version. In a pipe or with --plain, it has one line for each server and path, with full image IDs.",
   ],
-  statuses: { ...STATUSES, [SYSEXIT.ok]: "at least one server responded" },
+  statuses: { ...DEFAULT_STATUSES, [SYSEXIT.ok]: "at least one server responded" },
   parse,
-  run: reading(async (command, voice) => {
-    const servers = await patientSurvey(command.path, command);
+  run: withTrustedKeys(async (command, reporter) => {
+    const servers = await surveyWithRetry(command.path, command);
     const where = command.path ?? "status";
-    if (mayNotRead(servers)) return failed(voice, where, MAY_NOT_READ);
+    if (isReadAccessDenied(servers)) return failRead(reporter, where, READ_ACCESS_DENIED);
     if (!servers.some(({ answered }) => answered))
-      return failed(voice, where, refused("unreachable", command.entryPoints.join(" ")));
-    if (voice.terminal === undefined) {
-      const newest = newestOf(servers);
-      for (const server of servers) tellServer(server, newest, voice);
+      return failRead(reporter, where, errorResult("unreachable", command.entryPoints.join(" ")));
+    if (reporter.terminal === undefined) {
+      const newest = latestSignatureTimes(servers);
+      for (const server of servers) printServer(server, newest, reporter);
     } else {
       const { fetchClusterDetails } = await import("../steps/cluster-details.ts");
       const details = await fetchClusterDetails(servers, command.port);
       const facts = { ...details, servers, path: command.path, nowMs: Date.now() };
-      voice.terminal.conclude(renderStatus(facts, voice.terminal.columns()));
+      reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));
     }
-    tellUncounted(servers, voice);
-    tellFeatures(servers, voice);
+    noteIncompleteServerList(servers, reporter);
+    noteFeatureDifferences(servers, reporter);
     return SYSEXIT.ok;
   }),
 });
 
-function parse({ dir }: Values<typeof OPTIONS>, hosts: readonly string[]) {
+function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
   const path = dir === null ? null : parseVPath(dir);
-  const checked = dir !== null && path === null ? wrongDir(dir, "is not a path", "/site") : accepted(path);
-  return allOf({ entryPoints: entryPointsOf(hosts), path: checked });
+  const checked =
+    dir !== null && path === null ? invalidDirError(dir, "is not a path", "/site") : okResult(path);
+  return combineResults({ entryPoints: parseEntryPoints(hosts), path: checked });
 }
 
 /**
  * Prints one line for each image on a server, or a single line if it has none. Lines for outdated images include the
  * reasons.
  */
-function tellServer(server: Seen, newest: ReadonlyMap<string, string>, voice: Voice): void {
+function printServer(
+  server: SurveyedServerAccess,
+  newest: ReadonlyMap<string, string>,
+  reporter: Reporter,
+): void {
   const { answered, holdings, problems, denial, relayedBy } = server;
-  const itself = objectOfServer(server);
+  const serverFields = serverToJson(server);
   const relayed = relayedBy === undefined ? "" : `  (relayed by ${relayedBy})`;
-  const tellOne = (line: string, more: Omit<Members<"server of status">, keyof typeof itself>): void =>
-    voice.data(line + relayed, jsonObject("server of status", { ...itself, ...more }));
-  const name = nameOfServer(server);
-  const unheard = server.isHeard ? null : silenceSentence(server);
-  const whyOf = (all: Surveyed["problems"]): string => {
-    const why = [unheard ?? "", problemsSentence(all)].filter((each) => each !== "").join("; ");
+  const printLine = (
+    line: string,
+    fields: Omit<JsonFields<"server of status">, keyof typeof serverFields>,
+  ): void => reporter.data(line + relayed, jsonObject("server of status", { ...serverFields, ...fields }));
+  const name = formatServerName(server);
+  const connectivityProblem = server.isHeard ? null : describeConnectivity(server);
+  const formatReasons = (all: SurveyedServer["problems"]): string => {
+    const why = [connectivityProblem ?? "", formatServerProblems(all)]
+      .filter((each) => each !== "")
+      .join("; ");
     return why === "" ? "" : `  (${why})`;
   };
-  const reasonsOf = (all: Surveyed["problems"]) => (all.length === 0 ? {} : { problems: all });
-  const isElsewhere = server.isConfigured === false;
-  if (denial !== null && !isElsewhere)
-    return tellOne(`${name}  refused  ${denialWords(denial)}`, {
+  const reasonsOf = (all: SurveyedServer["problems"]) => (all.length === 0 ? {} : { problems: all });
+  const isUnconfigured = server.isConfigured === false;
+  if (denial !== null && !isUnconfigured)
+    return printLine(`${name}  refused  ${describeDenial(denial)}`, {
       state: "refused",
       reason: reasonOfDenial(denial),
     });
   if (!answered && denial === null) {
-    const line = `${name}  unreachable  ${silenceSentence(server) ?? contactWords("unreachable", server.address)}`;
-    return tellOne(line, { state: "unreachable", ...silenceObject(server) });
+    const line = `${name}  unreachable  ${describeConnectivity(server) ?? formatConnectivityError("unreachable", server.address)}`;
+    return printLine(line, { state: "unreachable", ...connectivityToJson(server) });
   }
   if (holdings.length === 0) {
-    const line = `${name}  absent${isElsewhere ? "  (the server is not configured for this path)" : whyOf(problems)}`;
-    const more = isElsewhere ? { configured: false } : reasonsOf(problems);
-    return tellOne(line, { state: "absent", ...more });
+    const line = `${name}  absent${isUnconfigured ? "  (the server is not configured for this path)" : formatReasons(problems)}`;
+    const fields = isUnconfigured ? { configured: false } : reasonsOf(problems);
+    return printLine(line, { state: "absent", ...fields });
   }
   for (const { path, image, since, state, hold } of holdings) {
-    const lacks = state !== "complete" || since < (newest.get(path) ?? "");
-    const told = lacks ? problems : problems.filter((each) => affectsCurrentVersion(each, path));
+    const isOutdated = state !== "complete" || since < (newest.get(path) ?? "");
+    const relevantProblems = isOutdated
+      ? problems
+      : problems.filter((each) => affectsCurrentVersion(each, path));
     const signed = since === "" ? "not signed" : `signed ${printable(since)}`;
-    tellOne(`${name}  ${printable(path)}  ${image}  ${state}  ${signed}${holdSentence(hold)}${whyOf(told)}`, {
-      path,
-      image,
-      state,
-      since, // Older name of `signed`, kept for compatibility.
-      signed: since === "" ? null : since,
-      ...(hold === undefined ? {} : { waits: waitsOf(hold) }),
-      ...reasonsOf(told),
-    });
+    printLine(
+      `${name}  ${printable(path)}  ${image}  ${state}  ${signed}${describeHold(hold)}${formatReasons(relevantProblems)}`,
+      {
+        path,
+        image,
+        state,
+        since, // Older name of `signed`, kept for compatibility.
+        signed: since === "" ? null : since,
+        ...(hold === undefined ? {} : { waits: holdToJson(hold) }),
+        ...reasonsOf(relevantProblems),
+      },
+    );
   }
 }
 
 /**
  * Explains why a downloaded version is not live yet: its check hook is running, or it is waiting for canary servers.
  */
-function holdSentence(hold: Hold | undefined): string {
+function describeHold(hold: CommitHold | undefined): string {
   if (hold === undefined) return "";
   const { waitsFor, step, steps, isChecked } = hold;
   if (isChecked) return "  (the check hook is running)";
@@ -135,12 +159,12 @@ function holdSentence(hold: Hold | undefined): string {
   return `  (canary rollout${which}: waiting for ${printable(waitsFor.join(", "))})`;
 }
 
-function waitsOf({ waitsFor, step, steps, isChecked }: Hold): Part<"waits"> {
+function holdToJson({ waitsFor, step, steps, isChecked }: CommitHold): NestedJsonFields<"waits"> {
   return { check: isChecked, servers: waitsFor, step, steps };
 }
 
 /** Returns, for each path, the latest signature time that any server reports. */
-function newestOf(servers: readonly Surveyed[]): ReadonlyMap<string, string> {
+function latestSignatureTimes(servers: readonly SurveyedServer[]): ReadonlyMap<string, string> {
   const newest = new Map<string, string>();
   for (const { path, since } of servers.flatMap(({ holdings }) => holdings))
     if (since > (newest.get(path) ?? "")) newest.set(path, since);

@@ -1,28 +1,28 @@
 /** `ciruela sync`: deploys local directories to one or more clusters. */
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
 import type { VPath } from "../../../kernel/ids.ts";
-import { accepted, refused } from "../../../kernel/result.ts";
+import { okResult, errorResult } from "../../../kernel/result.ts";
 import type { SigningKey } from "../../keys/private.ts";
-import { command, type Decided } from "../command.ts";
-import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
-import { openToUpload, signing } from "../opening.ts";
+import { defineCommand, type ParsedCommand } from "../command.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../exit.ts";
+import { setUpUploadAccess, withSigningKeys } from "../opening.ts";
 import { quoted } from "../output/text.ts";
 import { sameClusterHint } from "../steps/same-cluster.ts";
-import type { Voice } from "../output/voice.ts";
-import { canarySteps } from "../words/canary-steps.ts";
+import type { Reporter } from "../output/voice.ts";
+import { parseCanarySteps } from "../words/canary-steps.ts";
 import { parseClusters } from "../words/entry-points.ts";
 import {
-  ALLOW_EMPTY,
-  CACHE,
+  ALLOW_EMPTY_OPTION,
+  CACHE_OPTION,
   flag,
   optional,
-  PLAIN,
+  PLAIN_OPTION,
   repeated,
-  trustedKeys,
+  trustedKeysOption,
   UPLOAD_OPTIONS,
-  type Values,
+  type OptionValues,
 } from "../words/options.ts";
-import { misplacedUpload, parseUploadArgument } from "../words/upload-argument.ts";
+import { checkMisplacedUpload, parseUploadArgument } from "../words/upload-argument.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -38,20 +38,20 @@ const OPTIONS = {
     "--replace <SRC:DEST[:OLD_ID]>",
     "deploy the directory SRC to the path DEST, replacing the current version; with OLD_ID, a server rejects the upload if it has a different version",
   ),
-  allowEmpty: ALLOW_EMPTY,
-  cache: CACHE,
+  allowEmpty: ALLOW_EMPTY_OPTION,
+  cache: CACHE_OPTION,
   canary: optional(
     "--canary <STEPS>",
     "roll out in steps, such as 1,10%,all or web1,all; if a hook fails on a canary, all servers return to the previous version",
-    canarySteps,
+    parseCanarySteps,
   ),
-  trustedKeys: trustedKeys("with --canary, require the rollback target to be signed by a key in FILE"),
+  trustedKeys: trustedKeysOption("with --canary, require the rollback target to be signed by a key in FILE"),
   dryRun: flag("--dry-run", "show what would be uploaded and what each server has, without deploying"),
-  plain: PLAIN,
+  plain: PLAIN_OPTION,
 };
-export type SyncCommand = Decided<typeof OPTIONS, typeof parse>;
+export type SyncCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
-export default command({
+export default defineCommand({
   options: OPTIONS,
   common: ["--replace", "--append", "--identity", "--confirm", "--canary", "--dry-run"],
   examples: [
@@ -65,7 +65,7 @@ export default command({
     "OLD_ID is not a lock. Each server compares it only with its own copy, so an upload through a server that is behind or cut off can overwrite a newer version. See docs/guarantees.md.",
   ],
   statuses: {
-    ...OLD_STATUSES,
+    ...LEGACY_STATUSES,
     [EXIT.ok]: "every upload succeeded; with `--dry-run`, every cluster responded",
     [EXIT.destination]:
       "a destination is invalid, or a source is unreadable, changed during the upload or is empty (see `--allow-empty`)",
@@ -73,12 +73,12 @@ export default command({
       "an upload failed because a server rejected it, no server responded, the deadline passed, or a canary's rollback target is not signed by a key in `--trusted-keys`; other uploads in the same command may have succeeded",
   },
   uploads: true,
-  exits: EXIT_OF,
+  exits: EXIT_BY_ERROR,
   parse,
-  async run(command, run) {
-    if (!command.dryRun) return signing(sync)(command, run);
-    const { dryRun } = await import("../steps/dry-run.ts");
-    return (await openToUpload(command, run, null)) ?? dryRun(command, run.reporter);
+  async run(command, context) {
+    if (!command.dryRun) return withSigningKeys(sync)(command, context);
+    const { previewSync } = await import("../steps/dry-run.ts");
+    return (await setUpUploadAccess(command, context, null)) ?? previewSync(command, context.reporter);
   },
 });
 
@@ -86,7 +86,7 @@ export default command({
  * Parses the uploads and hosts. Uploads are ordered `--append`, `--append-weak`, `--replace`, and by position within
  * each group.
  */
-function parse(values: Values<typeof OPTIONS>, hosts: readonly string[]) {
+function parse(values: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
   const uploads = new Map<VPath, UploadJob>();
   for (const mode of ["append", "append_weak", "replace"] as const)
     for (const text of values[mode]) {
@@ -94,36 +94,36 @@ function parse(values: Values<typeof OPTIONS>, hosts: readonly string[]) {
       if (!upload.ok) return upload;
       const { path } = upload.value;
       if (uploads.has(path))
-        return refused(
+        return errorResult(
           "destination",
           `two uploads have the destination ${quoted(path)}: give each destination only once`,
         );
       uploads.set(path, upload.value);
     }
-  const misplaced = misplacedUpload(hosts);
-  if (misplaced !== null) return refused("host", misplaced);
+  const misplaced = checkMisplacedUpload(hosts);
+  if (misplaced !== null) return errorResult("host", misplaced);
   const clusters = parseClusters(hosts, values.multiple);
   if (!clusters.ok) return clusters;
   if (uploads.size === 0)
-    return refused("see_help", "nothing to upload: add --replace SRC:DEST or --append SRC:DEST");
+    return errorResult("see_help", "nothing to upload: add --replace SRC:DEST or --append SRC:DEST");
   if (clusters.value.length === 0)
-    return refused("see_help", "no server given: add a host at the end of the command");
-  return accepted({ uploads: [...uploads.values()], clusters: clusters.value });
+    return errorResult("see_help", "no server given: add a host at the end of the command");
+  return okResult({ uploads: [...uploads.values()], clusters: clusters.value });
 }
 
-async function sync(command: SyncCommand, voice: Voice, keys: readonly SigningKey[]): Promise<number> {
-  const { exitOf, uploadSources } = await import("../steps/upload.ts");
+async function sync(command: SyncCommand, reporter: Reporter, keys: readonly SigningKey[]): Promise<number> {
+  const { uploadExitStatusOf, uploadSources } = await import("../steps/upload.ts");
   if (command.canary === null) {
-    const ended = await uploadSources(command.uploads, command, keys, voice);
-    const hint = sameClusterHint(ended.transfers ?? []);
-    if (hint !== null) voice.note(`note: ${hint}`);
-    return exitOf(ended);
+    const result = await uploadSources(command.uploads, command, keys, reporter);
+    const hint = sameClusterHint(result.transfers ?? []);
+    if (hint !== null) reporter.note(`note: ${hint}`);
+    return uploadExitStatusOf(result);
   }
-  const { exitOfCanaries, withCanaries } = await import("../steps/canary.ts");
-  const jobs = await withCanaries(command, command.canary, keys, voice);
-  if (!jobs.ok) return voice.fail(jobs.code, jobs.detail, exitOfCanaries(jobs.code));
-  const released = await uploadSources(jobs.value, command, keys, voice);
-  const { endReleases } = await import("../steps/end-release.ts");
-  await endReleases(released, command, keys, voice);
-  return exitOf(released);
+  const { canaryExitStatusOf, planCanaryRollout } = await import("../steps/canary.ts");
+  const jobs = await planCanaryRollout(command, command.canary, keys, reporter);
+  if (!jobs.ok) return reporter.fail(jobs.code, jobs.detail, canaryExitStatusOf(jobs.code));
+  const rollout = await uploadSources(jobs.value, command, keys, reporter);
+  const { finaliseCanaryRollouts } = await import("../steps/end-release.ts");
+  await finaliseCanaryRollouts(rollout, command, keys, reporter);
+  return uploadExitStatusOf(rollout);
 }

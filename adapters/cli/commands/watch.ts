@@ -6,41 +6,41 @@
 import { type Stats, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { setTimeout } from "node:timers/promises";
-import { ANSWER_MS } from "../../../kernel/client/reader.ts";
+import { READ_RESPONSE_TIMEOUT_MS } from "../../../kernel/client/reader.ts";
 import type { VPath } from "../../../kernel/ids.ts";
-import { accepted, refused, type Result } from "../../../kernel/result.ts";
+import { okResult, errorResult, type Result } from "../../../kernel/result.ts";
 import { type Version, watchVersions } from "../../../readers/ciruela-reader.js";
 import { errnoOf } from "../../os-error.ts";
-import { command, type Decided } from "../command.ts";
-import { STATUSES, SYSEXIT, type Trouble } from "../exit.ts";
-import { withAccess } from "../opening.ts";
-import { jsonObject, type Members } from "../output/objects.ts";
+import { defineCommand, type ParsedCommand } from "../command.ts";
+import { DEFAULT_STATUSES, SYSEXIT, type ErrorClass } from "../exit.ts";
+import { withClusterAccess } from "../opening.ts";
+import { jsonObject, type JsonFields } from "../output/objects.ts";
 import { printable, quoted } from "../output/text.ts";
-import { lastingRefusal } from "../output/unreachable.ts";
-import type { Voice } from "../output/voice.ts";
-import { allOf, dirOf } from "../words/arguments.ts";
+import { describeLatestAuthFailure } from "../output/unreachable.ts";
+import type { Reporter } from "../output/voice.ts";
+import { combineResults, parseDirOption } from "../words/arguments.ts";
 import { parseClusters } from "../words/entry-points.ts";
-import { accessOptions, flag, required, type Values } from "../words/options.ts";
-import { type Answer, createVersionQuestion } from "../steps/ask-version.ts";
-import { MAY_NOT_READ, readingSentence } from "../steps/read.ts";
-import { runCommand } from "../steps/run-command.ts";
-import { isLater, type There } from "../steps/version-there.ts";
+import { accessOptions, flag, required, type OptionValues } from "../words/options.ts";
+import { type VersionPollResult, createVersionPoller } from "../steps/ask-version.ts";
+import { READ_ACCESS_DENIED, formatReadError } from "../steps/read.ts";
+import { runUserCommand } from "../steps/run-command.ts";
+import { isNewerServedVersion, type ServedVersion } from "../steps/version-there.ts";
 
 /** Minimum interval between polls. The interval grows in proportion to the server's response time. */
-const ASK_MS = 1_000;
-const REST_FACTOR = 20;
+const POLL_INTERVAL_MS = 1_000;
+const POLL_BACKOFF_FACTOR = 20;
 /** Placeholder in the user's command that is replaced by the watched path. */
 const PLACEHOLDER = "{}";
 const [STDOUT, STDERR] = [1, 2];
 
-type Arrived = {
+type VersionEvent = {
   readonly location: string;
   readonly line: string;
-  readonly fields: Members<"version">;
+  readonly fields: JsonFields<"version">;
   readonly environment: Readonly<Record<string, string>>;
 };
 /** Handles a new version. Resolves to an exit status if the client must exit, or to null to keep watching. */
-type Deal = (arrived: Arrived) => Promise<number | null>;
+type VersionHandler = (event: VersionEvent) => Promise<number | null>;
 
 const OPTIONS = {
   ...accessOptions("authenticate to closed clusters with"),
@@ -50,12 +50,12 @@ const OPTIONS = {
   ),
   onlyNew: flag("--only-new", "skip the version that is already deployed when the command starts"),
 };
-type WatchCommand = Decided<typeof OPTIONS, typeof parse>;
-type Watched =
+type WatchCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
+type WatchTarget =
   | { readonly kind: "directory"; readonly directory: string }
   | { readonly kind: "path"; readonly path: VPath; readonly entryPoints: readonly string[] };
 
-export default command({
+export default defineCommand({
   usage: "[options] -d PATH [HOST...] [-- COMMAND [ARGUMENT...]]",
   options: OPTIONS,
   common: ["--dir", "--only-new"],
@@ -70,7 +70,7 @@ export default command({
     "COMMAND runs without a shell. Any {} in an argument is replaced by PATH. For a local directory, the environment contains CIRUELA_DIR. With HOST, it contains CIRUELA_PATH, CIRUELA_IMAGE and CIRUELA_OLD_IMAGE (empty for the first version).",
   ],
   statuses: {
-    ...STATUSES,
+    ...DEFAULT_STATUSES,
     [SYSEXIT.ok]: "the program that was reading the output has exited",
     [SYSEXIT.noInput]:
       "the local directory cannot be watched, no server is configured for the path, or COMMAND cannot be started for the first version",
@@ -78,9 +78,9 @@ export default command({
     [SYSEXIT.local]: "stdout could not be written",
   },
   parse,
-  run(command, run) {
-    run.behaviour.stopsOnClosedStdout = true;
-    return withAccess(command, run, true, () => watch(command, run.reporter, run.stop));
+  run(command, context) {
+    context.behaviour.stopsOnClosedStdout = true;
+    return withClusterAccess(command, context, true, () => watch(command, context.reporter, context.stop));
   },
 });
 
@@ -88,103 +88,111 @@ export default command({
  * Splits the arguments at the first `--` into hosts and the command to run. Without a command, each version is only
  * printed.
  */
-function parse({ dir }: Values<typeof OPTIONS>, words: readonly string[]) {
-  const end = words.includes("--") ? words.indexOf("--") : words.length;
-  return allOf({ watched: watchedBy(dir, words.slice(0, end)), run: accepted(words.slice(end + 1)) });
+function parse({ dir }: OptionValues<typeof OPTIONS>, args: readonly string[]) {
+  const end = args.includes("--") ? args.indexOf("--") : args.length;
+  return combineResults({
+    watched: parseWatchTarget(dir, args.slice(0, end)),
+    run: okResult(args.slice(end + 1)),
+  });
 }
 
-function watchedBy(dir: string, hosts: readonly string[]): Result<Watched, Trouble> {
+function parseWatchTarget(dir: string, hosts: readonly string[]): Result<WatchTarget, ErrorClass> {
   const clusters = parseClusters(hosts, true);
-  if (!clusters.ok) return refused(clusters.code, `${clusters.detail}; to run a command, put it after --`);
+  if (!clusters.ok)
+    return errorResult(clusters.code, `${clusters.detail}; to run a command, put it after --`);
   const [cluster] = clusters.value;
   if (cluster === undefined) {
     if (dir === "" || dir.includes("\0"))
-      return refused("destination", `--dir ${quoted(dir)} is not a valid directory name`);
-    return accepted({ kind: "directory", directory: dir });
+      return errorResult("destination", `--dir ${quoted(dir)} is not a valid directory name`);
+    return okResult({ kind: "directory", directory: dir });
   }
-  const path = dirOf(dir);
-  return path.ok ? accepted({ kind: "path", path: path.value, entryPoints: cluster.entryPoints }) : path;
+  const path = parseDirOption(dir);
+  return path.ok ? okResult({ kind: "path", path: path.value, entryPoints: cluster.entryPoints }) : path;
 }
 
 /** Watches until stopped, waits for any running command to finish, and returns the exit status. */
-function watch(command: WatchCommand, voice: Voice, stop: AbortSignal): Promise<number> {
+function watch(command: WatchCommand, reporter: Reporter, stop: AbortSignal): Promise<number> {
   const { watched } = command;
   // A command that cannot be started is fatal only the first time. Later, no user is watching and the error may be
   // temporary.
   let isFirst = !command.onlyNew;
-  const deal: Deal = (arrived) => {
-    const mayEnd = isFirst;
+  const handleVersion: VersionHandler = (event) => {
+    const isFatalOnError = isFirst;
     isFirst = false;
-    return dealWith(arrived, command, { reporter: voice, stop, isFatalOnError: mayEnd });
+    return runOrPrint(event, command, { reporter, stop, isFatalOnError });
   };
   return watched.kind === "directory"
-    ? watchDirectory(resolve(watched.directory), command, deal, voice, stop)
-    : watchPath(watched, command, deal, voice, stop);
+    ? watchDirectory(resolve(watched.directory), command, handleVersion, reporter, stop)
+    : watchPath(watched, command, handleVersion, reporter, stop);
 }
 
-async function dealWith(
-  { location: place, line, fields: members, environment }: Arrived,
+async function runOrPrint(
+  { location, line, fields, environment }: VersionEvent,
   { run, json }: WatchCommand,
-  { reporter: voice, stop, isFatalOnError: mayEnd }: { readonly reporter: Voice; readonly stop: AbortSignal; readonly isFatalOnError: boolean },
+  {
+    reporter,
+    stop,
+    isFatalOnError,
+  }: { readonly reporter: Reporter; readonly stop: AbortSignal; readonly isFatalOnError: boolean },
 ): Promise<number | null> {
   if (run.length === 0) {
-    voice.data(line, jsonObject("version", members));
+    reporter.data(line, jsonObject("version", fields));
     return null;
   }
-  const words = run.map((word) => word.replaceAll(PLACEHOLDER, place));
-  const ran = await runCommand(words, { environment, stdout: json ? STDERR : STDOUT, stop });
-  const program = quoted(words[0] ?? "");
-  if (ran.kind === "not_started") {
-    const message = `${program} ${ran.how}`;
-    if (mayEnd) return voice.fail("source", message, SYSEXIT.noInput);
-    voice.note(`warning: ${message}`, jsonObject("warning", { reason: "source", message }));
+  const args = run.map((arg) => arg.replaceAll(PLACEHOLDER, location));
+  const result = await runUserCommand(args, { environment, stdout: json ? STDERR : STDOUT, stop });
+  const program = quoted(args[0] ?? "");
+  if (result.kind === "not_started") {
+    const message = `${program} ${result.how}`;
+    if (isFatalOnError) return reporter.fail("source", message, SYSEXIT.noInput);
+    reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "source", message }));
     return null;
   }
-  const { status, signal } = ran;
-  voice.data(null, jsonObject("version", { ...members, status }));
+  const { status, signal } = result;
+  reporter.data(null, jsonObject("version", { ...fields, status }));
   const how = status === null ? `was terminated by ${signal}` : `exited with status ${status}`;
-  if (status !== 0 && !stop.aborted) voice.note(`warning: ${program} ${how}`);
+  if (status !== 0 && !stop.aborted) reporter.note(`warning: ${program} ${how}`);
   return null;
 }
 
 function watchDirectory(
   directory: string,
   { onlyNew }: WatchCommand,
-  deal: Deal,
-  voice: Voice,
+  handleVersion: VersionHandler,
+  reporter: Reporter,
   stop: AbortSignal,
 ): Promise<number> {
-  const wrong = wrongIn(directory);
-  if (wrong !== null)
-    return Promise.resolve(voice.fail("source", `${quoted(directory)} ${wrong}`, SYSEXIT.noInput));
+  const problem = validateWatchDirectory(directory);
+  if (problem !== null)
+    return Promise.resolve(reporter.fail("source", `${quoted(directory)} ${problem}`, SYSEXIT.noInput));
   return new Promise((done, fail) => {
-    let dealing: Promise<number | null> = Promise.resolve(null);
+    let handling: Promise<number | null> = Promise.resolve(null);
     let isStart = true;
-    let isThere = false;
+    let hasVersion = false;
     const end = (status: number): void => {
-      watching.close();
-      dealing.then(() => done(status), fail);
+      watcher.close();
+      handling.then(() => done(status), fail);
     };
-    const arrived = async (version: Version): Promise<void> => {
-      isThere = true;
+    const onVersion = async (version: Version): Promise<void> => {
+      hasVersion = true;
       if (isStart && onlyNew) return;
       const modified = modifiedAt(version).toISOString();
-      dealing = deal({
+      handling = handleVersion({
         location: directory,
         line: `${printable(directory)}  modified ${modified}`,
         fields: { directory, modified },
         environment: { CIRUELA_DIR: directory },
       });
-      const status = await dealing;
+      const status = await handling;
       if (status !== null) end(status);
     };
     const onError = (bug: unknown): void => {
-      watching.close();
+      watcher.close();
       fail(bug);
     };
-    const watching = watchVersions(directory, arrived, { onError });
+    const watcher = watchVersions(directory, onVersion, { onError });
     isStart = false;
-    if (!isThere) tellWaiting(quoted(directory), voice);
+    if (!hasVersion) noteNoVersionYet(quoted(directory), reporter);
     stop.addEventListener("abort", () => end(SYSEXIT.ok), { once: true });
   });
 }
@@ -202,68 +210,76 @@ function modifiedAt({ path }: Version): Date {
 }
 
 /** Returns the reason why a local directory cannot be watched, or null if it can be. */
-function wrongIn(directory: string): string | null {
+function validateWatchDirectory(directory: string): string | null {
   const hint = "to watch a path on a cluster, add one of its servers as HOST";
   try {
-    const above: Stats | undefined = statSync(dirname(directory), { throwIfNoEntry: false });
-    if (above === undefined) return `cannot be watched: its parent directory does not exist; ${hint}`;
-    const there = statSync(directory, { throwIfNoEntry: false });
-    return there?.isDirectory() === false ? "is not a directory" : null;
+    const parentStats: Stats | undefined = statSync(dirname(directory), { throwIfNoEntry: false });
+    if (parentStats === undefined) return `cannot be watched: its parent directory does not exist; ${hint}`;
+    const stats = statSync(directory, { throwIfNoEntry: false });
+    return stats?.isDirectory() === false ? "is not a directory" : null;
   } catch (error) {
     return `cannot be read (${errnoOf(error)})`;
   }
 }
 
-function tellWaiting(where: string, voice: Voice): void {
-  voice.note(`${where}: there is no version yet; waiting for the first one`);
+function noteNoVersionYet(where: string, reporter: Reporter): void {
+  reporter.note(`${where}: there is no version yet; waiting for the first one`);
 }
 
 async function watchPath(
-  { path, entryPoints }: Extract<Watched, { kind: "path" }>,
+  { path, entryPoints }: Extract<WatchTarget, { kind: "path" }>,
   { port, onlyNew }: WatchCommand,
-  deal: Deal,
-  voice: Voice,
+  handleVersion: VersionHandler,
+  reporter: Reporter,
   stop: AbortSignal,
 ): Promise<number> {
-  const waitsUntil = performance.now() + ANSWER_MS;
-  const { poll: ask, lastResponseMs: answerMs, didTimeOut: wasLate, directoryOf } = createVersionQuestion(path, {
+  const startupDeadline = performance.now() + READ_RESPONSE_TIMEOUT_MS;
+  const { poll, lastResponseMs, didTimeOut, directoryOf } = createVersionPoller(path, {
     port,
     entryPoints,
     allowsFallback: true,
   });
   const stopped = new Promise<void>((done) => stop.addEventListener("abort", () => done(), { once: true }));
-  let told: There | null = null;
-  let before: Answer["kind"] | null = null;
+  let lastReported: ServedVersion | null = null;
+  let previousKind: VersionPollResult["kind"] | null = null;
   while (!stop.aborted) {
-    const answer = await Promise.race([ask(), stopped]);
-    if (answer === undefined) break;
-    if (before === null && answer.kind === "silent" && wasLate() && performance.now() < waitsUntil) continue;
-    const restMs = Math.max(ASK_MS, answerMs() * REST_FACTOR);
-    const failure = before === null ? failureOf(answer, path, entryPoints, voice) : null;
+    const response = await Promise.race([poll(), stopped]);
+    if (response === undefined) break;
+    if (
+      previousKind === null &&
+      response.kind === "silent" &&
+      didTimeOut() &&
+      performance.now() < startupDeadline
+    )
+      continue;
+    const delayMs = Math.max(POLL_INTERVAL_MS, lastResponseMs() * POLL_BACKOFF_FACTOR);
+    const failure = previousKind === null ? checkFirstPoll(response, path, entryPoints, reporter) : null;
     if (failure !== null) return failure;
-    if (answer.kind !== before) tellChange(answer.kind, before, path, voice);
-    if (answer.kind === "version") {
-      const { version, address } = answer;
-      const old = told;
-      const isNew = old === null || isLater(version, old);
-      if (isNew || version.image === old.image) told = version;
-      if (isNew && !(before === null && onlyNew)) {
-        const status = await deal(arrivedAt(path, version, old?.image ?? null, await directoryOf(address)));
+    if (response.kind !== previousKind) noteStateChange(response.kind, previousKind, path, reporter);
+    if (response.kind === "version") {
+      const { version, address } = response;
+      const old = lastReported;
+      const isNew = old === null || isNewerServedVersion(version, old);
+      if (isNew || version.image === old.image) lastReported = version;
+      if (isNew && !(previousKind === null && onlyNew)) {
+        const status = await handleVersion(
+          createVersionEvent(path, version, old?.image ?? null, await directoryOf(address)),
+        );
         if (status !== null) return status;
       }
     }
-    before = answer.kind;
-    await setTimeout(restMs, undefined, { signal: stop }).catch(() => {}); // The sleep is aborted when the watch stops.
+    previousKind = response.kind;
+    await setTimeout(delayMs, undefined, { signal: stop }).catch(() => {}); // The sleep is aborted when the watch stops.
   }
   return SYSEXIT.ok;
 }
 
-function arrivedAt(
+function createVersionEvent(
   path: VPath,
-  { image, signed: signedMs }: There,
+  { image, signed: signedMs }: ServedVersion,
   old: string | null,
   directory: string | null,
-): Arrived {
+): VersionEvent {
   const signed = signedMs === 0 ? null : new Date(signedMs).toISOString();
   return {
     location: path,
@@ -282,28 +298,34 @@ function arrivedAt(
  * Returns an exit status if the first poll failed. A failure at start-up is more likely a user error than a temporary
  * outage.
  */
-function failureOf(
-  { kind }: Answer,
+function checkFirstPoll(
+  { kind }: VersionPollResult,
   path: VPath,
   entryPoints: readonly string[],
-  voice: Voice,
+  reporter: Reporter,
 ): number | null {
   if (kind === "silent") {
-    const sentence = readingSentence(path, { ok: false, code: "unreachable", detail: entryPoints.join(" ") });
-    return voice.fail("unreachable", `${sentence}; to run a command, put it after --`, SYSEXIT.unreachable);
+    const message = formatReadError(path, { ok: false, code: "unreachable", detail: entryPoints.join(" ") });
+    return reporter.fail("unreachable", `${message}; to run a command, put it after --`, SYSEXIT.unreachable);
   }
   if (kind === "refused")
-    return voice.fail("may_not_read", readingSentence(path, MAY_NOT_READ), SYSEXIT.refused);
+    return reporter.fail("may_not_read", formatReadError(path, READ_ACCESS_DENIED), SYSEXIT.refused);
   if (kind !== "not_configured") return null;
   const what = "the server is not configured for this path";
   const advice = "check the path, or omit the host to watch a local directory";
-  return voice.fail("nothing_there", `${path}: ${what}; ${advice}`, SYSEXIT.noInput);
+  return reporter.fail("nothing_there", `${path}: ${what}; ${advice}`, SYSEXIT.noInput);
 }
 
-function tellChange(kind: Answer["kind"], before: Answer["kind"] | null, path: VPath, voice: Voice): void {
-  const warn = (what: string): void => voice.note(`warning: ${path}: ${what}; retrying`);
-  if (kind === "silent") warn(lastingRefusal() ?? "no server is responding");
+function noteStateChange(
+  kind: VersionPollResult["kind"],
+  previousKind: VersionPollResult["kind"] | null,
+  path: VPath,
+  reporter: Reporter,
+): void {
+  const warn = (what: string): void => reporter.note(`warning: ${path}: ${what}; retrying`);
+  if (kind === "silent") warn(describeLatestAuthFailure() ?? "no server is responding");
   else if (kind === "refused") warn("your keys no longer have read access");
-  else if (before === "silent" || before === "refused") voice.note(`${path}: a server is responding again`);
-  else if (kind === "nothing" && before === null) tellWaiting(path, voice);
+  else if (previousKind === "silent" || previousKind === "refused")
+    reporter.note(`${path}: a server is responding again`);
+  else if (kind === "nothing" && previousKind === null) noteNoVersionYet(path, reporter);
 }

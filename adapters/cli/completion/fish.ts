@@ -1,12 +1,12 @@
 /** Generates the completion script for fish 3, to be installed as `completions/ciruela.fish`. */
 import { unreachable } from "../../../kernel/assert.ts";
-import type { OptionRow, Table, Value } from "../words/option-table.ts";
+import type { OptionModel, CommandModel, CompletionKind } from "../words/option-table.ts";
 
-export function fishCompletion(programs: readonly Table[]): string {
+export function generateFishCompletion(programs: readonly CommandModel[]): string {
   const lines = programs.flatMap((program) => {
     const { name, options, commands } = program;
-    const seen = commands.map((each) => each.name).join(" ");
-    const top = commands.length === 0 ? "" : `-n 'not __fish_seen_subcommand_from ${seen}' `;
+    const commandNames = commands.map((each) => each.name).join(" ");
+    const top = commands.length === 0 ? "" : `-n 'not __fish_seen_subcommand_from ${commandNames}' `;
     return [
       `complete -c ${name} -f`,
       ...options.map((row) => `complete -c ${name} ${top}${optionOf(row)}`),
@@ -19,7 +19,7 @@ ${lines.join("\n")}
 `;
 }
 
-function commandLines(program: string, { name, options, words }: Table): readonly string[] {
+function commandLines(program: string, { name, options, words }: CommandModel): readonly string[] {
   const start = `complete -c ${program} -n '__fish_seen_subcommand_from ${name}' `;
   return [
     ...options.map((row) => `${start}${optionOf(row)}`),
@@ -27,18 +27,18 @@ function commandLines(program: string, { name, options, words }: Table): readonl
   ];
 }
 
-function optionOf({ short, long, value, about }: OptionRow): string {
+function optionOf({ short, long, value, about: description }: OptionModel): string {
   const names = `${short === null ? "" : `-s ${short.slice(1)} `}-l ${long.slice(2)}`;
-  return `${names}${value === null ? "" : argumentOf(value)} -d ${quote(about)}`;
+  return `${names}${value === null ? "" : argumentOf(value)} -d ${quote(description)}`;
 }
 
-function argumentOf(value: Value): string {
+function argumentOf(value: CompletionKind): string {
   if (value.kind === "file") return " -r -F";
   const candidates = candidatesOf(value);
   return candidates === "" ? " -x" : ` -x -a ${quote(candidates)}`;
 }
 
-function candidatesOf(value: Value): string {
+function candidatesOf(value: CompletionKind): string {
   switch (value.kind) {
     case "directory":
       return "(__fish_complete_directories)";

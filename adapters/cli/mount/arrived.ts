@@ -1,15 +1,15 @@
 /** Lets the mount process find out whether the upload of an interrupted commit reached the servers. */
 import { setTimeout } from "node:timers/promises";
-import { isOnHalf } from "../../../kernel/client/settle.ts";
+import { isServedByHalf } from "../../../kernel/client/settle.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import type { SentNotes } from "../../mount/sent.ts";
-import { type AskOptions, createVersionQuestion } from "../steps/ask-version.ts";
-import { survey } from "../steps/read.ts";
+import type { UploadLog } from "../../mount/sent.ts";
+import { type VersionPollOptions, createVersionPoller } from "../steps/ask-version.ts";
+import { surveyCluster } from "../steps/read.ts";
 
-const ASK_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 /** How long to poll. A server that has received every block will have committed the image by then. */
-const WATCH_MS = 120_000;
-const SILENT = { kind: "silent" } as const;
+const POLL_TIMEOUT_MS = 120_000;
+const NO_RESPONSE = { kind: "silent" } as const;
 
 /**
  * Polls the cluster and records when an uploaded image is live on at least half of the servers. The next commit cannot
@@ -17,23 +17,23 @@ const SILENT = { kind: "silent" } as const;
  *
  * @param base the version on which the changes are based
  */
-export async function noteArrival(
+export async function recordUploadArrival(
   path: VPath,
-  options: AskOptions,
-  sent: SentNotes,
+  options: VersionPollOptions,
+  sent: UploadLog,
   base: ImageId,
-  gone: AbortSignal,
+  unmounted: AbortSignal,
 ): Promise<void> {
   if (!sent.hasAttempts(base)) return;
-  const { poll: ask } = createVersionQuestion(path, options);
-  for (const until = performance.now() + WATCH_MS; performance.now() < until; ) {
-    if (gone.aborted || !sent.hasAttempts(base)) return;
-    const answer = await ask().catch(() => SILENT); // Ignore key errors here, because the next commit reports them.
-    if (answer.kind === "version" && sent.has(base, answer.version.image)) {
-      const { image } = answer.version;
-      const all = await survey(path, { ...options, deadlineMs: WATCH_MS }).catch(() => []);
-      if (isOnHalf(all, image)) return sent.markArrived(base, image);
+  const { poll } = createVersionPoller(path, options);
+  for (const deadline = performance.now() + POLL_TIMEOUT_MS; performance.now() < deadline; ) {
+    if (unmounted.aborted || !sent.hasAttempts(base)) return;
+    const response = await poll().catch(() => NO_RESPONSE); // Ignore key errors here, because the next commit reports them.
+    if (response.kind === "version" && sent.has(base, response.version.image)) {
+      const { image } = response.version;
+      const servers = await surveyCluster(path, { ...options, deadlineMs: POLL_TIMEOUT_MS }).catch(() => []);
+      if (isServedByHalf(servers, image)) return sent.markArrived(base, image);
     }
-    await setTimeout(ASK_MS, undefined, { signal: gone }).catch(() => {});
+    await setTimeout(POLL_INTERVAL_MS, undefined, { signal: unmounted }).catch(() => {});
   }
 }

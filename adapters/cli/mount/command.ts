@@ -2,16 +2,16 @@
 import type { VPath } from "../../../kernel/ids.ts";
 import type { ClusterOptions } from "../words/options.ts";
 
-export const VERBS = ["status", "commit", "discard", "end"] as const;
+export const MOUNT_SUBCOMMANDS = ["status", "commit", "discard", "end"] as const;
 
 export type MountCommand = ClusterOptions & {
   /** Maximum number of times to reapply the changes if another deployment comes first. */
   readonly redo: number;
   /** Allows a commit that leaves the image without any files. */
   readonly allowEmpty: boolean;
-  readonly wanted: MountWanted;
+  readonly wanted: MountRequest;
 };
-export type MountWanted =
+export type MountRequest =
   | {
       readonly kind: "begin";
       readonly path: VPath;
@@ -25,6 +25,8 @@ export type MountWanted =
       /** If true, only `ciruela mount commit` uploads changes, and unmounting does not. */
       readonly isCommitOnly: boolean;
     }
-  | OfMount<(typeof VERBS)[number]>
+  | SubcommandRequest<(typeof MOUNT_SUBCOMMANDS)[number]>
   | { readonly kind: "list" };
-type OfMount<Verb> = Verb extends string ? { readonly kind: Verb; readonly directory: string } : never;
+type SubcommandRequest<Verb> = Verb extends string
+  ? { readonly kind: Verb; readonly directory: string }
+  : never;

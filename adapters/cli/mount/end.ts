@@ -1,64 +1,65 @@
 /**
  * Handles local changes after a directory is unmounted: uploads them, or keeps them on this machine and records why.
  */
-import type { KeptWhy } from "../../mount/folder.ts";
-import { isStopping } from "../../mount/stopping.ts";
-import type { Tree } from "../../mount/tree/tree.ts";
-import type { Version } from "../../mount/version.ts";
+import type { KeepReason } from "../../mount/folder.ts";
+import { isHostShuttingDown } from "../../mount/stopping.ts";
+import type { OverlayTree } from "../../mount/tree/tree.ts";
+import type { VersionReader } from "../../mount/version.ts";
 import { SYSEXIT } from "../exit.ts";
-import { WHY_WORDS } from "../output/reasons.ts";
+import { UPLOAD_OUTCOME_TEXTS } from "../output/reasons.ts";
 import { quoted } from "../output/text.ts";
 import { withFail } from "../output/voice.ts";
-import { keysFor, type Shown } from "./run.ts";
-import { uploadChanges } from "./upload.ts";
-import { settleTree } from "./versions.ts";
+import { loadMountKeys, type ActiveMount } from "./run.ts";
+import { uploadMountChanges } from "./upload.ts";
+import { rebaseTree } from "./versions.ts";
 
 /** Uploads or keeps the changes of an unmounted tree, and returns the exit status. */
-export async function endOf(
-  tree: Tree,
-  version: Version,
-  { uploadCommand: uploading, wanted, context: run, location: place, versions }: Shown,
+export async function finishUnmount(
+  tree: OverlayTree,
+  version: VersionReader,
+  { uploadCommand, wanted, context, location, versions }: ActiveMount,
   isStopped: () => boolean,
-  noteOf: (version: Version) => () => void,
+  prepareRecord: (version: VersionReader) => () => void,
 ): Promise<number> {
-  const { stateDirectory: folder } = place;
-  if (!tree.isChanged && !folder.uploadLog.hasAttempts(version.index.image)) {
+  const { stateDirectory } = location;
+  if (!tree.isChanged && !stateDirectory.uploadLog.hasAttempts(version.index.image)) {
     versions.times.store(version, tree.times);
     tree.discard(); // Drop any timestamps that were set locally.
     return SYSEXIT.ok;
   }
   const { isCommitOnly, isForeground, path } = wanted;
-  const keep = (why: KeptWhy, status: number): number => {
-    folder.writeKeepReason(why);
-    const todo = "deploy them with `ciruela mount commit`, or discard them with `ciruela mount discard`";
-    run.reporter.note(`the changes in ${quoted(place.directory)} are kept on this machine: ${todo}`);
+  const keepChanges = (keepReason: KeepReason, status: number): number => {
+    stateDirectory.writeKeepReason(keepReason);
+    const remedy = "deploy them with `ciruela mount commit`, or discard them with `ciruela mount discard`";
+    context.reporter.note(`the changes in ${quoted(location.directory)} are kept on this machine: ${remedy}`);
     return status;
   };
-  if (isCommitOnly) return keep(COMMIT_ONLY, SYSEXIT.ok);
-  if ((isStopped() && !isForeground) || (await isStopping())) return keep(STOPPED, SYSEXIT.ok);
-  if (!isForeground) run.stop.addEventListener("abort", () => process.exit(keep(STOPPED, SYSEXIT.ok)));
-  const keys = await keysFor(uploading, run);
-  if (typeof keys === "number") return keep(NO_KEYS, keys);
-  let why: KeptWhy = { reason: "unreachable", message: WHY_WORDS.unreachable };
-  const voice = withFail({
-    ...run.reporter,
-    error(reason, message, more) {
-      why = { reason, message };
-      run.reporter.error(reason, message, more);
+  if (isCommitOnly) return keepChanges(COMMIT_ONLY, SYSEXIT.ok);
+  if ((isStopped() && !isForeground) || (await isHostShuttingDown())) return keepChanges(STOPPED, SYSEXIT.ok);
+  if (!isForeground)
+    context.stop.addEventListener("abort", () => process.exit(keepChanges(STOPPED, SYSEXIT.ok)));
+  const keys = await loadMountKeys(uploadCommand, context);
+  if (typeof keys === "number") return keepChanges(NO_KEYS, keys);
+  let keepReason: KeepReason = { reason: "unreachable", message: UPLOAD_OUTCOME_TEXTS.unreachable };
+  const reporter = withFail({
+    ...context.reporter,
+    error(reason, message, details) {
+      keepReason = { reason, message };
+      context.reporter.error(reason, message, details);
     },
     report(report) {
       if (report.type === "finished" && !report.ok)
-        why = { reason: report.why, message: WHY_WORDS[report.why] };
-      run.reporter.report(report);
+        keepReason = { reason: report.why, message: UPLOAD_OUTCOME_TEXTS[report.why] };
+      context.reporter.report(report);
     },
   });
-  const command = { ...uploading, path };
-  const { status, image } = await uploadChanges(command, version, voice, place, keys);
-  if (status !== SYSEXIT.ok) return keep(why, status);
+  const command = { ...uploadCommand, path };
+  const { status, image } = await uploadMountChanges(command, version, reporter, location, keys);
+  if (status !== SYSEXIT.ok) return keepChanges(keepReason, status);
   if (image === null) tree.discard();
   else {
     try {
-      await settleTree(tree, version.index.image, image, folder, versions, noteOf);
+      await rebaseTree(tree, version.index.image, image, stateDirectory, versions, prepareRecord);
     } catch {
       // The local file times could not be saved, so later mounts will use the servers' modification times.
       tree.discard();
@@ -67,12 +68,12 @@ export async function endOf(
   return status;
 }
 
-const COMMIT_ONLY: KeptWhy = {
+const COMMIT_ONLY: KeepReason = {
   reason: "commit_only",
   message: "the directory was mounted with --commit-only",
 };
-const STOPPED: KeptWhy = {
+const STOPPED: KeepReason = {
   reason: "stopped",
   message: "the mount process was terminated by a signal, or the system shut down",
 };
-const NO_KEYS: KeptWhy = { reason: "keys", message: "no signing key was available" };
+const NO_KEYS: KeepReason = { reason: "keys", message: "no signing key was available" };

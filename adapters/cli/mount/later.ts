@@ -6,120 +6,149 @@
  */
 import { setTimeout } from "node:timers/promises";
 import type { ImageId } from "../../../kernel/ids.ts";
-import { BUSY, type Demand, ENDED, type Reply, type Talk, talkTo } from "../../mount/control.ts";
-import { takeAwayDead } from "../../mount/fuse/attach.ts";
-import type { MountFolder } from "../../mount/folder.ts";
-import { lossOf, lossSentence } from "../../mount/lost-files.ts";
-import { takeRoom } from "../../mount/room.ts";
-import { createTree } from "../../mount/tree/tree.ts";
-import type { Version } from "../../mount/version.ts";
-import type { Run } from "../command.ts";
+import {
+  MOUNT_BUSY_MESSAGE,
+  type ControlRequest,
+  MOUNT_EXITED_MESSAGE,
+  type ControlResponse,
+  type ControlClient,
+  connectToMount,
+} from "../../mount/control.ts";
+import { unmountIfStale } from "../../mount/fuse/attach.ts";
+import type { MountStateDirectory } from "../../mount/folder.ts";
+import { detectEmptiedTree, emptiedTreeMessage } from "../../mount/lost-files.ts";
+import { releaseReservedSpace } from "../../mount/room.ts";
+import { createOverlayTree } from "../../mount/tree/tree.ts";
+import type { VersionReader } from "../../mount/version.ts";
+import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
 import { quoted } from "../output/text.ts";
-import type { MountCommand, MountWanted } from "./command.ts";
-import { agrees, isTerminal } from "../steps/editor.ts";
-import { failed } from "../steps/read.ts";
-import { failNotMounted, isMounted, keysFor, type Place, placeFor, recalled } from "./run.ts";
-import { changesIn, failDamaged, type Kept, keptSentence, uploadChanges } from "./upload.ts";
-import { settleTree, type Versions, versionsOf } from "./versions.ts";
+import type { MountCommand, MountRequest } from "./command.ts";
+import { promptYesNo, isInteractive } from "../steps/editor.ts";
+import { failRead } from "../steps/read.ts";
+import {
+  failNotMounted,
+  isMounted,
+  loadMountKeys,
+  type MountLocation,
+  locateMount,
+  withSavedOptions,
+} from "./run.ts";
+import {
+  readUncommittedChanges,
+  failDamagedChanges,
+  type UncommittedChanges,
+  formatChangesLocation,
+  uploadMountChanges,
+} from "./upload.ts";
+import { rebaseTree, type MountVersionSource, createMountVersionSource } from "./versions.ts";
 import { NO_TRUST } from "../steps/trust.ts";
-import { leaveAfter } from "../steps/temporary.ts";
+import { runWithCleanup } from "../steps/temporary.ts";
 
-const LOCK_AGAIN_MS = 100;
-const DONE: Reply = { trouble: null };
-const TOLD_MS = 1_000; // Delay before printing that we are waiting for an upload. Most uploads finish sooner.
-const ACCESS_MS = 30_000; // Timeout for fetching a block from the servers.
-const LOOK = "check with `ciruela history`, and use `ciruela rollback` to undo it";
-const SENT_BEFORE = `an upload of these changes had already started, and the servers may still activate it: ${LOOK}`;
-const UPLOADED_BY_END = `the directory was just unmounted, which uploaded any changes to the servers: ${LOOK}`;
+const LOCK_RETRY_MS = 100;
+const SUCCESS_REPLY: ControlResponse = { trouble: null };
+const WAIT_NOTICE_DELAY_MS = 1_000; // Delay before printing that we are waiting for an upload. Most uploads finish sooner.
+const BLOCK_TIMEOUT_MS = 30_000; // Timeout for fetching a block from the servers.
+const UNDO_HINT = "check with `ciruela history`, and use `ciruela rollback` to undo it";
+const ALREADY_SENT_WARNING = `an upload of these changes had already started, and the servers may still activate it: ${UNDO_HINT}`;
+const UPLOADED_ON_UNMOUNT_WARNING = `the directory was just unmounted, which uploaded any changes to the servers: ${UNDO_HINT}`;
 
-type Later = Extract<MountWanted, { kind: "commit" | "discard" | "end" }>;
+type ControlCommand = Extract<MountRequest, { kind: "commit" | "discard" | "end" }>;
 
 /**
  * Runs a subcommand, and restarts it if the directory is unmounted or remounted in the meantime.
  *
- * @param wasThere true if the directory was unmounted after this command started
+ * @param wasUnmounted true if the directory was unmounted after this command started
  */
-export async function perform(
+export async function runMountSubcommand(
   command: MountCommand,
-  wanted: Later,
-  run: Run,
-  wasThere = false,
+  wanted: ControlCommand,
+  context: CommandContext,
+  wasUnmounted = false,
 ): Promise<number> {
-  const status = await attempt(command, wanted, run, wasThere);
-  return status === ENDED ? perform(command, wanted, run, true) : status;
+  const status = await attempt(command, wanted, context, wasUnmounted);
+  return status === MOUNT_EXITED_MESSAGE ? runMountSubcommand(command, wanted, context, true) : status;
 }
 
 /**
- * Runs a subcommand once. Returns `ENDED` if the directory was unmounted or remounted meanwhile, so that the caller
+ * Runs a subcommand once. Returns `MOUNT_EXITED_MESSAGE` if the directory was unmounted or remounted meanwhile, so that the caller
  * restarts it.
  */
 async function attempt(
   command: MountCommand,
-  { kind, directory: written }: Later,
-  run: Run,
-  wasThere: boolean,
-): Promise<number | typeof ENDED> {
-  const place = placeFor(written, run.reporter);
-  if (typeof place === "number") return place;
-  const { directory, stateDirectory: folder } = place;
-  const talk = await talkTo(folder.path);
+  { kind, directory: mountPoint }: ControlCommand,
+  context: CommandContext,
+  wasUnmounted: boolean,
+): Promise<number | typeof MOUNT_EXITED_MESSAGE> {
+  const location = locateMount(mountPoint, context.reporter);
+  if (typeof location === "number") return location;
+  const { directory, stateDirectory } = location;
+  const control = await connectToMount(stateDirectory.path);
   try {
-    const waited = talk === null ? await waitForUpload(folder, written, run) : "no";
-    if (waited === "mounted") return ENDED;
-    const hasWaited = talk === null && (waited === "yes" || wasThere);
-    const isDead = talk === null && takeAwayDead(directory);
-    const left = talk === null ? await changesIn(folder) : null;
-    if (left === "damaged")
+    const waited = control === null ? await waitForUpload(stateDirectory, mountPoint, context) : "no";
+    if (waited === "mounted") return MOUNT_EXITED_MESSAGE;
+    const hasWaited = control === null && (waited === "yes" || wasUnmounted);
+    const isDead = control === null && unmountIfStale(directory);
+    const leftoverChanges = control === null ? await readUncommittedChanges(stateDirectory) : null;
+    if (leftoverChanges === "damaged")
       return kind === "discard"
-        ? await discard(folder, talk, written, run)
-        : failDamaged(run.reporter, written, folder);
-    const found = folder.read();
-    if (found === null || (talk === null && left === null)) {
+        ? await discard(stateDirectory, control, mountPoint, context)
+        : failDamagedChanges(context.reporter, mountPoint, stateDirectory);
+    const found = stateDirectory.read();
+    if (found === null || (control === null && leftoverChanges === null)) {
       if ((hasWaited && kind !== "discard") || (isDead && kind === "end")) return SYSEXIT.ok;
-      if (hasWaited && kind === "discard") run.reporter.note(`warning: ${UPLOADED_BY_END}`);
-      return failNotMounted(run.reporter, written);
+      if (hasWaited && kind === "discard") context.reporter.note(`warning: ${UPLOADED_ON_UNMOUNT_WARNING}`);
+      return failNotMounted(context.reporter, mountPoint);
     }
     const { isWritable, isCommitOnly = false } = found.record;
     if (kind !== "end" && !isWritable)
-      return run.reporter.fail(
+      return context.reporter.fail(
         "usage",
-        `${quoted(written)} is mounted read-only, so it has no changes`,
+        `${quoted(mountPoint)} is mounted read-only, so it has no changes`,
         SYSEXIT.usage,
       );
-    if (kind === "discard") return await discard(folder, talk, written, run);
-    const isKept = kind === "end" && isCommitOnly;
-    const upload = (by: Talk | null): Promise<number | typeof ENDED> => {
-      const leave = by === null ? null : folder.joinLock();
-      const own = { directory: written, stateDirectory: folder };
-      const turn = { control: by, waitsIfBusy: kind === "end", sharesLock: leave !== null };
-      return commit(recalled(command, found.record), own, turn, run).finally(leave);
+    if (kind === "discard") return await discard(stateDirectory, control, mountPoint, context);
+    const keepsChanges = kind === "end" && isCommitOnly;
+    const upload = (connection: ControlClient | null): Promise<number | typeof MOUNT_EXITED_MESSAGE> => {
+      const releaseLock = connection === null ? null : stateDirectory.joinLock();
+      const own = { directory: mountPoint, stateDirectory };
+      const coordination = {
+        control: connection,
+        waitsIfBusy: kind === "end",
+        sharesLock: releaseLock !== null,
+      };
+      return commit(withSavedOptions(command, found.record), own, coordination, context).finally(releaseLock);
     };
-    const status = isWritable && !isKept ? await upload(talk) : SYSEXIT.ok;
-    if (kind === "end" && typeof status === "number" && status !== SYSEXIT.ok && (await isMounted(folder)))
-      run.reporter.note(
-        `${quoted(written)} is still mounted: run \`umount\` to retry the upload and keep the changes locally if it fails, or \`ciruela mount discard\` to discard them`,
+    const status = isWritable && !keepsChanges ? await upload(control) : SYSEXIT.ok;
+    if (
+      kind === "end" &&
+      typeof status === "number" &&
+      status !== SYSEXIT.ok &&
+      (await isMounted(stateDirectory))
+    )
+      context.reporter.note(
+        `${quoted(mountPoint)} is still mounted: run \`umount\` to retry the upload and keep the changes locally if it fails, or \`ciruela mount discard\` to discard them`,
       );
-    const kept = `the changes in ${quoted(written)} are kept on this machine: deploy them with \`ciruela mount commit\``;
-    if (isKept && talk === null) run.reporter.note(kept);
-    if (kind === "commit" || status !== SYSEXIT.ok || talk === null) return status;
-    const { trouble } = await askAfterOthers(talk, { ask: "end" });
-    if (trouble !== null && trouble !== ENDED)
-      return run.reporter.fail("no_mount", `${quoted(directory)}: ${trouble}`, SYSEXIT.local);
-    await talk.closed;
+    const keptMessage = `the changes in ${quoted(mountPoint)} are kept on this machine: deploy them with \`ciruela mount commit\``;
+    if (keepsChanges && control === null) context.reporter.note(keptMessage);
+    if (kind === "commit" || status !== SYSEXIT.ok || control === null) return status;
+    const { trouble: error } = await requestWhenIdle(control, { ask: "end" });
+    if (error !== null && error !== MOUNT_EXITED_MESSAGE)
+      return context.reporter.fail("no_mount", `${quoted(directory)}: ${error}`, SYSEXIT.local);
+    await control.closed;
     if (!isWritable) return status;
     // The mount process uploads any changes made since our commit. It has no terminal to report a failure, so wait and
     // check here.
-    if ((await waitForUpload(folder, written, run)) === "mounted") {
-      run.reporter.note(`${quoted(written)} was mounted again in the meantime`);
+    if ((await waitForUpload(stateDirectory, mountPoint, context)) === "mounted") {
+      context.reporter.note(`${quoted(mountPoint)} was mounted again in the meantime`);
       return status;
     }
-    if ((await changesIn(folder)) === null) return status;
-    if (!isKept) return await upload(null);
-    run.reporter.note(kept);
+    if ((await readUncommittedChanges(stateDirectory)) === null) return status;
+    if (!keepsChanges) return await upload(null);
+    context.reporter.note(keptMessage);
     return status;
   } finally {
-    talk?.close();
+    control?.close();
   }
 }
 
@@ -128,50 +157,51 @@ async function attempt(
  * Returns "yes" if it had to wait, "no" if not, and "mounted" if the directory has been mounted again.
  */
 async function waitForUpload(
-  folder: MountFolder,
-  written: string,
-  { reporter: voice }: Run,
+  stateDirectory: MountStateDirectory,
+  mountPoint: string,
+  { reporter }: CommandContext,
 ): Promise<"yes" | "no" | "mounted"> {
-  const begun = performance.now();
-  let isTold = false;
+  const startedAt = performance.now();
+  let hasNotified = false;
   let hasWaited = false;
-  while (folder.read() !== null && !folder.lock()) {
-    if (await isMounted(folder)) return "mounted";
+  while (stateDirectory.read() !== null && !stateDirectory.lock()) {
+    if (await isMounted(stateDirectory)) return "mounted";
     hasWaited = true;
-    if (!isTold && performance.now() - begun > TOLD_MS) {
-      voice.note(`waiting for the changes in ${quoted(written)} to be uploaded`);
-      isTold = true;
+    if (!hasNotified && performance.now() - startedAt > WAIT_NOTICE_DELAY_MS) {
+      reporter.note(`waiting for the changes in ${quoted(mountPoint)} to be uploaded`);
+      hasNotified = true;
     }
-    await setTimeout(LOCK_AGAIN_MS);
+    await setTimeout(LOCK_RETRY_MS);
   }
   return hasWaited ? "yes" : "no";
 }
 
 async function discard(
-  folder: MountFolder,
-  talk: Talk | null,
-  written: string,
-  run: Run,
-): Promise<number | typeof ENDED> {
-  const image = folder.read()?.record.image;
-  const wasSent = image !== undefined && folder.uploadLog.hasAttempts(image);
-  if (talk === null) folder.remove();
-  const { trouble, note } = talk === null ? DONE : await talk.request({ ask: "discard" });
-  if (trouble === ENDED) return ENDED;
-  if (trouble !== null)
-    return run.reporter.fail(
+  stateDirectory: MountStateDirectory,
+  control: ControlClient | null,
+  mountPoint: string,
+  context: CommandContext,
+): Promise<number | typeof MOUNT_EXITED_MESSAGE> {
+  const image = stateDirectory.read()?.record.image;
+  const wasSent = image !== undefined && stateDirectory.uploadLog.hasAttempts(image);
+  if (control === null) stateDirectory.remove();
+  const { trouble: error, note } =
+    control === null ? SUCCESS_REPLY : await control.request({ ask: "discard" });
+  if (error === MOUNT_EXITED_MESSAGE) return MOUNT_EXITED_MESSAGE;
+  if (error !== null)
+    return context.reporter.fail(
       "no_mount",
-      `${quoted(written)}: ${trouble}`,
-      trouble === BUSY ? SYSEXIT.again : SYSEXIT.local,
+      `${quoted(mountPoint)}: ${error}`,
+      error === MOUNT_BUSY_MESSAGE ? SYSEXIT.again : SYSEXIT.local,
     );
-  run.reporter.note(`the changes in ${quoted(written)} were discarded`);
-  if (wasSent) run.reporter.note(`warning: ${SENT_BEFORE}`);
-  if (note !== undefined) run.reporter.note(`note: ${quoted(written)} shows ${note}`);
+  context.reporter.note(`the changes in ${quoted(mountPoint)} were discarded`);
+  if (wasSent) context.reporter.note(`warning: ${ALREADY_SENT_WARNING}`);
+  if (note !== undefined) context.reporter.note(`note: ${quoted(mountPoint)} shows ${note}`);
   return SYSEXIT.ok;
 }
 
-type Turn = {
-  readonly control: Talk | null;
+type CommitCoordination = {
+  readonly control: ControlClient | null;
   /** If true, wait for another command that is uploading the changes, instead of failing. */
   readonly waitsIfBusy: boolean;
   /** True if this command shares the state directory's lock with the mount process. */
@@ -180,69 +210,80 @@ type Turn = {
 
 async function commit(
   command: MountCommand,
-  place: Place,
-  { control: talk, waitsIfBusy: waits, sharesLock: isJoined }: Turn,
-  run: Run,
-): Promise<number | typeof ENDED> {
-  const { stateDirectory: folder, directory } = place;
+  location: MountLocation,
+  { control, waitsIfBusy, sharesLock }: CommitCoordination,
+  context: CommandContext,
+): Promise<number | typeof MOUNT_EXITED_MESSAGE> {
+  const { stateDirectory, directory } = location;
   const unchanged = (): number => {
-    run.reporter.note(`${quoted(directory)} has no changes: nothing was uploaded`);
+    context.reporter.note(`${quoted(directory)} has no changes: nothing was uploaded`);
     return SYSEXIT.ok;
   };
-  const first = await changesIn(folder);
+  const first = await readUncommittedChanges(stateDirectory);
   if (first === null) return unchanged();
   // Load the keys before blocking writes, so that applications do not wait for a passphrase prompt. A closed cluster
   // also needs the keys to serve blocks.
-  const keys = await keysFor(command, run);
+  const keys = await loadMountKeys(command, context);
   if (typeof keys === "number") return keys;
   const allowEmpty =
-    command.allowEmpty || (first !== "damaged" && (await agreesToLoss(first, directory, command)));
+    command.allowEmpty || (first !== "damaged" && (await confirmEmptyCommit(first, directory, command)));
   const hold = { ask: "hold" } as const;
   const { trouble: busy } =
-    talk === null ? DONE : await (waits ? askAfterOthers(talk, hold) : talk.request(hold));
-  if (busy === ENDED) return ENDED;
-  if (busy !== null) return run.reporter.fail("no_mount", `${quoted(directory)}: ${busy}`, SYSEXIT.again);
-  const kept = await changesIn(folder);
-  if (kept === null) return unchanged();
-  if (kept === "damaged") return failDamaged(run.reporter, directory, folder);
-  takeRoom(folder.path);
-  const { record, text, index } = kept;
+    control === null
+      ? SUCCESS_REPLY
+      : await (waitsIfBusy ? requestWhenIdle(control, hold) : control.request(hold));
+  if (busy === MOUNT_EXITED_MESSAGE) return MOUNT_EXITED_MESSAGE;
+  if (busy !== null) return context.reporter.fail("no_mount", `${quoted(directory)}: ${busy}`, SYSEXIT.again);
+  const localChanges = await readUncommittedChanges(stateDirectory);
+  if (localChanges === null) return unchanged();
+  if (localChanges === "damaged") return failDamagedChanges(context.reporter, directory, stateDirectory);
+  releaseReservedSpace(stateDirectory.path);
+  const { record, text, index } = localChanges;
   const { cacheBytes = 0 } = record;
-  const versions = versionsOf(command, record.path, NO_TRUST, { accessMs: ACCESS_MS, cacheBytes });
+  const versions = createMountVersionSource(command, record.path, NO_TRUST, {
+    accessMs: BLOCK_TIMEOUT_MS,
+    cacheBytes,
+  });
   // Open the base version, which supplies the rest of any block that was only partly overwritten.
   const opened = await versions.byImageId(index.image, text);
-  if (!opened.ok) return failed(run.reporter, record.path, opened);
+  if (!opened.ok) return failRead(context.reporter, record.path, opened);
   const version = opened.value;
-  const uploading = { ...command, path: record.path, allowEmpty };
-  const { status, image } = await leaveAfter(
-    () => uploadChanges(uploading, version, run.reporter, place, keys, kept.draft),
+  const uploadCommand = { ...command, path: record.path, allowEmpty };
+  const { status, image } = await runWithCleanup(
+    () => uploadMountChanges(uploadCommand, version, context.reporter, location, keys, localChanges.draft),
     (exited) => {
-      const todo = "run `ciruela mount commit` again to resume";
-      if (exited) run.reporter.note(`${keptSentence(place, record.path)}; ${todo}`);
+      const remedy = "run `ciruela mount commit` again to resume";
+      if (exited) context.reporter.note(`${formatChangesLocation(location, record.path)}; ${remedy}`);
     },
   );
-  if (status !== SYSEXIT.ok || talk === null) {
-    if (status === SYSEXIT.ok) await settleLeft(kept, version, image, folder, versions);
+  if (status !== SYSEXIT.ok || control === null) {
+    if (status === SYSEXIT.ok)
+      await cleanUpAfterCommit(localChanges, version, image, stateDirectory, versions);
     version.close();
     return status;
   }
-  const { trouble } = await talk.request({ ask: "settle", image: image ?? index.image });
+  const { trouble: error } = await control.request({ ask: "settle", image: image ?? index.image });
   // The mount process was killed. Unless it had already switched to the new version, nothing was written since we
   // blocked writes, so clean up here.
-  if (trouble === ENDED && isJoined && image !== null && folder.read()?.record.image !== image)
-    await settleLeft(kept, version, image, folder, versions);
-  else if (trouble !== null && trouble !== ENDED)
-    run.reporter.note(`warning: ${quoted(directory)} still shows the previous version: ${trouble}`);
+  if (
+    error === MOUNT_EXITED_MESSAGE &&
+    sharesLock &&
+    image !== null &&
+    stateDirectory.read()?.record.image !== image
+  )
+    await cleanUpAfterCommit(localChanges, version, image, stateDirectory, versions);
+  else if (error !== null && error !== MOUNT_EXITED_MESSAGE)
+    context.reporter.note(`warning: ${quoted(directory)} still shows the previous version: ${error}`);
   version.close();
   return status;
 }
 
 /** Sends a request to the mount process, retrying while another command is uploading the changes. */
-async function askAfterOthers(talk: Talk, demand: Demand): Promise<Reply> {
+async function requestWhenIdle(control: ControlClient, request: ControlRequest): Promise<ControlResponse> {
   for (;;) {
-    const reply = await talk.request(demand);
-    if (reply.trouble !== BUSY) return reply;
-    await setTimeout(LOCK_AGAIN_MS);
+    const reply = await control.request(request);
+    if (reply.trouble !== MOUNT_BUSY_MESSAGE) return reply;
+    await setTimeout(LOCK_RETRY_MS);
   }
 }
 
@@ -250,35 +291,39 @@ async function askAfterOthers(talk: Talk, demand: Demand): Promise<Reply> {
  * Asks the user to confirm a commit that would remove every file. This runs before writes are blocked, so applications
  * do not wait.
  */
-async function agreesToLoss(
-  { index, record, draft }: Kept,
+async function confirmEmptyCommit(
+  { index, record, draft }: UncommittedChanges,
   directory: string,
   { json }: MountCommand,
 ): Promise<boolean> {
-  const loss = lossOf(index, draft);
-  if (loss === null || json || !isTerminal()) return false;
-  return agrees(`${lossSentence(directory, record.path, loss)}. Upload it anyway?`);
+  const loss = detectEmptiedTree(index, draft);
+  if (loss === null || json || !isInteractive()) return false;
+  return promptYesNo(`${emptiedTreeMessage(directory, record.path, loss)}. Upload it anyway?`);
 }
 
 /**
  * Removes the state directory after its changes were uploaded without a running mount. Only the file times are saved,
  * for later mounts.
  */
-async function settleLeft(
-  { index }: Kept,
-  version: Version,
+async function cleanUpAfterCommit(
+  { index }: UncommittedChanges,
+  version: VersionReader,
   image: ImageId | null,
-  folder: MountFolder,
-  versions: Versions,
+  stateDirectory: MountStateDirectory,
+  versions: MountVersionSource,
 ): Promise<void> {
   try {
     if (image !== null) {
-      const tree = createTree({ version, times: await versions.times.timesOf(version), changes: folder.changes });
-      await settleTree(tree, index.image, image, folder, versions, () => () => undefined);
+      const tree = createOverlayTree({
+        version,
+        times: await versions.times.timesOf(version),
+        changes: stateDirectory.changes,
+      });
+      await rebaseTree(tree, index.image, image, stateDirectory, versions, () => () => undefined);
       tree.close();
     }
   } catch {
     // The local file times could not be saved, so later mounts will use the servers' modification times.
   }
-  folder.remove();
+  stateDirectory.remove();
 }

@@ -2,34 +2,37 @@
  * Implements `ciruela mount list` and `ciruela mount status`, which show the user's mounts and their uncommitted
  * changes.
  */
-import { type Difference, differencesBetween } from "../../../kernel/index/difference.ts";
-import { changedTree } from "../../mount/changed-tree.ts";
-import { allFolders } from "../../mount/folder.ts";
-import type { Run } from "../command.ts";
+import { type TreeDifference, differencesBetween } from "../../../kernel/index/difference.ts";
+import { computeChangedTree } from "../../mount/changed-tree.ts";
+import { listStateDirectories } from "../../mount/folder.ts";
+import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
 import { printable, quoted } from "../output/text.ts";
-import { tellDifferences } from "../steps/changes.ts";
-import { failNotMounted, isMounted, placeFor } from "./run.ts";
-import { changesIn, failDamaged, type Kept } from "./upload.ts";
+import { printDifferences } from "../steps/changes.ts";
+import { failNotMounted, isMounted, locateMount } from "./run.ts";
+import { readUncommittedChanges, failDamagedChanges, type UncommittedChanges } from "./upload.ts";
 
-export async function list({ reporter: voice }: Run): Promise<number> {
-  for (const folder of allFolders()) {
-    const found = folder.read();
-    const changes = await changesIn(folder);
+export async function printMountList({ reporter }: CommandContext): Promise<number> {
+  for (const stateDirectory of listStateDirectories()) {
+    const found = stateDirectory.read();
+    const changes = await readUncommittedChanges(stateDirectory);
     if (changes === "damaged")
-      voice.note(`warning: ${quoted(folder.path)} contains uncommitted changes that cannot be read`);
+      reporter.note(
+        `warning: ${quoted(stateDirectory.path)} contains uncommitted changes that cannot be read`,
+      );
     if (found === null) continue;
-    const mounted = await isMounted(folder);
+    const mounted = await isMounted(stateDirectory);
     const isChanged = changes !== null;
     if (!mounted && !isChanged) continue; // Skip stale state left by a killed mount process.
     const { directory, path, image, signedMs, isWritable } = found.record;
-    const why = isChanged ? folder.readKeepReason() : null;
-    const gone = (): string => (folder.isLocked() ? "unmounted, uploading" : "not mounted");
-    const words = [mounted ? (isWritable ? "writable" : "read-only") : gone()];
-    if (isChanged) words.push(`uncommitted changes${why === null ? "" : ` (${why.message})`}`);
-    voice.data(
-      `${printable(directory)}  ${path}  ${image}  ${words.join(", ")}  ${printable(folder.path)}`,
+    const keepReason = isChanged ? stateDirectory.readKeepReason() : null;
+    const describeUnmounted = (): string =>
+      stateDirectory.isLocked() ? "unmounted, uploading" : "not mounted";
+    const labels = [mounted ? (isWritable ? "writable" : "read-only") : describeUnmounted()];
+    if (isChanged) labels.push(`uncommitted changes${keepReason === null ? "" : ` (${keepReason.message})`}`);
+    reporter.data(
+      `${printable(directory)}  ${path}  ${image}  ${labels.join(", ")}  ${printable(stateDirectory.path)}`,
       jsonObject("mount", {
         directory,
         path,
@@ -38,8 +41,8 @@ export async function list({ reporter: voice }: Run): Promise<number> {
         writable: isWritable,
         mounted,
         changed: isChanged,
-        folder: folder.path,
-        ...why,
+        folder: stateDirectory.path,
+        ...keepReason,
       }),
     );
   }
@@ -47,29 +50,37 @@ export async function list({ reporter: voice }: Run): Promise<number> {
 }
 
 /** Prints the local changes relative to the mounted version, without contacting any server. */
-export async function status(written: string, { reporter: voice }: Run): Promise<number> {
-  const place = placeFor(written, voice);
-  if (typeof place === "number") return place;
-  const { stateDirectory: folder } = place;
-  const found = folder.read();
-  const kept = await changesIn(folder);
-  if (kept === "damaged") return failDamaged(voice, written, folder);
-  if (found === null || (kept === null && !(await isMounted(folder)))) return failNotMounted(voice, written);
-  const why = folder.readKeepReason();
-  if (kept !== null && why !== null) voice.note(`not uploaded: ${why.message}`);
-  if (kept !== null && folder.uploadLog.hasAttempts(kept.index.image))
-    voice.note(
+export async function printMountStatus(mountPoint: string, { reporter }: CommandContext): Promise<number> {
+  const location = locateMount(mountPoint, reporter);
+  if (typeof location === "number") return location;
+  const { stateDirectory } = location;
+  const found = stateDirectory.read();
+  const localChanges = await readUncommittedChanges(stateDirectory);
+  if (localChanges === "damaged") return failDamagedChanges(reporter, mountPoint, stateDirectory);
+  if (found === null || (localChanges === null && !(await isMounted(stateDirectory))))
+    return failNotMounted(reporter, mountPoint);
+  const keepReason = stateDirectory.readKeepReason();
+  if (localChanges !== null && keepReason !== null) reporter.note(`not uploaded: ${keepReason.message}`);
+  if (localChanges !== null && stateDirectory.uploadLog.hasAttempts(localChanges.index.image))
+    reporter.note(
       "an upload is still in progress or was interrupted: the next commit will check whether the servers received it",
     );
-  const changes = kept === null ? [] : await differencesOf(kept, folder.changes);
-  tellDifferences(changes, voice);
-  if (changes.length === 0) voice.note(`${quoted(written)} has no changes`);
+  const changes = localChanges === null ? [] : await differencesOf(localChanges, stateDirectory.changes);
+  printDifferences(changes, reporter);
+  if (changes.length === 0) reporter.note(`${quoted(mountPoint)} has no changes`);
   return SYSEXIT.ok;
 }
 
-async function differencesOf({ index, draft }: Kept, changes: string): Promise<readonly Difference[]> {
+async function differencesOf(
+  { index, draft }: UncommittedChanges,
+  changes: string,
+): Promise<readonly TreeDifference[]> {
   const version = { index, read: neverRead };
-  const { tree } = await changedTree(version, draft, { changes, completed: null, onProgress: () => {} });
+  const { tree } = await computeChangedTree(version, draft, {
+    changes,
+    completed: null,
+    onProgress: () => {},
+  });
   return differencesBetween(index, tree);
 }
 

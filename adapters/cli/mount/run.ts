@@ -5,97 +5,117 @@
 import { resolve } from "node:path";
 import type { SigningKey } from "../../keys/private.ts";
 import { isBackground } from "../../mount/background.ts";
-import { talkTo } from "../../mount/control.ts";
-import { folderOf, type MountFolder, type MountRecord, placeOf } from "../../mount/folder.ts";
+import { connectToMount } from "../../mount/control.ts";
+import {
+  stateDirectoryOf,
+  type MountStateDirectory,
+  type MountRecord,
+  canonicalMountPoint,
+} from "../../mount/folder.ts";
 import { errnoOf, isDiskFull } from "../../os-error.ts";
 import { SYSEXIT } from "../exit.ts";
-import type { Run } from "../command.ts";
-import { openToRead, signingKeys } from "../opening.ts";
+import type { CommandContext } from "../command.ts";
+import { setUpReadAccess, loadSigningKeys } from "../opening.ts";
 import { quoted } from "../output/text.ts";
-import type { Voice } from "../output/voice.ts";
-import type { MountCommand, MountWanted } from "./command.ts";
-import type { Versions } from "./versions.ts";
+import type { Reporter } from "../output/voice.ts";
+import type { MountCommand, MountRequest } from "./command.ts";
+import type { MountVersionSource } from "./versions.ts";
 
 /**
  * The signing keys are loaded once and cached, because there may be no terminal for a passphrase prompt at unmount
  * time.
  */
-let gathered: ReturnType<typeof signingKeys> | null = null;
+let cachedKeys: ReturnType<typeof loadSigningKeys> | null = null;
 
 /**
  * Loads the keys that sign changes and sets up access to closed clusters. Returns the keys, or an exit status on
  * failure.
  */
-export async function keysFor(command: MountCommand, run: Run): Promise<readonly SigningKey[] | number> {
-  const { keys, problems } = await (gathered ??= signingKeys(command, run.reporter));
-  if (problems.length > 0) return run.reporter.fail("keys", problems.join("; "), SYSEXIT.config);
-  return (await openToRead(command, run, keys)) ?? keys;
+export async function loadMountKeys(
+  command: MountCommand,
+  context: CommandContext,
+): Promise<readonly SigningKey[] | number> {
+  const { keys, problems } = await (cachedKeys ??= loadSigningKeys(command, context.reporter));
+  if (problems.length > 0) return context.reporter.fail("keys", problems.join("; "), SYSEXIT.config);
+  return (await setUpReadAccess(command, context, keys)) ?? keys;
 }
 
 /**
  * Returns true if this process should start the mount in a background process and only wait for that process to report.
  */
-export function isBegunElsewhere({ wanted }: MountCommand): boolean {
+export function shouldDaemonise({ wanted }: MountCommand): boolean {
   return wanted.kind === "begin" && !wanted.isForeground && !isBackground();
 }
 
 /** A mount point, and the directory that stores the mount's record and local changes. */
-export type Place = { readonly directory: string; readonly stateDirectory: MountFolder };
+export type MountLocation = { readonly directory: string; readonly stateDirectory: MountStateDirectory };
 
-export type Begin = Extract<MountWanted, { kind: "begin" }>;
+export type StartMountRequest = Extract<MountRequest, { kind: "begin" }>;
 
 /** The state of a running mount. */
-export type Shown = {
+export type ActiveMount = {
   readonly command: MountCommand;
   /** Fallback servers of the same cluster, which the user did not specify. */
   readonly others: readonly string[];
   /** The mount command with the fallback servers added to its hosts. */
   readonly uploadCommand: MountCommand;
-  readonly wanted: Begin;
-  readonly context: Run;
-  readonly location: Place;
-  readonly versions: Versions;
+  readonly wanted: StartMountRequest;
+  readonly context: CommandContext;
+  readonly location: MountLocation;
+  readonly versions: MountVersionSource;
 };
 
 /** Resolves a mount point and finds its state directory. Returns an exit status on failure. */
-export function placeFor(written: string, voice: Voice): Place | number {
+export function locateMount(mountPoint: string, reporter: Reporter): MountLocation | number {
   let directory: string;
   try {
-    directory = placeOf(written);
+    directory = canonicalMountPoint(mountPoint);
   } catch (error) {
     if (errnoOf(error) !== "ENOENT") throw error;
-    const todo = "the working directory was removed: change to another directory, or use an absolute path";
-    return voice.fail("destination", `${quoted(written)}: ${todo}`, SYSEXIT.usage);
+    const remedy = "the working directory was removed: change to another directory, or use an absolute path";
+    return reporter.fail("destination", `${quoted(mountPoint)}: ${remedy}`, SYSEXIT.usage);
   }
-  const folder = folderOf(directory);
-  if (folder !== null) return { directory, stateDirectory: folder };
+  const stateDirectory = stateDirectoryOf(directory);
+  if (stateDirectory !== null) return { directory, stateDirectory };
   const advice = "set HOME or XDG_STATE_HOME to an absolute path";
-  return voice.fail(
+  return reporter.fail(
     "local_disk",
-    `${quoted(written)}: there is no directory in which to store the mount's state: ${advice}`,
+    `${quoted(mountPoint)}: there is no directory in which to store the mount's state: ${advice}`,
     SYSEXIT.local,
   );
 }
 
 /** Returns true if the mount process accepts a connection on its control socket. */
-export async function isMounted({ path }: MountFolder): Promise<boolean> {
-  const talk = await talkTo(path);
-  talk?.close();
-  return talk !== null;
+export async function isMounted({ path }: MountStateDirectory): Promise<boolean> {
+  const control = await connectToMount(path);
+  control?.close();
+  return control !== null;
 }
 
-export function failNotMounted(voice: Voice, written: string): number {
-  return voice.fail("not_mounted", `${quoted(written)} is not mounted, and has no changes`, SYSEXIT.noInput);
+export function failNotMounted(reporter: Reporter, mountPoint: string): number {
+  return reporter.fail(
+    "not_mounted",
+    `${quoted(mountPoint)} is not mounted, and has no changes`,
+    SYSEXIT.noInput,
+  );
 }
 
-export function failState(voice: Voice, { path }: MountFolder, error: unknown): number {
+export function failStateDirectoryWrite(
+  reporter: Reporter,
+  { path }: MountStateDirectory,
+  error: unknown,
+): number {
   const errno = errnoOf(error);
-  const todo = `${isDiskFull(error) ? "free some disk space" : "check the disk"}, or set XDG_STATE_HOME to another directory`;
-  return voice.fail("local_disk", `${quoted(path)} cannot be written (${errno}): ${todo}`, SYSEXIT.local);
+  const remedy = `${isDiskFull(error) ? "free some disk space" : "check the disk"}, or set XDG_STATE_HOME to another directory`;
+  return reporter.fail(
+    "local_disk",
+    `${quoted(path)} cannot be written (${errno}): ${remedy}`,
+    SYSEXIT.local,
+  );
 }
 
 /** Makes the file paths in the options absolute, because the mount process changes its working directory. */
-export function located(command: MountCommand): MountCommand {
+export function withAbsolutePaths(command: MountCommand): MountCommand {
   const { cluster, identityFiles, trustedKeys } = command;
   return {
     ...command,
@@ -106,20 +126,20 @@ export function located(command: MountCommand): MountCommand {
 }
 
 /** Builds the mount record, which stores the options that a later command needs to upload the mount's changes. */
-export function recordOf(
+export function createMountRecord(
   { clusters, port, redo, cluster, identityFiles, identityVariables, trustedKeys }: MountCommand,
   { isCommitOnly, cacheBytes }: Pick<MountRecord, "isCommitOnly" | "cacheBytes">,
   others: readonly string[],
   own: Pick<MountRecord, "directory" | "path" | "isWritable" | "image" | "signedMs" | "unproved">,
 ): MountRecord {
   const entryPoints = clusters[0]?.entryPoints ?? [];
-  const asked = { entryPoints, others, port, redo };
+  const connection = { entryPoints, others, port, redo };
   const keys = { cluster, identityFiles, identityVariables, trustedKeys };
-  return { format: 1, ...own, isCommitOnly, cacheBytes, ...asked, ...keys, pid: process.pid };
+  return { format: 1, ...own, isCommitOnly, cacheBytes, ...connection, ...keys, pid: process.pid };
 }
 
 /** Adds fallback servers to the command's hosts, for use when the hosts that the user specified do not respond. */
-export function withOthers(command: MountCommand, others: readonly string[]): MountCommand {
+export function withFallbackServers(command: MountCommand, others: readonly string[]): MountCommand {
   const clusters = command.clusters.map(({ name, entryPoints }) => ({
     name,
     entryPoints: [...new Set([...entryPoints, ...others])],
@@ -130,17 +150,19 @@ export function withOthers(command: MountCommand, others: readonly string[]): Mo
 /**
  * Restores the options saved in the mount record. Key and trust options on the current command line take precedence.
  */
-export function recalled(command: MountCommand, record: MountRecord): MountCommand {
+export function withSavedOptions(command: MountCommand, record: MountRecord): MountCommand {
   const { identityFiles, identityVariables } = command;
-  const isNamed = identityFiles.length + identityVariables.length > 0;
+  const hasKeyOptions = identityFiles.length + identityVariables.length > 0;
   const { entryPoints, others = [], redo = 0 } = record;
   const clusters = [{ name: entryPoints.join(), entryPoints }];
   return {
-    ...withOthers({ ...command, clusters }, others),
+    ...withFallbackServers({ ...command, clusters }, others),
     redo: Math.max(command.redo, redo),
     port: record.port,
     cluster: command.cluster ?? record.cluster,
     trustedKeys: command.trustedKeys ?? record.trustedKeys,
-    ...(isNamed ? {} : { identityFiles: record.identityFiles, identityVariables: record.identityVariables }),
+    ...(hasKeyOptions
+      ? {}
+      : { identityFiles: record.identityFiles, identityVariables: record.identityVariables }),
   };
 }

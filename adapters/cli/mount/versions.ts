@@ -1,40 +1,40 @@
 /** Opens versions of a mounted path, and rebases the mounted tree onto a new version after a commit. */
 import { setTimeout } from "node:timers/promises";
-import type { ReadingCode } from "../../../kernel/client/reader.ts";
+import type { ReadErrorCode } from "../../../kernel/client/reader.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import { refused, type Result } from "../../../kernel/result.ts";
-import type { MountFolder } from "../../mount/folder.ts";
-import { type KeptTimes, openKeptTimes } from "../../mount/kept-times.ts";
+import { errorResult, type Result } from "../../../kernel/result.ts";
+import type { MountStateDirectory } from "../../mount/folder.ts";
+import { type MtimeCache, openMtimeCache } from "../../mount/kept-times.ts";
 import { openVersion } from "../../mount/open-version.ts";
-import type { Outdated } from "../../mount/tree/move-on.ts";
-import type { Tree } from "../../mount/tree/tree.ts";
-import type { Version } from "../../mount/version.ts";
+import type { StaleEntries } from "../../mount/tree/move-on.ts";
+import type { OverlayTree } from "../../mount/tree/tree.ts";
+import type { VersionReader } from "../../mount/version.ts";
 import type { MountCommand } from "./command.ts";
-import { NO_TRUST, type Trust } from "../steps/trust.ts";
+import { NO_TRUST, type TrustPolicy } from "../steps/trust.ts";
 
-const READ_MS = 60_000;
-const SOON_MS = 10_000;
+const READ_TIMEOUT_MS = 60_000;
+const SHORT_READ_TIMEOUT_MS = 10_000;
 
-export type Versions = {
-  readonly newest: () => Promise<Result<Version, ReadingCode>>;
+export type MountVersionSource = {
+  readonly newest: () => Promise<Result<VersionReader, ReadErrorCode>>;
   /** Opens a version by image ID. If the caller passes the index text, no server needs to be contacted. */
-  readonly byImageId: (image: ImageId, text?: Uint8Array) => Promise<Result<Version, ReadingCode>>;
+  readonly byImageId: (image: ImageId, text?: Uint8Array) => Promise<Result<VersionReader, ReadErrorCode>>;
   /** File modification times, combined from the local cache and the servers. */
-  readonly times: KeptTimes;
+  readonly times: MtimeCache;
 };
 
-type Access = { readonly accessMs: number; readonly cacheBytes: number };
+type BlockAccessOptions = { readonly accessMs: number; readonly cacheBytes: number };
 
-export function versionsOf(
+export function createMountVersionSource(
   { port, features, clusters }: Pick<MountCommand, "port" | "features" | "clusters">,
   path: VPath,
-  trust: Trust,
-  { accessMs, cacheBytes }: Access,
-): Versions {
+  trust: TrustPolicy,
+  { accessMs, cacheBytes }: BlockAccessOptions,
+): MountVersionSource {
   const entryPoints = clusters[0]?.entryPoints ?? [];
-  const from = { port, features, entryPoints, deadlineMs: READ_MS };
+  const from = { port, features, entryPoints, deadlineMs: READ_TIMEOUT_MS };
   const options = { deadlineMs: accessMs, cacheBytes };
-  const times = openKeptTimes(path, entryPoints);
+  const times = openMtimeCache(path, entryPoints);
   return {
     newest: () => openVersion(path, from, trust, { ...options, times: times.wanted }),
     byImageId: (image, text) =>
@@ -48,42 +48,47 @@ export function versionsOf(
 }
 
 /** Opens the newest version with a short timeout, for callers that can continue without it. */
-export async function newestSoon({ newest }: Versions): ReturnType<Versions["newest"]> {
+export async function openNewestWithTimeout({
+  newest,
+}: MountVersionSource): ReturnType<MountVersionSource["newest"]> {
   // Treat an exception, for example after ssh-agent has exited, as an unreachable cluster.
-  const opening = newest().catch(() => refused("unreachable"));
-  const opened = await Promise.race([opening, setTimeout(SOON_MS, null, { ref: false })]);
+  const opening = newest().catch(() => errorResult("unreachable"));
+  const opened = await Promise.race([opening, setTimeout(SHORT_READ_TIMEOUT_MS, null, { ref: false })]);
   if (opened !== null) return opened;
   void opening.then((late) => late.ok && late.value.close());
-  return refused("deadline");
+  return errorResult("deadline");
 }
 
-export type Settled = { readonly version: Version; readonly outdated: Outdated };
+export type RebaseResult = { readonly version: VersionReader; readonly outdated: StaleEntries };
 
 /**
  * Rebases the tree onto `image`, the deployed version that contains its changes. On failure, the tree is left
  * unchanged.
  *
- * @param noteOf reserves disk space for a version's mount record, and returns a function that activates the record
+ * @param prepareRecord reserves disk space for a version's mount record, and returns a function that activates the record
  */
-export async function settleTree(
-  tree: Tree,
+export async function rebaseTree(
+  tree: OverlayTree,
   base: ImageId,
   image: ImageId,
-  { uploadLog: sent }: MountFolder,
-  versions: Versions,
-  noteOf: (version: Version) => () => void,
-): Promise<Settled> {
-  const notes = await sent.read(base);
-  const own = notes.find(({ images }) => images.includes(image));
-  const opened = await versions.byImageId(image, own?.index.image === image ? own.text : undefined);
+  { uploadLog }: MountStateDirectory,
+  versions: MountVersionSource,
+  prepareRecord: (version: VersionReader) => () => void,
+): Promise<RebaseResult> {
+  const sentRecords = await uploadLog.read(base);
+  const sentRecord = sentRecords.find(({ images }) => images.includes(image));
+  const opened = await versions.byImageId(
+    image,
+    sentRecord?.index.image === image ? sentRecord.text : undefined,
+  );
   if (!opened.ok) throw new Error(opened.code);
   const version = opened.value;
-  const note = noteOf(version);
+  const writeRecord = prepareRecord(version);
   const times = await versions.times.timesOf(version, Date.now());
-  const outdated = tree.settle({ version, times }, own?.index ?? version.index);
+  const outdated = tree.settle({ version, times }, sentRecord?.index ?? version.index);
   // Switch the record last, because the local changes must always be read together with the version they are based on.
-  note();
-  sent.clear();
+  writeRecord();
+  uploadLog.clear();
   versions.times.store(version, tree.times);
   return { version, outdated };
 }

@@ -2,38 +2,42 @@
  * A reporter that prints the plain lines of `lines.ts` with progress bars below them. Used when stderr is a terminal
  * and the concise format is off.
  */
-import type { Report } from "../../../kernel/report.ts";
-import { createFacts, learn } from "./facts.ts";
-import { createLines, type LineOptions } from "./lines.ts";
+import type { UploaderReport } from "../../../kernel/report.ts";
+import { createOutputState, applyReport } from "./facts.ts";
+import { createLineReporter, type LineReporterOptions } from "./lines.ts";
 import { createLiveRegion } from "./live-region.ts";
 import { drawScan, drawUploads, type Screen } from "./picture.ts";
-import type { Voice } from "./voice.ts";
+import type { Reporter } from "./voice.ts";
 
-export type BarOptions = LineOptions & {
+export type ProgressBarOptions = LineReporterOptions & {
   /** Returns the current terminal size, which changes when the user resizes the window. */
   readonly screen: () => Screen;
 };
 
-export function createBar(options: BarOptions): Voice {
+export function createProgressBarReporter(options: ProgressBarOptions): Reporter {
   const { stdout, stderr, screen } = options;
-  const facts = createFacts();
+  const state = createOutputState();
   const region = createLiveRegion(stderr);
-  let scans = new Map<string, Extract<Report, { type: "scan" }>>();
+  let scans = new Map<string, Extract<UploaderReport, { type: "scan" }>>();
 
   function draw(): void {
-    const now = screen();
+    const size = screen();
     region.show([
-      ...[...scans.values()].slice(0, now.rows - 1).map((scan) => drawScan(scan, now)),
-      ...(scans.size > 0 ? [] : drawUploads([...facts.uploads.values()], now)),
+      ...[...scans.values()].slice(0, size.rows - 1).map((scan) => drawScan(scan, size)),
+      ...(scans.size > 0 ? [] : drawUploads([...state.uploads.values()], size)),
     ]);
   }
 
-  const lines = createLines({ ...options, stdout: region.above(stdout), stderr: region.above(stderr) });
+  const lines = createLineReporter({
+    ...options,
+    stdout: region.above(stdout),
+    stderr: region.above(stderr),
+  });
 
   return {
     ...lines,
     report(report) {
-      learn(facts, report);
+      applyReport(state, report);
       if (report.type === "scan") scans.set(report.source, report);
       else if (report.type !== "progress") lines.report(report);
       if (report.type === "scanned") scans.delete(report.source);

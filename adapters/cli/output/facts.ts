@@ -4,9 +4,15 @@
  */
 import type { HookReport } from "../../../kernel/hook-report.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
-import type { EarlyRule, Missing, Report, ServerName, Why } from "../../../kernel/report.ts";
+import type {
+  EarlyRule,
+  OutstandingServer,
+  UploaderReport,
+  ServerName,
+  UploadEndReason,
+} from "../../../kernel/report.ts";
 
-export type UploadFacts = {
+export type UploadStatus = {
   readonly cluster: string;
   readonly path: VPath;
   readonly image: ImageId;
@@ -23,16 +29,16 @@ export type UploadFacts = {
   /** The reason code from each server that aborted its download, keyed by server name. */
   readonly aborted: Map<string, string>;
   /** The full report from each server that aborted its download, keyed by machine ID. */
-  readonly abortReports: Map<string, Extract<Report, { type: "aborted" }>>;
+  readonly abortReports: Map<string, Extract<UploaderReport, { type: "aborted" }>>;
   /** Names of the servers that have all blocks of the image. */
   received: readonly string[];
   waitingFor: readonly string[];
   /** The servers that have the image, identified by machine ID, address and host name. */
   holders: readonly ServerName[];
   /** Servers that do not have the image, including those that the upload does not wait for. */
-  missing: readonly Missing[];
+  missing: readonly OutstandingServer[];
   /** Servers that have the image, but whose confirmation `--confirm` is still waiting for. */
-  unconfirmed: readonly Missing[];
+  unconfirmed: readonly OutstandingServer[];
   /** The early-success rules that the servers with the image do not satisfy yet. */
   unmet: readonly EarlyRule[];
   /** Addresses of the servers that confirmed, when queried, that they have the image. */
@@ -47,14 +53,14 @@ export type UploadFacts = {
   readonly hooks: Map<string, HookReport>;
   finished: {
     readonly ok: boolean;
-    readonly why: Why;
+    readonly why: UploadEndReason;
     readonly known: number;
     readonly elapsedMs: number;
   } | null;
 };
 
-export type Facts = {
-  readonly uploads: Map<string, UploadFacts>;
+export type OutputState = {
+  readonly uploads: Map<string, UploadStatus>;
   /**
    * Keys of the messages that were already printed and must not repeat, such as a scan result or an unreachable host.
    */
@@ -63,22 +69,22 @@ export type Facts = {
   readonly sizes: Map<ImageId, number>;
 };
 
-export function createFacts(): Facts {
+export function createOutputState(): OutputState {
   return { uploads: new Map(), printedKeys: new Set(), sizes: new Map() };
 }
 
 /** Returns true the first time it is called with a given key, so that the caller prints a message only once. */
-export function tellOnce(facts: Facts, what: string): boolean {
-  if (facts.printedKeys.has(what)) return false;
-  facts.printedKeys.add(what);
+export function shouldPrintOnce(state: OutputState, key: string): boolean {
+  if (state.printedKeys.has(key)) return false;
+  state.printedKeys.add(key);
   return true;
 }
 
 /** Applies a report to the state. Returns the upload that it concerns, or null if it does not concern an upload. */
-export function learn(facts: Facts, report: Report): UploadFacts | null {
-  if (report.type === "scanned") facts.sizes.set(report.image, report.bytes);
+export function applyReport(state: OutputState, report: UploaderReport): UploadStatus | null {
+  if (report.type === "scanned") state.sizes.set(report.image, report.bytes);
   if (!("cluster" in report && "image" in report)) return null;
-  const upload = factsOf(facts, report);
+  const upload = getOrCreateUpload(state, report);
   if ("hooks" in report && report.hooks) upload.hooks.set(report.machine, report.hooks);
   switch (report.type) {
     case "accepted":
@@ -137,23 +143,27 @@ export function learn(facts: Facts, report: Report): UploadFacts | null {
  * Returns the servers to list as missing. Unconfirmed servers are included only while the upload is running or after a
  * timeout.
  */
-export function outstandingOf({ missing, unconfirmed, finished }: UploadFacts): readonly Missing[] {
+export function outstandingServersOf({
+  missing,
+  unconfirmed,
+  finished,
+}: UploadStatus): readonly OutstandingServer[] {
   return finished === null || finished.why === "deadline" ? [...missing, ...unconfirmed] : missing;
 }
 
-function factsOf(
-  facts: Facts,
+function getOrCreateUpload(
+  state: OutputState,
   { cluster, path, image }: { readonly cluster: string; readonly path: VPath; readonly image: ImageId },
-): UploadFacts {
+): UploadStatus {
   const name = `${cluster}\n${path}`;
-  const known = facts.uploads.get(name);
-  if (known?.image === image) return known; // A different image means that `--redo` started a new upload.
-  const upload: UploadFacts = {
+  const existing = state.uploads.get(name);
+  if (existing?.image === image) return existing; // A different image means that `--redo` started a new upload.
+  const upload: UploadStatus = {
     cluster,
     path,
     image,
     bytes: 0,
-    bytesTotal: facts.sizes.get(image) ?? 0,
+    bytesTotal: state.sizes.get(image) ?? 0,
     held: null,
     bytesPerSecond: 0,
     remainingMs: null,
@@ -175,6 +185,6 @@ function factsOf(
     hooks: new Map(),
     finished: null,
   };
-  facts.uploads.set(name, upload);
+  state.uploads.set(name, upload);
   return upload;
 }

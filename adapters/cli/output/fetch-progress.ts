@@ -2,47 +2,47 @@
  * Progress output of `ciruela get`: one redrawn line on a terminal, a new line every 30 s in a pipe, or JSON objects.
  */
 import { isatty } from "node:tty";
-import type { Report } from "../../../kernel/report.ts";
+import type { UploaderReport } from "../../../kernel/report.ts";
 import { jsonObject } from "./objects.ts";
 import { createOutput } from "./output.ts";
-import { drawFetching, screenNow } from "./picture.ts";
-import { shareOf } from "./sentences.ts";
-import type { Voice } from "./voice.ts";
-import { formatPart } from "./text.ts";
+import { drawDownload, currentScreen } from "./picture.ts";
+import { percentComplete } from "./sentences.ts";
+import type { Reporter } from "./voice.ts";
+import { formatByteProgress } from "./text.ts";
 
 const STDERR = 2;
 
 export type FetchProgress = {
-  report(report: Report): void;
+  report(report: UploaderReport): void;
   /** Erases the progress line from the terminal. */
   end(): void;
 };
 
-export function createFetchProgress(json: boolean, voice: Voice): FetchProgress {
+export function createFetchProgress(json: boolean, reporter: Reporter): FetchProgress {
   const stderr = createOutput(STDERR);
-  const drawable = !json && isatty(STDERR) && process.env["TERM"] !== "dumb";
-  let toldAt = performance.now();
-  let shown = false;
+  const canRedraw = !json && isatty(STDERR) && process.env["TERM"] !== "dumb";
+  let lastPrintedAt = performance.now();
+  let isVisible = false;
   return {
     report(report) {
       if (report.type !== "fetching") return;
       const { path, bytes, bytesTotal } = report;
-      if (drawable) {
-        stderr.write(`\r${drawFetching(report, screenNow())}\u001b[K`);
-        shown = true;
+      if (canRedraw) {
+        stderr.write(`\r${drawDownload(report, currentScreen())}\u001b[K`);
+        isVisible = true;
         return;
       }
-      if (performance.now() - toldAt < voice.progressMs) return;
-      toldAt = performance.now();
-      const share = shareOf(bytes, bytesTotal);
-      voice.note(
-        `Progress of ${path}: ${share}% (${formatPart(bytes, bytesTotal)})`,
+      if (performance.now() - lastPrintedAt < reporter.progressMs) return;
+      lastPrintedAt = performance.now();
+      const percent = percentComplete(bytes, bytesTotal);
+      reporter.note(
+        `Progress of ${path}: ${percent}% (${formatByteProgress(bytes, bytesTotal)})`,
         jsonObject("progress of get", { path, bytes, bytes_total: bytesTotal }),
       );
     },
     end() {
-      if (shown) stderr.write("\r\u001b[K");
-      shown = false;
+      if (isVisible) stderr.write("\r\u001b[K");
+      isVisible = false;
     },
   };
 }

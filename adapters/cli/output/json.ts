@@ -1,25 +1,38 @@
 /** The reporter for `--json`, which prints one object per line on stdout. The last object has the type `result`. */
 import { unreachable } from "../../../kernel/assert.ts";
-import type { Report } from "../../../kernel/report.ts";
+import type { UploaderReport } from "../../../kernel/report.ts";
 import { EXIT } from "../exit.ts";
-import { createFacts, type Facts, learn, outstandingOf, tellOnce, type UploadFacts } from "./facts.ts";
-import { type JsonObject, jsonObject, lineOfObject, type Members, type Part } from "./objects.ts";
-import type { Output } from "./output.ts";
-import { type Reason, type WARNING_REASONS, wordsOf } from "./reasons.ts";
-import { rescanSentence } from "./rescan.ts";
 import {
-  failureSentence,
-  clocksSentence,
-  interruptedSentences,
-  slowClockSentence,
-  sourceSentence,
-  unreachableSentence,
+  createOutputState,
+  type OutputState,
+  applyReport,
+  outstandingServersOf,
+  shouldPrintOnce,
+  type UploadStatus,
+} from "./facts.ts";
+import {
+  type JsonObject,
+  jsonObject,
+  formatJsonLine,
+  type JsonFields,
+  type NestedJsonFields,
+} from "./objects.ts";
+import type { Output } from "./output.ts";
+import { type ClientErrorCode, type WARNING_REASONS, explainUploadReason } from "./reasons.ts";
+import { formatRescanWarning } from "./rescan.ts";
+import {
+  formatUploadFailure,
+  formatClockSkewWarning,
+  formatInterruption,
+  formatSlowClockWarning,
+  formatSourceError,
+  formatConnectionFailure,
 } from "./sentences.ts";
-import { missingObject, relayObject } from "./servers.ts";
-import { type ErrorDetails, type Voice, withFail } from "./voice.ts";
-import { membershipSentence, waitingSentences } from "./waiting.ts";
+import { missingServerToJson, relayToJson } from "./servers.ts";
+import { type ErrorDetails, type Reporter, withFail } from "./voice.ts";
+import { formatMembershipChange, formatWaitingLines } from "./waiting.ts";
 
-export type JsonOptions = {
+export type JsonReporterOptions = {
   readonly version: string;
   readonly stdout: Output;
   readonly progressMs: number;
@@ -27,16 +40,16 @@ export type JsonOptions = {
   readonly uploads: boolean;
 };
 
-export function createJson({ version, stdout, progressMs, uploads }: JsonOptions): Voice {
-  const facts = createFacts();
+export function createJsonReporter({ version, stdout, progressMs, uploads }: JsonReporterOptions): Reporter {
+  const state = createOutputState();
   let publicKeys: readonly string[] = [];
   let failure: { readonly reason: string; readonly message: string } | null = null;
-  const say = (object?: JsonObject | null): void => {
-    if (object) stdout.write(lineOfObject(object));
+  const emit = (object?: JsonObject | null): void => {
+    if (object) stdout.write(formatJsonLine(object));
   };
-  const trouble = (reason: string, message: string, more: ErrorDetails = {}) => {
+  const reportError = (reason: string, message: string, details: ErrorDetails = {}) => {
     failure ??= { reason, message };
-    say(jsonObject("error", { reason, message, ...more }));
+    emit(jsonObject("error", { reason, message, ...details }));
   };
   return withFail({
     progressMs,
@@ -44,35 +57,40 @@ export function createJson({ version, stdout, progressMs, uploads }: JsonOptions
       publicKeys = keys;
     },
     report(report) {
-      learn(facts, report);
+      applyReport(state, report);
       if (report.type === "error")
-        return trouble(report.code, sourceSentence(report), { source: report.source });
+        return reportError(report.code, formatSourceError(report), { source: report.source });
       // These reports are summarised in the final result object instead of being printed separately.
       if (report.type === "finished" || report.type === "whole" || report.type === "hooks") return;
       if (report.type === "fetching") return; // `ciruela get` prints its own download progress.
-      if (report.type === "slow_clock" && !tellOnce(facts, report.type)) return;
-      if (report.type === "unreachable" && !tellOnce(facts, `${report.cluster} ${report.host}`)) return;
-      say(objectOf(report, publicKeys));
+      if (report.type === "slow_clock" && !shouldPrintOnce(state, report.type)) return;
+      if (report.type === "unreachable" && !shouldPrintOnce(state, `${report.cluster} ${report.host}`))
+        return;
+      emit(reportToJson(report, publicKeys));
     },
-    data: (_, object) => say(object),
-    bytes: (_, object) => say(object?.()),
-    note: (_, object) => say(object),
-    error: trouble,
-    interrupted: (signal) => trouble("interrupted", interruptedSentences(facts, signal).join("\n")),
+    data: (_, object) => emit(object),
+    bytes: (_, object) => emit(object?.()),
+    note: (_, object) => emit(object),
+    error: reportError,
+    interrupted: (signal) => reportError("interrupted", formatInterruption(state, signal).join("\n")),
     result(status, elapsedMs) {
       // Omit recorded errors if the command succeeded, for example because other servers responded or accepted the
       // upload.
-      const why = status === EXIT.ok ? null : failure;
-      if (uploads) say(jsonObject("result", { version, ...resultOf(status, elapsedMs, facts), ...why }));
-      else say(jsonObject("result of reading", { version, status, elapsed_ms: elapsedMs, ...why }));
+      const errorFields = status === EXIT.ok ? null : failure;
+      if (uploads)
+        emit(jsonObject("result", { version, ...buildResult(status, elapsedMs, state), ...errorFields }));
+      else emit(jsonObject("result of reading", { version, status, elapsed_ms: elapsedMs, ...errorFields }));
     },
   });
 }
 
 /** The report types that are printed as a JSON object of their own. */
-type Told = Exclude<Report, { type: "error" | "finished" | "fetching" | "hooks" | "whole" }>;
+type PrintableReport = Exclude<
+  UploaderReport,
+  { type: "error" | "finished" | "fetching" | "hooks" | "whole" }
+>;
 
-function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
+function reportToJson(report: PrintableReport, publicKeys: readonly string[]): JsonObject {
   switch (report.type) {
     case "scan": {
       const { source, bytes, bytesTotal, files } = report;
@@ -80,7 +98,7 @@ function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
     }
     case "rescan": {
       const reason: keyof typeof WARNING_REASONS = "source_rescanned";
-      return jsonObject("warning", { reason, message: rescanSentence(report) });
+      return jsonObject("warning", { reason, message: formatRescanWarning(report) });
     }
     case "scanned": {
       const { bytes, closedCount, ...rest } = report;
@@ -93,25 +111,25 @@ function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
         bytesPerSecond: rate,
         remainingMs,
         waitingFor,
-        held = null,
+        held: percent = null,
         unmet: _,
         ...rest
       } = report;
       const measured = {
         bytes_total: bytesTotal,
-        percent: held,
+        percent,
         bytes_per_second: rate,
         remaining_ms: remainingMs,
       };
       return jsonObject("progress", { ...rest, ...measured, waiting_for: waitingFor });
     }
     case "waiting": {
-      const message = waitingSentences(report, report.servers).join("\n");
-      return jsonObject("waiting", { ...report, servers: report.servers.map(missingObject), message });
+      const message = formatWaitingLines(report, report.servers).join("\n");
+      return jsonObject("waiting", { ...report, servers: report.servers.map(missingServerToJson), message });
     }
     case "membership": {
       const { machine, address, hostname } = report.server;
-      const message = membershipSentence(report);
+      const message = formatMembershipChange(report);
       return jsonObject("membership", { ...report, machine_id: machine, address, hostname, message });
     }
     case "received": {
@@ -119,32 +137,32 @@ function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
       return jsonObject("received", { ...rest, machine_id: machine, waiting_for: waitingFor });
     }
     case "rejected":
-      return jsonObject("rejected", { ...report, ...adviceOn(report.reason, publicKeys) });
+      return jsonObject("rejected", { ...report, ...adviceFieldsFor(report.reason, publicKeys) });
     case "aborted": {
       const { machine, ...rest } = report;
-      const advice = adviceOn(report.reason, publicKeys);
+      const advice = adviceFieldsFor(report.reason, publicKeys);
       return jsonObject("aborted", { ...rest, machine_id: machine, ...advice });
     }
     case "unreachable": {
       const { cluster, host } = report;
-      const reason: Reason = "unreachable";
-      return jsonObject("error", { cluster, host, reason, message: unreachableSentence(report) });
+      const reason: ClientErrorCode = "unreachable";
+      return jsonObject("error", { cluster, host, reason, message: formatConnectionFailure(report) });
     }
     case "slow_clock": {
       const { type: reason, behindMs } = report;
-      return jsonObject("warning", { reason, message: slowClockSentence(report), behind_ms: behindMs });
+      return jsonObject("warning", { reason, message: formatSlowClockWarning(report), behind_ms: behindMs });
     }
     case "clocks": {
       const { cluster, path, host, hostname, aheadMs, wall, wrong } = report;
-      const times = { server_time: timeText(wall + aheadMs), client_time: timeText(wall), wrong };
+      const times = { server_time: formatIsoTime(wall + aheadMs), client_time: formatIsoTime(wall), wrong };
       const reason: keyof typeof WARNING_REASONS = "clocks_differ";
-      const message = clocksSentence(report);
+      const message = formatClockSkewWarning(report);
       return jsonObject("warning", { reason, message, cluster, path, host, hostname, ...times });
     }
     case "accepted":
       return jsonObject("accepted", report);
     case "confirmed":
-      return jsonObject("confirmed", { ...report, ...relayObject(report) });
+      return jsonObject("confirmed", { ...report, ...relayToJson(report) });
     case "safe":
       return jsonObject("safe", report);
     default:
@@ -152,23 +170,27 @@ function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
   }
 }
 
-function timeText(ms: number): string {
+function formatIsoTime(ms: number): string {
   return new Date(ms).toISOString();
 }
 
-function adviceOn(
+function adviceFieldsFor(
   reason: string,
   publicKeys: readonly string[],
-): Pick<Members<"rejected">, "message" | "keys"> {
-  const message = wordsOf(reason);
+): Pick<JsonFields<"rejected">, "message" | "keys"> {
+  const message = explainUploadReason(reason);
   return {
     ...(message === null ? {} : { message }),
     ...(reason === "signature_mismatch" ? { keys: publicKeys } : {}),
   };
 }
 
-function resultOf(status: number, elapsedMs: number, facts: Facts): Omit<Members<"result">, "version"> {
-  const uploads = [...facts.uploads.values()];
+function buildResult(
+  status: number,
+  elapsedMs: number,
+  state: OutputState,
+): Omit<JsonFields<"result">, "version"> {
+  const uploads = [...state.uploads.values()];
   const [first] = uploads;
   const only = uploads.length === 1 && first !== undefined ? first : null;
   return {
@@ -179,13 +201,13 @@ function resultOf(status: number, elapsedMs: number, facts: Facts): Omit<Members
     bytes: uploads.reduce((sum, { bytes }) => sum + bytes, 0),
     ...(only === null ? {} : { cluster: only.cluster, path: only.path, image: only.image }),
     ...(status !== EXIT.ok && only?.finished
-      ? { reason: only.finished.why, message: failureSentence(only) }
+      ? { reason: only.finished.why, message: formatUploadFailure(only) }
       : {}),
-    uploads: uploads.map(uploadOf),
+    uploads: uploads.map(uploadToJson),
   };
 }
 
-function uploadOf(upload: UploadFacts): Part<"upload"> {
+function uploadToJson(upload: UploadStatus): NestedJsonFields<"upload"> {
   const { cluster, path, image, bytes, accepted, received, confirmed, safe, finished } = upload;
   return {
     cluster,
@@ -207,7 +229,7 @@ function uploadOf(upload: UploadFacts): Part<"upload"> {
       hostname,
       hooks: upload.hooks.get(machine ?? "") ?? null,
     })),
-    missing: outstandingOf(upload).map(missingObject),
+    missing: outstandingServersOf(upload).map(missingServerToJson),
     servers: finished?.known ?? received.length,
     elapsed_ms: finished?.elapsedMs ?? null,
   };

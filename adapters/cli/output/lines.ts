@@ -2,32 +2,32 @@
  * The plain-text reporter, for output that cannot be redrawn. It prints a line for each significant event, and a
  * progress line at a fixed interval.
  */
-import { escaped } from "../../printable.ts";
-import { createFacts, learn, tellOnce } from "./facts.ts";
+import { escapeForTerminal } from "../../printable.ts";
+import { createOutputState, applyReport, shouldPrintOnce } from "./facts.ts";
 import type { Output } from "./output.ts";
 import {
-  clocksSentence,
-  finishedSentence,
-  hookSentences,
-  interruptedSentences,
-  keySentences,
-  missingSentences,
-  progressSentence,
-  rejectedSentence,
-  safeLine,
-  scannedSentence,
-  scanSentence,
-  slowClockSentence,
-  sourceSentence,
-  sourceWarnings,
-  uncheckedSentence,
-  unreachableSentence,
+  formatClockSkewWarning,
+  formatUploadResult,
+  formatHookFailure,
+  formatInterruption,
+  formatKeyLines,
+  formatMissingServers,
+  formatUploadProgress,
+  formatRejection,
+  formatSafeToDisconnect,
+  formatScanResult,
+  formatScanProgress,
+  formatSlowClockWarning,
+  formatSourceError,
+  formatSourceWarnings,
+  formatUncheckedNote,
+  formatConnectionFailure,
 } from "./sentences.ts";
-import { rescanSentence } from "./rescan.ts";
-import { type Voice, withFail } from "./voice.ts";
-import { createOutageFilter, membershipSentence, waitingSentences } from "./waiting.ts";
+import { formatRescanWarning } from "./rescan.ts";
+import { type Reporter, withFail } from "./voice.ts";
+import { createOutageFilter, formatMembershipChange, formatWaitingLines } from "./waiting.ts";
 
-export type LineOptions = {
+export type LineReporterOptions = {
   readonly version: string;
   readonly stdout: Output;
   readonly stderr: Output;
@@ -36,67 +36,73 @@ export type LineOptions = {
   readonly elapsedMs: () => number;
 };
 
-export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: LineOptions): Voice {
-  const facts = createFacts();
+export function createLineReporter({
+  version,
+  stdout,
+  stderr,
+  progressMs,
+  elapsedMs,
+}: LineReporterOptions): Reporter {
+  const state = createOutputState();
   const withoutRepeats = createOutageFilter();
   let publicKeys: readonly string[] = [];
-  const say = (sentence: string) => stderr.write(`${escaped(sentence)}\n`);
+  const print = (line: string) => stderr.write(`${escapeForTerminal(line)}\n`);
   return withFail({
     progressMs,
     keys(keys, warnings) {
       publicKeys = keys;
-      for (const sentence of keySentences(version, keys, warnings)) say(sentence);
+      for (const line of formatKeyLines(version, keys, warnings)) print(line);
     },
     report(report) {
-      const upload = learn(facts, report);
+      const upload = applyReport(state, report);
       switch (report.type) {
         case "scan":
-          return say(scanSentence(report));
+          return print(formatScanProgress(report));
         case "rescan":
-          return say(`warning: ${rescanSentence(report)}`);
+          return print(`warning: ${formatRescanWarning(report)}`);
         case "scanned": {
-          if (!tellOnce(facts, `scanned ${report.source}`)) return;
-          for (const sentence of sourceWarnings(report)) say(sentence);
-          return say(scannedSentence(report, elapsedMs()));
+          if (!shouldPrintOnce(state, `scanned ${report.source}`)) return;
+          for (const line of formatSourceWarnings(report)) print(line);
+          return print(formatScanResult(report, elapsedMs()));
         }
         case "progress":
-          if (upload !== null) say(progressSentence(upload));
+          if (upload !== null) print(formatUploadProgress(upload));
           return;
         case "waiting":
-          for (const sentence of waitingSentences(report, withoutRepeats(report))) say(sentence);
+          for (const line of formatWaitingLines(report, withoutRepeats(report))) print(line);
           return;
         case "membership":
-          return say(`note: ${membershipSentence(report)}`);
+          return print(`note: ${formatMembershipChange(report)}`);
         case "rejected":
         case "aborted":
-          say(rejectedSentence(report, publicKeys));
-          if (report.type === "aborted") for (const sentence of hookSentences(report)) say(sentence);
+          print(formatRejection(report, publicKeys));
+          if (report.type === "aborted") for (const line of formatHookFailure(report)) print(line);
           return;
         case "unreachable":
-          if (tellOnce(facts, `unreachable ${report.cluster} ${report.host}`))
-            say(unreachableSentence(report));
+          if (shouldPrintOnce(state, `unreachable ${report.cluster} ${report.host}`))
+            print(formatConnectionFailure(report));
           return;
         case "slow_clock":
-          if (tellOnce(facts, "slow_clock")) say(slowClockSentence(report));
+          if (shouldPrintOnce(state, "slow_clock")) print(formatSlowClockWarning(report));
           return;
         case "safe":
-          if (tellOnce(facts, `safe ${report.cluster} ${report.path}`))
-            stdout.write(`${escaped(safeLine(report))}\n`);
+          if (shouldPrintOnce(state, `safe ${report.cluster} ${report.path}`))
+            stdout.write(`${escapeForTerminal(formatSafeToDisconnect(report))}\n`);
           return;
         case "finished": {
           if (upload === null) return;
-          say(finishedSentence(upload));
-          for (const sentence of missingSentences(upload)) say(sentence);
+          print(formatUploadResult(upload));
+          for (const line of formatMissingServers(upload)) print(line);
           // Skip the note about check hooks when re-signing, because servers ran their check when the version first
           // arrived.
-          const unchecked = report.isSignedAgain ? null : uncheckedSentence(upload);
-          if (unchecked !== null) say(unchecked);
+          const unchecked = report.isSignedAgain ? null : formatUncheckedNote(upload);
+          if (unchecked !== null) print(unchecked);
           return;
         }
         case "clocks":
-          return say(clocksSentence(report));
+          return print(formatClockSkewWarning(report));
         case "error":
-          return say(`error: ${sourceSentence(report)}`);
+          return print(`error: ${formatSourceError(report)}`);
         case "fetching": // `ciruela get` prints its own download progress.
         case "accepted":
         case "whole":
@@ -104,20 +110,20 @@ export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: 
         case "confirmed":
           return; // The next progress line includes these events.
         case "received":
-          for (const sentence of hookSentences(report)) say(sentence);
+          for (const line of formatHookFailure(report)) print(line);
           return;
       }
     },
     data(line) {
-      if (line !== null) stdout.write(`${escaped(line)}\n`);
+      if (line !== null) stdout.write(`${escapeForTerminal(line)}\n`);
     },
     bytes: (bytes) => stdout.write(bytes),
-    note: say,
-    error: (_, message) => say(`error: ${message}`),
+    note: print,
+    error: (_, message) => print(`error: ${message}`),
     interrupted(signal) {
-      for (const sentence of interruptedSentences(facts, signal)) say(sentence);
-      for (const upload of facts.uploads.values())
-        if (upload.finished === null) for (const sentence of missingSentences(upload)) say(sentence);
+      for (const line of formatInterruption(state, signal)) print(line);
+      for (const upload of state.uploads.values())
+        if (upload.finished === null) for (const line of formatMissingServers(upload)) print(line);
     },
     result() {},
   });

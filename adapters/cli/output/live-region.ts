@@ -13,21 +13,21 @@ export type LiveRegion = {
 };
 
 export function createLiveRegion(terminal: Output): LiveRegion {
-  let shown: readonly string[] = [];
+  let visibleLines: readonly string[] = [];
 
   function erase(): void {
-    if (shown.length === 0) return;
-    terminal.write(`\r${shown.length > 1 ? `\u001b[${shown.length - 1}A` : ""}\u001b[J`);
-    shown = [];
+    if (visibleLines.length === 0) return;
+    terminal.write(`\r${visibleLines.length > 1 ? `\u001b[${visibleLines.length - 1}A` : ""}\u001b[J`);
+    visibleLines = [];
   }
 
   return {
     erase,
     show(lines) {
-      if (lines.join("\n") === shown.join("\n")) return;
+      if (lines.join("\n") === visibleLines.join("\n")) return;
       erase();
       terminal.write(lines.join("\n"));
-      shown = lines;
+      visibleLines = lines;
     },
     above: (output) => ({
       write(text) {

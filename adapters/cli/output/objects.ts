@@ -5,23 +5,27 @@
  * names and meanings of fields are frozen, but new ones may be added. Some need explaining: "closed" lists private
  * files, "taken_back" means cancelled, "present" means current, and "folder" is a mount's state directory.
  */
-import { byEvent } from "../../../kernel/hook-events.ts";
+import { byHookEvent } from "../../../kernel/hook-events.ts";
 import { jsonLine } from "../../printable.ts";
 
 /** Fields that identify an upload. In all of these tables, a name that ends in `?` marks an optional field. */
-const SUBJECT = { cluster: "string", path: "string", image: "string" } as const;
-const SILENCE = { "since?": "string or null", "listed_as?": "string" } as const;
-const SERVER = { address: "string", hostname: "string or null", machine_id: "string or null" } as const;
-const ADVICE = { "message?": "string", "keys?": "string[]" } as const;
-const FAILURE = { "reason?": "string", "message?": "string" } as const;
-const ORIGIN = { signed: "string or null", signers: "string[]", "arriving?": "string" } as const;
-const RELAY = { "relayed_by?": "string" } as const;
-const PLACE = { "address?": "string or null", "hostname?": "string or null" } as const;
+const UPLOAD_FIELDS = { cluster: "string", path: "string", image: "string" } as const;
+const UNREACHABLE_FIELDS = { "since?": "string or null", "listed_as?": "string" } as const;
+const SERVER_FIELDS = {
+  address: "string",
+  hostname: "string or null",
+  machine_id: "string or null",
+} as const;
+const ADVICE_FIELDS = { "message?": "string", "keys?": "string[]" } as const;
+const FAILURE_FIELDS = { "reason?": "string", "message?": "string" } as const;
+const ORIGIN_FIELDS = { signed: "string or null", signers: "string[]", "arriving?": "string" } as const;
+const RELAY_FIELDS = { "relayed_by?": "string" } as const;
+const ADDRESS_FIELDS = { "address?": "string or null", "hostname?": "string or null" } as const;
 
 /** Schemas of the objects that are nested inside other objects. */
-export const PARTS = {
+export const NESTED_JSON_SCHEMAS = {
   problem: { about: "string", what: "string" },
-  hooks: { ...byEvent(() => "string or null" as const), how: "string", output: "string" },
+  hooks: { ...byHookEvent(() => "string or null" as const), how: "string", output: "string" },
   holder: {
     machine_id: "string or null",
     address: "string or null",
@@ -35,11 +39,11 @@ export const PARTS = {
     "reason?": "string",
     "cause?": "string",
     "percent?": "number",
-    ...SILENCE,
+    ...UNREACHABLE_FIELDS,
     "problems?": "problem[]",
   },
   upload: {
-    ...SUBJECT,
+    ...UPLOAD_FIELDS,
     ok: "boolean",
     reason: "string",
     bytes: "number",
@@ -74,7 +78,7 @@ export const PARTS = {
  * Schemas of the top-level objects, keyed by JSON type. A suffix such as "of status" selects a command-specific
  * variant.
  */
-export const OBJECTS = {
+export const JSON_SCHEMAS = {
   scan: {
     done: "boolean",
     source: "string",
@@ -90,10 +94,10 @@ export const OBJECTS = {
     "closed_count?": "number",
     "privileged?": "string[]",
   },
-  accepted: { ...SUBJECT, host: "string" },
-  rejected: { ...SUBJECT, host: "string", reason: "string", fatal: "boolean", ...ADVICE },
+  accepted: { ...UPLOAD_FIELDS, host: "string" },
+  rejected: { ...UPLOAD_FIELDS, host: "string", reason: "string", fatal: "boolean", ...ADVICE_FIELDS },
   progress: {
-    ...SUBJECT,
+    ...UPLOAD_FIELDS,
     bytes: "number",
     bytes_total: "number",
     percent: "number or null",
@@ -103,7 +107,7 @@ export const OBJECTS = {
     received: "string[]",
     waiting_for: "string[]",
   },
-  waiting: { ...SUBJECT, servers: "missing[]", message: "string" },
+  waiting: { ...UPLOAD_FIELDS, servers: "missing[]", message: "string" },
   membership: {
     cluster: "string",
     change: "string",
@@ -113,26 +117,26 @@ export const OBJECTS = {
     message: "string",
   },
   received: {
-    ...SUBJECT,
+    ...UPLOAD_FIELDS,
     host: "string",
     machine_id: "string",
-    ...PLACE,
+    ...ADDRESS_FIELDS,
     forwarded: "boolean",
     waiting_for: "string[]",
     "hooks?": "hooks or null",
   },
-  safe: { ...SUBJECT, servers: "number" },
-  confirmed: { ...SUBJECT, host: "string", servers: "number", ...RELAY },
+  safe: { ...UPLOAD_FIELDS, servers: "number" },
+  confirmed: { ...UPLOAD_FIELDS, host: "string", servers: "number", ...RELAY_FIELDS },
   aborted: {
-    ...SUBJECT,
+    ...UPLOAD_FIELDS,
     host: "string",
     machine_id: "string",
-    ...PLACE,
+    ...ADDRESS_FIELDS,
     reason: "string",
     "file?": "string",
     "detail?": "string",
     "hooks?": "hooks or null",
-    ...ADVICE,
+    ...ADVICE_FIELDS,
   },
   error: {
     reason: "string",
@@ -170,11 +174,11 @@ export const OBJECTS = {
     "cluster?": "string",
     "path?": "string",
     "image?": "string",
-    ...FAILURE,
+    ...FAILURE_FIELDS,
     uploads: "upload[]",
   },
-  "result of reading": { version: "string", status: "number", elapsed_ms: "number", ...FAILURE },
-  image: { path: "string", image: "string", address: "string", ...ORIGIN },
+  "result of reading": { version: "string", status: "number", elapsed_ms: "number", ...FAILURE_FIELDS },
+  image: { path: "string", image: "string", address: "string", ...ORIGIN_FIELDS },
   entry: {
     kind: "string",
     path: "string",
@@ -186,13 +190,13 @@ export const OBJECTS = {
   "progress of get": { path: "string", bytes: "number", bytes_total: "number" },
   fetched: { output: "string", image: "string", entries: "number", bytes: "number" },
   "server of status": {
-    ...SERVER,
+    ...SERVER_FIELDS,
     state: "string",
     "path?": "string",
     "image?": "string",
     "signed?": "string or null",
-    ...SILENCE,
-    ...RELAY,
+    ...UNREACHABLE_FIELDS,
+    ...RELAY_FIELDS,
     "configured?": "boolean",
     "reason?": "string",
     "waits?": "waits",
@@ -209,16 +213,16 @@ export const OBJECTS = {
   },
   expected: { by: "string", image: "string" },
   "server of audit": {
-    ...SERVER,
+    ...SERVER_FIELDS,
     state: "string",
     image: "string or null",
     expected: "string or null",
-    ...RELAY,
+    ...RELAY_FIELDS,
     "detail?": "string",
     "signed?": "string or null",
     "signers?": "string[]",
     "arriving?": "string",
-    ...SILENCE,
+    ...UNREACHABLE_FIELDS,
     "problems?": "problem[]",
   },
   difference: { "address?": "string", kind: "string", path: "string" },
@@ -279,8 +283,8 @@ export const OBJECTS = {
   "dry_run of patch": { image: "string", old_image: "string", bytes: "number" },
 } as const;
 
-export type ObjectName = keyof typeof OBJECTS;
-type Plain = {
+export type JsonSchemaName = keyof typeof JSON_SCHEMAS;
+type PrimitiveTypes = {
   readonly string: string;
   readonly number: number;
   readonly boolean: boolean;
@@ -291,44 +295,49 @@ type ValueOf<Kind> = Kind extends `${infer Inner} or null`
   ? ValueOf<Inner> | null
   : Kind extends `${infer Inner}[]`
     ? readonly ValueOf<Inner>[]
-    : Kind extends keyof Plain
-      ? Plain[Kind]
-      : Kind extends keyof typeof PARTS
-        ? MembersOf<(typeof PARTS)[Kind]>
+    : Kind extends keyof PrimitiveTypes
+      ? PrimitiveTypes[Kind]
+      : Kind extends keyof typeof NESTED_JSON_SCHEMAS
+        ? SchemaFields<(typeof NESTED_JSON_SCHEMAS)[Kind]>
         : never;
-type MembersOf<Table> = {
-  readonly [Name in keyof Table as Name extends `${string}?` ? never : Name]: ValueOf<Table[Name]>;
+type SchemaFields<Schema> = {
+  readonly [Name in keyof Schema as Name extends `${string}?` ? never : Name]: ValueOf<Schema[Name]>;
 } & {
-  readonly [Name in keyof Table as Name extends `${infer Bare}?` ? Bare : never]?: ValueOf<Table[Name]>;
+  readonly [Name in keyof Schema as Name extends `${infer Bare}?` ? Bare : never]?: ValueOf<Schema[Name]>;
 };
-export type Members<Name extends ObjectName> = MembersOf<(typeof OBJECTS)[Name]>;
-export type Part<Name extends keyof typeof PARTS> = MembersOf<(typeof PARTS)[Name]>;
+export type JsonFields<Name extends JsonSchemaName> = SchemaFields<(typeof JSON_SCHEMAS)[Name]>;
+export type NestedJsonFields<Name extends keyof typeof NESTED_JSON_SCHEMAS> = SchemaFields<
+  (typeof NESTED_JSON_SCHEMAS)[Name]
+>;
 
-declare const FROM_TABLE: unique symbol;
+declare const SCHEMA_BRAND: unique symbol;
 /** An object that conforms to the schema. The brand ensures that only `jsonObject` can create one. */
-export type JsonObject = { readonly type: string; readonly [FROM_TABLE]: true };
+export type JsonObject = { readonly type: string; readonly [SCHEMA_BRAND]: true };
 
-export function jsonObject<Name extends ObjectName>(name: Name, members: Members<Name>): JsonObject {
+export function jsonObject<Name extends JsonSchemaName>(name: Name, fields: JsonFields<Name>): JsonObject {
   const type = name.split(" ", 1)[0] ?? name;
-  return { type, ...picked(OBJECTS[name], members) } as unknown as JsonObject;
+  return { type, ...pickFields(JSON_SCHEMAS[name], fields) } as unknown as JsonObject;
 }
 
-export function lineOfObject(object: JsonObject): string {
+export function formatJsonLine(object: JsonObject): string {
   return `${jsonLine(object)}\n`;
 }
 
-type Table = Readonly<Record<string, string>>;
+type Schema = Readonly<Record<string, string>>;
 
 /** Copies only the fields that the schema lists, recursing into nested objects and arrays. */
-function picked(table: Table, members: object): object {
+function pickFields(schema: Schema, fields: object): object {
   const out: Record<string, unknown> = {};
-  for (const [name, value] of Object.entries(members) as [string, unknown][]) {
-    const kind = table[name] ?? table[`${name}?`];
+  for (const [name, value] of Object.entries(fields) as [string, unknown][]) {
+    const kind = schema[name] ?? schema[`${name}?`];
     if (kind === undefined) continue;
-    const part = (PARTS as Readonly<Record<string, Table>>)[kind.replace(/\[\]$| or null$/, "")];
-    if (part === undefined || value === null) out[name] = value;
-    else if (Array.isArray(value)) out[name] = (value as readonly object[]).map((each) => picked(part, each));
-    else out[name] = picked(part, value as object);
+    const nestedSchema = (NESTED_JSON_SCHEMAS as Readonly<Record<string, Schema>>)[
+      kind.replace(/\[\]$| or null$/, "")
+    ];
+    if (nestedSchema === undefined || value === null) out[name] = value;
+    else if (Array.isArray(value))
+      out[name] = (value as readonly object[]).map((each) => pickFields(nestedSchema, each));
+    else out[name] = pickFields(nestedSchema, value as object);
   }
   return out;
 }

@@ -1,10 +1,10 @@
 /** Formats the origin of a version, as text and as JSON: which server sent its index, and which key signed it. */
-import type { Origin, Reading } from "../../../kernel/client/reader.ts";
+import type { IndexOrigin, ReadResult } from "../../../kernel/client/reader.ts";
 import { printPublicKey } from "../../keys/public.ts";
-import type { Members } from "./objects.ts";
+import type { JsonFields } from "./objects.ts";
 import { printable } from "./text.ts";
 
-export function originSentence(path: string, image: string, origin: Origin): string {
+export function formatOrigin(path: string, image: string, origin: IndexOrigin): string {
   const { address, timestamp, signers, arriving } = origin;
   const [signer] = signers;
   const by = signer === undefined ? "by an unknown key" : `by ${printPublicKey(signer)}`;
@@ -15,13 +15,13 @@ export function originSentence(path: string, image: string, origin: Origin): str
   return `${printable(path)}: ${image}, ${signed}${from}${newer}`;
 }
 
-export function originObject({
+export function originToJson({
   address,
   timestamp,
   signers,
   arriving,
-}: Extract<Reading, { ok: true }>["origin"]): Pick<
-  Members<"image">,
+}: Extract<ReadResult, { ok: true }>["origin"]): Pick<
+  JsonFields<"image">,
   "address" | "signed" | "signers" | "arriving"
 > {
   return {
@@ -33,7 +33,7 @@ export function originObject({
 }
 
 /** Returns the timestamp that a change's signature must exceed, in milliseconds since the Unix epoch. */
-export function newestOf({ timestamp, arriving }: Origin): number {
+export function newestTimestampOf({ timestamp, arriving }: IndexOrigin): number {
   return Math.max(timestamp ?? 0, arriving?.timestamp ?? 0);
 }
 
@@ -41,11 +41,11 @@ export function newestOf({ timestamp, arriving }: Origin): number {
  * Formats the notice that a change is waiting for a newer version to finish deploying, so that neither overwrites the
  * other.
  */
-export function awaitedSentence(path: string, image: string): string {
+export function formatWaitingForNewerVersion(path: string, image: string): string {
   return `${printable(path)}: the servers are downloading a newer version, ${image}: waiting to apply the change on top of it`;
 }
 
 /** Formats the error for a change that was rejected because the servers are still downloading a newer version. */
-export function arrivingSentence(path: string, image: string): string {
+export function formatNewerVersionConflict(path: string, image: string): string {
   return `${printable(path)}: not changed: the servers are downloading a newer version, ${image}: run the command again when \`ciruela status\` shows it as complete`;
 }

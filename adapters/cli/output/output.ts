@@ -7,38 +7,38 @@
 import { writeSync } from "node:fs";
 import { errnoOf } from "../../os-error.ts";
 
-const AGAIN_MS = 5;
+const RETRY_DELAY_MS = 5;
 /**
  * Error codes that mean the reader has exited: EPIPE for a pipe, ECONNRESET for a socket that was closed with unread
  * data.
  */
-const READER_GONE = ["EPIPE", "ECONNRESET"];
+const READER_CLOSED_CODES = ["EPIPE", "ECONNRESET"];
 
 export type Output = { write(text: string | Uint8Array): void };
 
 /**
  * Creates a writer for a file descriptor.
  *
- * @param failed called once when writing fails, with the error code, or with null if the reader has exited
+ * @param onFailure called once when writing fails, with the error code, or with null if the reader has exited
  */
-export function createOutput(fd: number, failed: (code: string | null) => void = () => {}): Output {
-  let ended = false;
+export function createOutput(fd: number, onFailure: (code: string | null) => void = () => {}): Output {
+  let isClosed = false;
   return {
     write(text) {
-      let rest =
+      let remaining =
         typeof text === "string" ? Buffer.from(text) : Buffer.from(text.buffer, text.byteOffset, text.length);
-      while (rest.length > 0 && !ended) {
+      while (remaining.length > 0 && !isClosed) {
         try {
-          rest = rest.subarray(writeSync(fd, rest));
+          remaining = remaining.subarray(writeSync(fd, remaining));
         } catch (error) {
           const code = errnoOf(error);
           // Another process may have made the pipe non-blocking. Sleep and retry, to emulate a blocking write.
           if (code === "EAGAIN") {
-            Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, AGAIN_MS);
+            Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_DELAY_MS);
             continue;
           }
-          ended = true;
-          failed(READER_GONE.includes(code) ? null : code);
+          isClosed = true;
+          onFailure(READER_CLOSED_CODES.includes(code) ? null : code);
         }
       }
     },

@@ -3,17 +3,17 @@
  * upload state and the screen size.
  */
 import type { Address } from "../../../kernel/ids.ts";
-import { type Report, type ServerName, WAIT_CAUSES } from "../../../kernel/report.ts";
-import type { UploadFacts } from "./facts.ts";
-import { nameOf, shareOf } from "./sentences.ts";
-import { nameOfServer } from "./servers.ts";
-import { formatBytes, formatClock, formatPart, printable, widthOf } from "./text.ts";
-import { CAUSE_LABELS } from "./waiting.ts";
+import { type UploaderReport, type ServerName, WAIT_CAUSES } from "../../../kernel/report.ts";
+import type { UploadStatus } from "./facts.ts";
+import { formatUploadName, percentComplete } from "./sentences.ts";
+import { formatServerName } from "./servers.ts";
+import { formatBytes, formatClock, formatByteProgress, printable, displayWidthOf } from "./text.ts";
+import { WAIT_CAUSE_LABELS } from "./waiting.ts";
 
 export type Screen = { readonly columns: number; readonly rows: number; readonly color: boolean };
 
-const BAR_MAX = 30;
-const BAR_MIN = 8;
+const BAR_COLUMNS_MAX = 30;
+const BAR_COLUMNS_MIN = 8;
 export const GREEN = 32;
 export const YELLOW = 33;
 export const RED = 31;
@@ -25,34 +25,40 @@ type ServerNamer = (server: ServerName) => string;
  * screen are only counted.
  */
 export function drawUploads(
-  uploads: readonly UploadFacts[],
+  uploads: readonly UploadStatus[],
   screen: Screen,
-  namerFor: (upload: UploadFacts) => ServerNamer = () => nameOfServer,
+  namerFor: (upload: UploadStatus) => ServerNamer = () => formatServerName,
 ): readonly string[] {
-  const open = uploads.filter(({ finished }) => finished === null);
-  const room = Math.max(1, Math.floor((screen.rows - 2) / 2));
-  const shown = open.slice(0, room);
-  const more = open.length - shown.length;
+  const outstanding = uploads.filter(({ finished }) => finished === null);
+  const capacity = Math.max(1, Math.floor((screen.rows - 2) / 2));
+  const visible = outstanding.slice(0, capacity);
+  const more = outstanding.length - visible.length;
   return [
-    ...shown.flatMap((upload) => [drawBar(upload, screen), drawHosts(upload, screen, namerFor(upload))]),
-    ...(more === 0 ? [] : [fit(`and ${more} more uploads`, screen.columns)]),
+    ...visible.flatMap((upload) => [drawBar(upload, screen), drawHosts(upload, screen, namerFor(upload))]),
+    ...(more === 0 ? [] : [truncateToWidth(`and ${more} more uploads`, screen.columns)]),
   ];
 }
 
-export function drawScan(scan: Extract<Report, { type: "scan" }>, screen: Screen): string {
+export function drawScan(scan: Extract<UploaderReport, { type: "scan" }>, screen: Screen): string {
   const { source, bytes, bytesTotal } = scan;
-  return drawLine(`Indexing ${printable(source)}`, bytes, bytesTotal, amountOf(bytes, bytesTotal), screen);
+  return drawLine(
+    `Indexing ${printable(source)}`,
+    bytes,
+    bytesTotal,
+    formatAmount(bytes, bytesTotal),
+    screen,
+  );
 }
 
-export function drawFetching(
-  { path, bytes, bytesTotal }: Extract<Report, { type: "fetching" }>,
+export function drawDownload(
+  { path, bytes, bytesTotal }: Extract<UploaderReport, { type: "fetching" }>,
   screen: Screen,
 ): string {
-  return drawLine(printable(path), bytes, bytesTotal, amountOf(bytes, bytesTotal), screen);
+  return drawLine(printable(path), bytes, bytesTotal, formatAmount(bytes, bytesTotal), screen);
 }
 
 /** Returns the current size and colour support of the terminal on stderr. */
-export function screenNow(): Screen {
+export function currentScreen(): Screen {
   const { columns, rows } = process.stderr;
   const noColor = process.env["NO_COLOR"] ?? "";
   return {
@@ -62,18 +68,24 @@ export function screenNow(): Screen {
   };
 }
 
-function drawBar(upload: UploadFacts, screen: Screen): string {
+function drawBar(upload: UploadStatus, screen: Screen): string {
   const { bytes, bytesTotal, held, bytesPerSecond, remainingMs } = upload;
   const rate = bytesPerSecond > 0 ? ` ${formatBytes(bytesPerSecond)}/s` : "";
-  const rest = remainingMs === null ? "" : ` ${formatClock(remainingMs)}`;
+  const remaining = remainingMs === null ? "" : ` ${formatClock(remainingMs)}`;
   if (held === null)
-    return drawLine(nameOf(upload), bytes, bytesTotal, amountOf(bytes, bytesTotal) + rate + rest, screen);
-  const numbers = `${held}% on the servers, ${formatBytes(bytes)} sent${rate}${rest}`;
-  return drawLine(nameOf(upload), held, 100, numbers, screen);
+    return drawLine(
+      formatUploadName(upload),
+      bytes,
+      bytesTotal,
+      formatAmount(bytes, bytesTotal) + rate + remaining,
+      screen,
+    );
+  const numbers = `${held}% on the servers, ${formatBytes(bytes)} sent${rate}${remaining}`;
+  return drawLine(formatUploadName(upload), held, 100, numbers, screen);
 }
 
-function amountOf(bytes: number, total: number): string {
-  return `${shareOf(bytes, total)}% ${formatPart(bytes, total)}`;
+function formatAmount(bytes: number, total: number): string {
+  return `${percentComplete(bytes, total)}% ${formatByteProgress(bytes, total)}`;
 }
 
 /**
@@ -82,19 +94,19 @@ function amountOf(bytes: number, total: number): string {
  */
 function drawLine(name: string, bytes: number, total: number, numbers: string, screen: Screen): string {
   const columns = screen.columns - 1; // Some terminals wrap when the last column is written.
-  const left = columns - widthOf(numbers) - 2;
-  const bar = Math.min(BAR_MAX, Math.floor(left / 2) - 2);
-  if (bar < BAR_MIN) return fit(`${numbers} ${name}`, screen.columns);
-  const full = Math.floor((shareOf(bytes, total) * bar) / 100);
-  const picture = `[${paint("#".repeat(full), GREEN, screen)}${"-".repeat(bar - full)}]`;
-  return `${fit(name, left - bar - 1)} ${picture} ${numbers}`;
+  const left = columns - displayWidthOf(numbers) - 2;
+  const bar = Math.min(BAR_COLUMNS_MAX, Math.floor(left / 2) - 2);
+  if (bar < BAR_COLUMNS_MIN) return truncateToWidth(`${numbers} ${name}`, screen.columns);
+  const full = Math.floor((percentComplete(bytes, total) * bar) / 100);
+  const barText = `[${colourise("#".repeat(full), GREEN, screen)}${"-".repeat(bar - full)}]`;
+  return `${truncateToWidth(name, left - bar - 1)} ${barText} ${numbers}`;
 }
 
-type Group = { readonly label: string; readonly names: readonly string[]; readonly color: number };
+type ServerGroup = { readonly label: string; readonly names: readonly string[]; readonly color: number };
 
-function drawHosts(upload: UploadFacts, screen: Screen, name: ServerNamer): string {
+function drawHosts(upload: UploadStatus, screen: Screen, name: ServerNamer): string {
   const { holders, received } = upload;
-  const groups: readonly Group[] = [
+  const groups: readonly ServerGroup[] = [
     { label: "live", names: holders.length === 0 ? received : holders.map(name), color: GREEN },
     ...waitingGroups(upload, name),
     { label: "aborted", names: [...upload.aborted.keys()], color: RED },
@@ -102,26 +114,27 @@ function drawHosts(upload: UploadFacts, screen: Screen, name: ServerNamer): stri
   ];
   const filled = groups.filter(({ names }) => names.length > 0);
   if (filled.length === 0) {
-    const said = upload.accepted.length > 0 ? `accepted by ${upload.accepted.join(", ")}` : "connecting";
-    return fit(`  ${said}`, screen.columns);
+    const status = upload.accepted.length > 0 ? `accepted by ${upload.accepted.join(", ")}` : "connecting";
+    return truncateToWidth(`  ${status}`, screen.columns);
   }
-  let room = screen.columns - 3;
+  let freeColumns = screen.columns - 3;
   const parts: string[] = [];
-  for (const [at, { label: about, names, color }] of filled.entries()) {
+  for (const [at, { label, names, color }] of filled.entries()) {
     // Reserve space for the counts of later groups, because an unreachable server matters more than another server's
     // name.
-    const later = filled
+    const reservedColumns = filled
       .slice(at + 1)
-      .reduce((sum, each) => sum + widthOf(`; ${each.label}: ${each.names.length}`), 0);
-    const text = groupText(about, names, room - later) ?? groupText(about, names, room);
+      .reduce((sum, each) => sum + displayWidthOf(`; ${each.label}: ${each.names.length}`), 0);
+    const text =
+      formatGroup(label, names, freeColumns - reservedColumns) ?? formatGroup(label, names, freeColumns);
     if (text === null) break;
-    parts.push(paint(text, color, screen));
-    room -= widthOf(text) + 2;
+    parts.push(colourise(text, color, screen));
+    freeColumns -= displayWidthOf(text) + 2;
   }
   return parts.length === 0 ? "" : `  ${parts.join("; ")}`;
 }
 
-function rejectingServers({ rejected }: UploadFacts): readonly ServerName[] {
+function rejectingServers({ rejected }: UploadStatus): readonly ServerName[] {
   return [...rejected.keys()].map((address) => ({
     machine: null,
     address: address as Address,
@@ -134,16 +147,16 @@ function rejectingServers({ rejected }: UploadFacts): readonly ServerName[] {
  * known.
  */
 function waitingGroups(
-  { missing, unconfirmed, waitingFor }: UploadFacts,
+  { missing, unconfirmed, waitingFor }: UploadStatus,
   name: ServerNamer,
-): readonly Group[] {
-  const open = [...missing.filter(({ refusal }) => refusal === null), ...unconfirmed];
+): readonly ServerGroup[] {
+  const outstanding = [...missing.filter(({ refusal }) => refusal === null), ...unconfirmed];
   return WAIT_CAUSES.map((cause) => ({
-    label: CAUSE_LABELS[cause],
+    label: WAIT_CAUSE_LABELS[cause],
     names:
       cause === "pending" && missing.length === 0
         ? waitingFor
-        : open.filter((server) => (server.cause ?? "pending") === cause).map(name),
+        : outstanding.filter((server) => (server.cause ?? "pending") === cause).map(name),
     color: cause === "unreachable" ? RED : YELLOW,
   }));
 }
@@ -151,30 +164,30 @@ function waitingGroups(
 /**
  * Lists as many names as fit in the width, followed by a count of the rest. Returns null if not even the count fits.
  */
-function groupText(about: string, names: readonly string[], room: number): string | null {
+function formatGroup(label: string, names: readonly string[], width: number): string | null {
   let best: string | null = null;
   for (let count = 0; count <= names.length; count++) {
     const left = names.length - count;
     const list = names.slice(0, count).map(printable).join(", ");
     const more = left === 0 ? "" : count === 0 ? String(names.length) : ` and ${left} more`;
-    const text = `${about}: ${list}${more}`;
-    if (widthOf(text) > room) break;
+    const text = `${label}: ${list}${more}`;
+    if (displayWidthOf(text) > width) break;
     best = text;
   }
   return best;
 }
 
-export function paint(text: string, color: number, screen: Screen): string {
+export function colourise(text: string, color: number, screen: Screen): string {
   return screen.color && text !== "" ? `\u001b[${color}m${text}\u001b[39m` : text;
 }
 
 /** Truncates text to fewer than `columns` terminal columns, marking the cut with a tilde. */
-export function fit(text: string, columns: number): string {
-  if (widthOf(text) < columns) return text;
+export function truncateToWidth(text: string, columns: number): string {
+  if (displayWidthOf(text) < columns) return text;
   let out = "";
   let width = 1;
   for (const character of text) {
-    width += widthOf(character);
+    width += displayWidthOf(character);
     if (width >= columns) break;
     out += character;
   }

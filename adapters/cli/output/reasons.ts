@@ -2,18 +2,18 @@
  * The codes that the client prints as `reason`, each with its meaning and remedy. `npm run manual` generates
  * `docs/reference/reasons.md` from these tables. The codes are frozen, but their texts may change.
  */
-import type { EditRefusal } from "../../../kernel/index/edit.ts";
-import type { ReadingCode } from "../../../kernel/client/reader.ts";
+import type { EditError } from "../../../kernel/index/edit.ts";
+import type { ReadErrorCode } from "../../../kernel/client/reader.ts";
 
 /** Whether a script should retry the command after a pause. If omitted, a person has to investigate first. */
-export type Again = "yes" | `by ${string}`;
-export type Words = readonly [means: string, todo: string, again?: Again];
+export type RetryAdvice = "yes" | `by ${string}`;
+export type ReasonText = readonly [means: string, todo: string, again?: RetryAdvice];
 
 /**
  * Reasons why a server rejects or aborts an upload. Servers running 0.6.12 use only the first seven. A code that is not
  * listed here is printed without an explanation.
  */
-export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
+export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
   no_config: [
     "the server has no configuration for this base directory",
     "check the first component of the path, or add a configuration file for it on the server",
@@ -206,10 +206,10 @@ export const SOURCE_REASONS = {
     "check the disk, then try again",
   ],
   queue_full: ["the client has too many queued disk requests", "deploy fewer directories at once"],
-} as const satisfies Readonly<Record<string, Words>>;
+} as const satisfies Readonly<Record<string, ReasonText>>;
 
 /** Reasons why an image cannot be read from the servers. */
-export const READING_REASONS: Readonly<Record<ReadingCode, Words>> = {
+export const READ_REASONS: Readonly<Record<ReadErrorCode, ReasonText>> = {
   unreachable: [
     "no server sent a usable response",
     "check the host and port, and that ciruela-server is running",
@@ -252,7 +252,7 @@ export const READING_REASONS: Readonly<Record<ReadingCode, Words>> = {
 };
 
 /** Reasons why `ciruela patch` cannot apply a change. */
-export const CHANGE_REASONS: Readonly<Record<EditRefusal, Words>> = {
+export const CHANGE_REASONS: Readonly<Record<EditError, ReasonText>> = {
   no_such_entry: ["the file or directory does not exist in this version", "list the files with `ciruela ls`"],
   already_there: ["the new path already exists", "remove it first"],
   is_a_directory: ["the path is a directory", "specify a file"],
@@ -344,7 +344,7 @@ export const COMMAND_REASONS = {
     "yes",
   ],
   bug: ["ciruela failed unexpectedly", "report the bug and include the message"],
-} as const satisfies Readonly<Record<string, Words>>;
+} as const satisfies Readonly<Record<string, ReasonText>>;
 
 /** Reason codes of the JSON objects of type `warning`. */
 export const WARNING_REASONS = {
@@ -397,34 +397,34 @@ export const WARNING_REASONS = {
     "some servers do not support a protocol extension, so the cluster is not using it",
     "run the same Ciruela release on every server, without `--disable-feature`",
   ],
-} as const satisfies Readonly<Record<string, Words>>;
+} as const satisfies Readonly<Record<string, ReasonText>>;
 
 /** An error code that originates in the client rather than on a server. */
-export type Reason =
+export type ClientErrorCode =
   | keyof typeof SOURCE_REASONS
-  | keyof typeof READING_REASONS
+  | keyof typeof READ_REASONS
   | keyof typeof CHANGE_REASONS
   | keyof typeof COMMAND_REASONS;
 
-export function wordsOf(reason: string): string | null {
-  return wordsIn(UPLOAD_REASONS, reason);
+export function explainUploadReason(reason: string): string | null {
+  return explainReason(UPLOAD_REASONS, reason);
 }
 
-export function wordsOfSource(code: string): string | null {
-  return wordsIn(SOURCE_REASONS, code);
+export function explainSourceReason(code: string): string | null {
+  return explainReason(SOURCE_REASONS, code);
 }
 
-function wordsIn(table: Readonly<Record<string, Words>>, code: string): string | null {
-  const words = Object.hasOwn(table, code) ? table[code] : undefined;
-  return words === undefined ? null : sentenceOf(words);
+function explainReason(table: Readonly<Record<string, ReasonText>>, code: string): string | null {
+  const text = Object.hasOwn(table, code) ? table[code] : undefined;
+  return text === undefined ? null : formatReasonText(text);
 }
 
-export function sentenceOf([means, todo]: Words): string {
-  return `${means}; ${todo}`;
+export function formatReasonText([meaning, remedy]: ReasonText): string {
+  return `${meaning}; ${remedy}`;
 }
 
 /** Descriptions of each way an upload can end. The first four texts come from 0.6.12, and scripts match them. */
-export const WHY_WORDS = {
+export const UPLOAD_OUTCOME_TEXTS = {
   received: "received",
   rejected: "some hosts rejected the download",
   deadline: "deadline reached",
@@ -439,7 +439,9 @@ export const WHY_WORDS = {
 } as const;
 
 /** Retry advice for each upload outcome, as reported in the `reason` field of the final JSON object. */
-export const WHY_AGAIN: Readonly<Partial<Record<keyof typeof WHY_WORDS | "unfinished", Again>>> = {
+export const UPLOAD_OUTCOME_RETRY_ADVICE: Readonly<
+  Partial<Record<keyof typeof UPLOAD_OUTCOME_TEXTS | "unfinished", RetryAdvice>>
+> = {
   rejected: "by the codes in `rejected` and `aborted`",
   deadline: "yes",
   unreachable: "yes",

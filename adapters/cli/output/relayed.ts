@@ -1,23 +1,23 @@
 /** Notifies the user when a server's response was relayed by another server. */
-import type { Surveyed } from "../../../kernel/client/survey.ts";
+import type { SurveyedServer } from "../../../kernel/client/survey.ts";
 import { jsonObject } from "./objects.ts";
 import type { WARNING_REASONS } from "./reasons.ts";
-import { namesOf } from "./servers.ts";
+import { formatServerNames } from "./servers.ts";
 import { createServerNames } from "./terminal/server-names.ts";
 import { describeRelays } from "./terminal/server-state.ts";
-import type { Voice } from "./voice.ts";
+import type { Reporter } from "./voice.ts";
 
 /** Prints one note for each relay, listing the servers that were reached through it. */
-export function noteRelayed(servers: readonly Surveyed[], voice: Voice): void {
-  if (voice.terminal !== undefined) {
-    for (const line of describeRelays(servers, createServerNames(servers))) voice.note(line);
+export function noteRelayedResponses(servers: readonly SurveyedServer[], reporter: Reporter): void {
+  if (reporter.terminal !== undefined) {
+    for (const line of describeRelays(servers, createServerNames(servers))) reporter.note(line);
     return;
   }
   const reason: keyof typeof WARNING_REASONS = "relayed";
   for (const relay of new Set(servers.flatMap(({ relayedBy }) => relayedBy ?? []))) {
     const relayed = servers.filter(({ relayedBy }) => relayedBy === relay);
-    const message = `${namesOf(relayed)}: not reached directly; the response was relayed by ${relay}`;
+    const message = `${formatServerNames(relayed)}: not reached directly; the response was relayed by ${relay}`;
     const hosts = relayed.map(({ address }) => address);
-    voice.note(`note: ${message}`, jsonObject("warning", { reason, message, host: relay, hosts }));
+    reporter.note(`note: ${message}`, jsonObject("warning", { reason, message, host: relay, hosts }));
   }
 }

@@ -1,14 +1,14 @@
 /** Formats the warning that a source directory changed during its scan and is being scanned again. */
 import { join } from "node:path";
-import type { Report } from "../../../kernel/report.ts";
+import type { UploaderReport } from "../../../kernel/report.ts";
 import { quoted } from "./text.ts";
 
-export function rescanSentence({
+export function formatRescanWarning({
   source,
   file,
   attempt,
   attempts,
-}: Extract<Report, { type: "rescan" }>): string {
-  const changed = file === "/" ? source : join(source, file);
-  return `${quoted(changed)} changed while the source was read; scanning again (attempt ${attempt} of ${attempts})`;
+}: Extract<UploaderReport, { type: "rescan" }>): string {
+  const changedPath = file === "/" ? source : join(source, file);
+  return `${quoted(changedPath)} changed while the source was read; scanning again (attempt ${attempt} of ${attempts})`;
 }

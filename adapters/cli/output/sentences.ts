@@ -7,29 +7,35 @@
  */
 import { join } from "node:path";
 import { failedEvent } from "../../../kernel/hook-report.ts";
-import type { Report, ServerName } from "../../../kernel/report.ts";
-import { labelOf } from "../words/entry-points.ts";
-import { type Facts, outstandingOf, type UploadFacts } from "./facts.ts";
-import { WHY_WORDS, wordsOf, wordsOfSource } from "./reasons.ts";
-import { missingSentence, nameOfServer } from "./servers.ts";
-import { formatBytes, formatClock, formatElapsed, formatPart, printable, quoted } from "./text.ts";
-import { adviceOnRefusal } from "./unreachable.ts";
+import type { UploaderReport, ServerName } from "../../../kernel/report.ts";
+import { clusterLabelOf } from "../words/entry-points.ts";
+import { type OutputState, outstandingServersOf, type UploadStatus } from "./facts.ts";
+import { UPLOAD_OUTCOME_TEXTS, explainUploadReason, explainSourceReason } from "./reasons.ts";
+import { formatMissingServer, formatServerName } from "./servers.ts";
+import { formatBytes, formatClock, formatElapsed, formatByteProgress, printable, quoted } from "./text.ts";
+import { authFailureAdvice } from "./unreachable.ts";
 
 const NAMES_MAX = 3;
 /**
  * Rejection code for a path with another upload in progress. With `--append-weak`, the client waits for that upload to
  * end.
  */
-export const ARRIVES = "already_uploading_different_version";
+export const UPLOAD_IN_PROGRESS = "already_uploading_different_version";
 
 export const NO_KEY_WARNING =
   "warning: no private key was found, so servers will reject the upload: create one with `ssh-keygen -t ed25519`, or specify one with -i";
 
-export function nameOf({ cluster, path }: { readonly cluster: string; readonly path: string }): string {
-  return printable(`${labelOf(cluster)}:${path}`);
+export function formatUploadName({
+  cluster,
+  path,
+}: {
+  readonly cluster: string;
+  readonly path: string;
+}): string {
+  return printable(`${clusterLabelOf(cluster)}:${path}`);
 }
 
-export function keySentences(
+export function formatKeyLines(
   version: string,
   publicKeys: readonly string[],
   warnings: readonly string[],
@@ -43,14 +49,19 @@ export function keySentences(
   ];
 }
 
-export function scannedSentence(report: Extract<Report, { type: "scanned" }>, elapsedMs: number): string {
+export function formatScanResult(
+  report: Extract<UploaderReport, { type: "scanned" }>,
+  elapsedMs: number,
+): string {
   const { image, directories, files, links, bytes } = report;
   const counts = `${directories} dirs, ${files} files, ${links} symlinks`;
   return `Done ${image.slice(0, 8)}. Indexed ${counts} (${formatBytes(bytes)}) in ${formatElapsed(elapsedMs)}.`;
 }
 
 /** Returns warnings about source files that are skipped, or whose permissions will differ on the servers. */
-export function sourceWarnings(report: Extract<Report, { type: "scanned" }>): readonly string[] {
+export function formatSourceWarnings(
+  report: Extract<UploaderReport, { type: "scanned" }>,
+): readonly string[] {
   const { source, skipped, closed, closedCount, privileged = [] } = report;
   const warning = (
     what: string,
@@ -62,53 +73,59 @@ export function sourceWarnings(report: Extract<Report, { type: "scanned" }>): re
     return count === 0 ? [] : [`warning: ${quoted(source)}: ${what}: ${list}`];
   };
   const why = "because file modes are not copied";
-  const open = `private files will be readable by all users on the servers, ${why}`;
+  const privateWarning = `private files will be readable by all users on the servers, ${why}`;
   return [
     ...warning("sockets, pipes and devices are not uploaded", skipped),
-    ...warning(open, closed, closedCount, `, ... (${closedCount} in total)`),
+    ...warning(privateWarning, closed, closedCount, `, ... (${closedCount} in total)`),
     ...warning(`programs will lose their setuid or setgid bit on the servers, ${why}`, privileged),
   ];
 }
 
-export function scanSentence({ source, bytes, bytesTotal }: Extract<Report, { type: "scan" }>): string {
-  return `Indexing ${quoted(source)}: ${formatPart(bytes, bytesTotal)}`;
+export function formatScanProgress({
+  source,
+  bytes,
+  bytesTotal,
+}: Extract<UploaderReport, { type: "scan" }>): string {
+  return `Indexing ${quoted(source)}: ${formatByteProgress(bytes, bytesTotal)}`;
 }
 
 /** Formats one line that explains why a server rejected or aborted an upload, and what to do about it. */
-export function rejectedSentence(
-  report: Extract<Report, { type: "rejected" | "aborted" }>,
+export function formatRejection(
+  report: Extract<UploaderReport, { type: "rejected" | "aborted" }>,
   publicKeys: readonly string[],
 ): string {
   const verb = report.type === "rejected" ? "rejected by" : "aborted by";
   const host =
     report.type === "rejected"
       ? report.host
-      : nameOfServer({
+      : formatServerName({
           address: report.address ?? null,
           hostname: report.hostname ?? (report.address ? null : report.host),
         });
   const reason = printable(report.reason);
-  const isAwaited = report.type === "rejected" && !report.fatal && report.reason === ARRIVES;
-  const words = isAwaited
+  const isAwaited = report.type === "rejected" && !report.fatal && report.reason === UPLOAD_IN_PROGRESS;
+  const explanation = isAwaited
     ? "waiting for another upload to this path to finish"
     : report.type === "aborted" && report.detail !== undefined
       ? printable(report.detail)
-      : wordsOf(report.reason);
+      : explainUploadReason(report.reason);
   const file = report.type === "aborted" && report.file !== undefined ? ` (${report.file})` : "";
   const keys = publicKeys.length === 0 ? "none" : publicKeys.join(", ");
   const tried = report.reason === "signature_mismatch" ? `; public keys tried: ${keys}` : "";
-  return `${nameOf(report)}: ${verb} ${printable(host)}: ${reason}${file}${words === null ? "" : `: ${words}`}${tried}`;
+  return `${formatUploadName(report)}: ${verb} ${printable(host)}: ${reason}${file}${explanation === null ? "" : `: ${explanation}`}${tried}`;
 }
 
 /** Formats the status and output of a failed hook, line by line. Returns no lines if no hook failed. */
-export function hookSentences(report: Extract<Report, { type: "received" | "aborted" }>): readonly string[] {
+export function formatHookFailure(
+  report: Extract<UploaderReport, { type: "received" | "aborted" }>,
+): readonly string[] {
   const { hooks, host, address = null, hostname = null } = report;
   const event = hooks ? failedEvent(hooks) : null;
   if (!hooks || event === null) return [];
-  const name = nameOfServer({ address, hostname: hostname ?? (address === null ? host : null) });
+  const name = formatServerName({ address, hostname: hostname ?? (address === null ? host : null) });
   const lines = hooks.output.split("\n").filter((line) => line.trim() !== "");
   return [
-    `${nameOf(report)}: \`${event}\` on ${name}: ${printable(hooks.how)}`,
+    `${formatUploadName(report)}: \`${event}\` on ${name}: ${printable(hooks.how)}`,
     ...lines.map((line) => `    ${printable(line)}`),
   ];
 }
@@ -117,28 +134,28 @@ export function hookSentences(report: Extract<Report, { type: "received" | "abor
  * Returns the servers that reported no passed check hook, provided that others did. A restart makes a server forget its
  * check result.
  */
-export function uncheckedServers({ holders, hooks }: UploadFacts): readonly ServerName[] {
+export function uncheckedServers({ holders, hooks }: UploadStatus): readonly ServerName[] {
   const isChecked = ({ machine }: (typeof holders)[number]): boolean =>
     machine !== null && hooks.get(machine)?.check === "passed";
   const others = holders.filter((each) => !isChecked(each));
   return others.length === holders.length ? [] : others;
 }
 
-export function uncheckedSentence(upload: UploadFacts): string | null {
+export function formatUncheckedNote(upload: UploadStatus): string | null {
   const others = uncheckedServers(upload);
   if (others.length === 0) return null;
-  return `note: ${nameOf(upload)}: ${listOf(others.map(nameOfServer), ", ...")} ran no check hook, or ran it before a restart`;
+  return `note: ${formatUploadName(upload)}: ${formatNameList(others.map(formatServerName), ", ...")} ran no check hook, or ran it before a restart`;
 }
 
 /**
  * Warns that the newest signature is dated in the future. Servers accept signatures a few minutes ahead, so either
  * client's clock may be wrong.
  */
-export function slowClockSentence(
-  { behindMs, isDoubted }: Extract<Report, { type: "slow_clock" }>,
+export function formatSlowClockWarning(
+  { behindMs, isDoubted }: Extract<UploaderReport, { type: "slow_clock" }>,
   now: number = Date.now(),
 ): string {
-  const times = `this machine ${timeOf(now)}, signature ${timeOf(now + behindMs)}`;
+  const times = `this machine ${formatUtcTime(now)}, signature ${formatUtcTime(now + behindMs)}`;
   const ahead = `the newest signature is at least ${formatClock(behindMs)} ahead of this machine's clock (${times})`;
   if (isDoubted === true)
     return `warning: ${ahead}, and was not made by a key that you trust: this upload is signed with the local time, so that version takes precedence; correct this clock if it is slow`;
@@ -149,10 +166,10 @@ export function slowClockSentence(
  * Warns of clock skew between this machine and a server, and names the wrong clock if the other servers agree on the
  * time.
  */
-export function clocksSentence(report: Extract<Report, { type: "clocks" }>): string {
+export function formatClockSkewWarning(report: Extract<UploaderReport, { type: "clocks" }>): string {
   const { host: address, hostname, aheadMs, wall, wrong, agreeing } = report;
-  const name = nameOfServer({ address, hostname });
-  const times = `its clock shows ${timeOf(wall + aheadMs)}, this machine ${timeOf(wall)}`;
+  const name = formatServerName({ address, hostname });
+  const times = `its clock shows ${formatUtcTime(wall + aheadMs)}, this machine ${formatUtcTime(wall)}`;
   const others = `${agreeing} other server${agreeing === 1 ? " agrees" : "s agree"} with`;
   const remedy = {
     server: `${others} this machine: correct the clock of ${name}`,
@@ -163,19 +180,19 @@ export function clocksSentence(report: Extract<Report, { type: "clocks" }>): str
 }
 
 /** Formats a time in UTC, truncated to whole seconds. */
-function timeOf(ms: number): string {
+function formatUtcTime(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 }
 
-const MISSING_MAX = 10;
+const MISSING_SERVER_LINES_MAX = 10;
 
 /** Lists each server that is missing the image, with the reason. Printed when an upload ends or is interrupted. */
-export function missingSentences(upload: UploadFacts): readonly string[] {
-  const missing = outstandingOf(upload);
-  const isRefused = isRefusedByAll(upload);
-  const more = missing.slice(MISSING_MAX).map(nameOfServer);
+export function formatMissingServers(upload: UploadStatus): readonly string[] {
+  const missing = outstandingServersOf(upload);
+  const isRejected = isRejectedByAll(upload);
+  const more = missing.slice(MISSING_SERVER_LINES_MAX).map(formatServerName);
   return [
-    ...missing.slice(0, MISSING_MAX).map((server) => missingSentence(server, isRefused)),
+    ...missing.slice(0, MISSING_SERVER_LINES_MAX).map((server) => formatMissingServer(server, isRejected)),
     ...(more.length > 0
       ? [`missing: ${more.length} more servers, which --json lists: ${more.join(", ")}`]
       : []),
@@ -183,196 +200,200 @@ export function missingSentences(upload: UploadFacts): readonly string[] {
 }
 
 /** Returns true if the upload has failed and every server that responded rejected or aborted it. */
-function isRefusedByAll(upload: UploadFacts): boolean {
+function isRejectedByAll(upload: UploadStatus): boolean {
   const { finished, accepted, rejected, aborted, missing } = upload;
-  if (finished === null || finished.ok || holdersOf(upload).length > 0 || upload.whole.size > 0) return false;
-  const hasGivenUp = (host: string): boolean =>
+  if (finished === null || finished.ok || holderNamesOf(upload).length > 0 || upload.whole.size > 0)
+    return false;
+  const hasRejected = (host: string): boolean =>
     rejected.has(host) || missing.some(({ address, refusal }) => address === host && refusal !== null);
-  return rejected.size + aborted.size > 0 && accepted.every(hasGivenUp);
+  return rejected.size + aborted.size > 0 && accepted.every(hasRejected);
 }
 
 /** Returns the names of the servers that have the image. */
-function holdersOf({ holders, received }: UploadFacts): readonly string[] {
-  return holders.length === 0 ? received : holders.map(nameOfServer);
+function holderNamesOf({ holders, received }: UploadStatus): readonly string[] {
+  return holders.length === 0 ? received : holders.map(formatServerName);
 }
 
 /** Returns the names of the servers from which the client still expects a receipt. */
-function expectedOf({ missing, waitingFor }: UploadFacts): readonly string[] {
-  const open = missing.filter(({ refusal }) => refusal === null);
-  return missing.length === 0 ? waitingFor : open.map(nameOfServer);
+function outstandingNamesOf({ missing, waitingFor }: UploadStatus): readonly string[] {
+  const outstanding = missing.filter(({ refusal }) => refusal === null);
+  return missing.length === 0 ? waitingFor : outstanding.map(formatServerName);
 }
 
-export function unreachableSentence(report: Extract<Report, { type: "unreachable" }>): string {
+export function formatConnectionFailure(report: Extract<UploaderReport, { type: "unreachable" }>): string {
   const remedy =
-    adviceOnRefusal(report.host) ?? "check the host name and port, and that ciruela-server is running";
-  return `${printable(labelOf(report.cluster))}: cannot connect to ${printable(report.host)}: ${printable(report.reason)}; ${remedy}`;
+    authFailureAdvice(report.host) ?? "check the host name and port, and that ciruela-server is running";
+  return `${printable(clusterLabelOf(report.cluster))}: cannot connect to ${printable(report.host)}: ${printable(report.reason)}; ${remedy}`;
 }
 
-export function sourceSentence({
+export function formatSourceError({
   source,
   code,
   detail,
-}: Omit<Extract<Report, { type: "error" }>, "type">): string {
+}: Omit<Extract<UploaderReport, { type: "error" }>, "type">): string {
   // A missing root is probably a typo, so it gets different advice from an entry that was removed during the scan.
   if (code === "missing" && detail.startsWith("root:"))
     return `${quoted(source)}: no such directory: check the path`;
   if (code === "changed_while_uploaded")
     return `${quoted(join(source, detail))} changed during the upload: try again when nothing is writing to the source`;
-  const words = wordsOfSource(code) ?? printable(code);
-  return `${quoted(source)}: ${words} (${printable(code)}: ${printable(detail)})`;
+  const explanation = explainSourceReason(code) ?? printable(code);
+  return `${quoted(source)}: ${explanation} (${printable(code)}: ${printable(detail)})`;
 }
 
 /**
  * Formats the only line that an upload prints on stdout. Scripts match it, so it says "servers" even for a single
  * server.
  */
-export function safeLine({ servers, image }: Extract<Report, { type: "safe" }>): string {
+export function formatSafeToDisconnect({
+  servers,
+  image,
+}: Extract<UploaderReport, { type: "safe" }>): string {
   return `safe to disconnect: ${servers} servers hold all blocks of ${image}`;
 }
 
-export function progressSentence(upload: UploadFacts): string {
+export function formatUploadProgress(upload: UploadStatus): string {
   const { bytes, bytesTotal, held, bytesPerSecond, remainingMs } = upload;
   const rate = bytesPerSecond > 0 ? `, ${formatBytes(bytesPerSecond)}/s` : "";
-  const rest = remainingMs === null ? "" : `, ${formatClock(remainingMs)} left`;
-  const amount = ` (${formatPart(bytes, bytesTotal)} sent${rate}${rest})`;
+  const remaining = remainingMs === null ? "" : `, ${formatClock(remainingMs)} left`;
+  const amount = ` (${formatByteProgress(bytes, bytesTotal)} sent${rate}${remaining})`;
   // Prefer the percentage that the servers have, because they reuse old files and the bytes sent understate the
   // progress.
   const share =
-    held === null ? `${shareOf(bytes, bytesTotal)}%` : `${held}% of the new data is on the servers`;
-  return `Progress of ${nameOf(upload)}: ${share}${amount}${failuresOf(upload)}${waitingOf(upload)}${fewerFor(upload)}`;
+    held === null ? `${percentComplete(bytes, bytesTotal)}%` : `${held}% of the new data is on the servers`;
+  return `Progress of ${formatUploadName(upload)}: ${share}${amount}${formatRejections(upload)}${formatServersLeft(upload)}${formatThresholdHint(upload)}`;
 }
 
 /** Returns a whole percentage, capped at 100 because the same block may be sent to several servers. */
-export function shareOf(bytes: number, total: number): number {
+export function percentComplete(bytes: number, total: number): number {
   return total === 0 ? 100 : Math.min(100, Math.floor((bytes / total) * 100));
 }
 
-export function finishedSentence(upload: UploadFacts): string {
+export function formatUploadResult(upload: UploadStatus): string {
   const { finished, received } = upload;
-  if (finished === null) return progressSentence(upload);
+  if (finished === null) return formatUploadProgress(upload);
   const time = ` in ${formatElapsed(finished.elapsedMs)}`;
   if (!finished.ok) {
     const { why } = finished;
-    const words = why === "received" ? WHY_WORDS.rejected : WHY_WORDS[why];
+    const explanation = why === "received" ? UPLOAD_OUTCOME_TEXTS.rejected : UPLOAD_OUTCOME_TEXTS[why];
     // Scripts written for 0.6.12 match "network error", so it is printed even for some failures unrelated to the
     // network.
     const where = ["source", "hook", "may_not_read", "canary_left"].includes(why) ? "" : "network error: ";
-    const holders = holdersOf(upload);
+    const holders = holderNamesOf(upload);
     // The known-server count omits servers that rejected the upload immediately, so raise it to match the servers
     // listed below.
     const all = Math.max(finished.known, holders.length + upload.missing.length);
-    const left = isRefusedByAll(upload) ? "" : waitingOf(upload);
-    return `Upload error: ${where}${words}. Overall progress: ${nameOf(upload)}: fetched from ${hostsOf(holders, all)}${confirmedBy(upload)}${failuresOf(upload)}${left}${time}${fewerFor(upload)}`;
+    const left = isRejectedByAll(upload) ? "" : formatServersLeft(upload);
+    return `Upload error: ${where}${explanation}. Overall progress: ${formatUploadName(upload)}: fetched from ${formatHosts(holders, all)}${formatConfirmations(upload)}${formatRejections(upload)}${left}${time}${formatThresholdHint(upload)}`;
   }
   if (received.length === 0) {
     // With `--append-weak`, an upload succeeds without deploying anything if the path already has a version.
-    return `Upload to ${nameOf(upload)}: skipped, the destination keeps its image${failuresOf(upload)}${time}`;
+    return `Upload to ${formatUploadName(upload)}: skipped, the destination keeps its image${formatRejections(upload)}${time}`;
   }
-  return `Upload to ${nameOf(upload)}: fetched from ${hostsOf(holdersOf(upload), finished.known)}${confirmedBy(upload)}${failuresOf(upload)}${time}`;
+  return `Upload to ${formatUploadName(upload)}: fetched from ${formatHosts(holderNamesOf(upload), finished.known)}${formatConfirmations(upload)}${formatRejections(upload)}${time}`;
 }
 
 /**
  * Explains a failed upload in one sentence. A failed hook takes precedence over the rejections that it caused on other
  * servers.
  */
-export function failureSentence({
+export function formatUploadFailure({
   finished,
   hooks,
   holders,
   missing,
   rejected,
   aborted,
-}: UploadFacts): string {
+}: UploadStatus): string {
   for (const [machine, report] of hooks) {
     const event = failedEvent(report);
     if (event === null) continue;
     const server = [...holders, ...missing].find((each) => each.machine === machine);
     const last = report.output.trimEnd().split("\n").slice(-2).join("; ");
-    const said = last === "" ? "" : `: ${printable(last)}`;
-    const where = server === undefined ? "a server" : nameOfServer(server);
-    return `\`${event}\` on ${where}: ${printable(report.how)}${said}`;
+    const outputTail = last === "" ? "" : `: ${printable(last)}`;
+    const where = server === undefined ? "a server" : formatServerName(server);
+    return `\`${event}\` on ${where}: ${printable(report.how)}${outputTail}`;
   }
   const [reason] = [...rejected.values(), ...aborted.values()];
-  const words = reason === undefined ? null : (wordsOf(reason) ?? reason);
-  return words === null ? WHY_WORDS[finished?.why ?? "rejected"] : printable(words);
+  const explanation = reason === undefined ? null : (explainUploadReason(reason) ?? reason);
+  return explanation === null ? UPLOAD_OUTCOME_TEXTS[finished?.why ?? "rejected"] : printable(explanation);
 }
 
 /** Describes the state of each upload when a signal interrupts the client. */
-export function interruptedSentences(facts: Facts, signal: string): readonly string[] {
-  const uploads = [...facts.uploads.values()];
+export function formatInterruption(state: OutputState, signal: string): readonly string[] {
+  const uploads = [...state.uploads.values()];
   // The request may be sent as soon as the scan ends, and it is enough to deploy an image whose blocks the servers
   // already have.
   const unanswered =
     "no server has accepted the upload yet, but one may have received it: see `ciruela status`";
   if (uploads.length === 0)
-    return [`${signal}: ${facts.sizes.size === 0 ? "nothing was uploaded" : unanswered}`];
+    return [`${signal}: ${state.sizes.size === 0 ? "nothing was uploaded" : unanswered}`];
   return uploads.map((upload) => {
-    const about = `${signal}: ${nameOf(upload)}:`;
+    const prefix = `${signal}: ${formatUploadName(upload)}:`;
     const { received, finished } = upload;
     if (finished?.ok === true)
-      return `${about} the upload has succeeded, fetched from ${hostsOf(holdersOf(upload), finished.known)}`;
+      return `${prefix} the upload has succeeded, fetched from ${formatHosts(holderNamesOf(upload), finished.known)}`;
     if (received.length > 0) {
       const one = received.length === 1;
       const verbs = one ? ["has", "replicates"] : ["have", "replicate"];
-      return `${about} ${hostsOf(holdersOf(upload), received.length)} ${verbs[0]} all blocks of ${upload.image} and ${verbs[1]} them to the other servers`;
+      return `${prefix} ${formatHosts(holderNamesOf(upload), received.length)} ${verbs[0]} all blocks of ${upload.image} and ${verbs[1]} them to the other servers`;
     }
     // These servers have all blocks, but are still running hooks or waiting for the canary servers.
     const whole = [...upload.whole].filter((address) => !upload.rejected.has(address));
     if (whole.length > 0) {
-      const has = `${hostsOf(whole, whole.length)} ${whole.length === 1 ? "has" : "have"} all blocks of ${upload.image}`;
-      return `${about} ${has}, and the deployment continues without this client; to cancel it, run \`ciruela release stop -d ${upload.path} HOST\``;
+      const has = `${formatHosts(whole, whole.length)} ${whole.length === 1 ? "has" : "have"} all blocks of ${upload.image}`;
+      return `${prefix} ${has}, and the deployment continues without this client; to cancel it, run \`ciruela release stop -d ${upload.path} HOST\``;
     }
     return upload.accepted.length > 0
-      ? `${about} no server has confirmed yet that it has all blocks of ${upload.image}: see \`ciruela status\`, or run the command again`
-      : `${about} ${unanswered}`;
+      ? `${prefix} no server has confirmed yet that it has all blocks of ${upload.image}: see \`ciruela status\`, or run the command again`
+      : `${prefix} ${unanswered}`;
   });
 }
 
-function confirmedBy({ servers, relayed }: UploadFacts): string {
+function formatConfirmations({ servers, relayed }: UploadStatus): string {
   const relays = [...new Set(relayed.values())].join(", ");
   const how = relayed.size === 0 ? "" : ` (${relayed.size} relayed by ${relays})`;
   return servers === 0 ? "" : `, confirmed by ${servers} hosts${how}`;
 }
 
-function failuresOf({ rejected, aborted }: UploadFacts): string {
+function formatRejections({ rejected, aborted }: UploadStatus): string {
   return [
     ...[...rejected].map(([host, reason]) => `, rejected by ${printable(host)}: ${printable(reason)}`),
     ...[...aborted].map(([host, reason]) => `, aborted by ${printable(host)}: ${printable(reason)}`),
   ].join("");
 }
 
-function waitingOf(upload: UploadFacts): string {
-  const names = expectedOf(upload);
-  return names.length === 0 ? "" : `, ${names.length} servers left: ${listOf(names, "[...]")}`;
+function formatServersLeft(upload: UploadStatus): string {
+  const names = outstandingNamesOf(upload);
+  return names.length === 0 ? "" : `, ${names.length} servers left: ${formatNameList(names, "[...]")}`;
 }
 
 /**
  * Suggests lowering the `--early-*` thresholds for a stuck upload. By default, a three-server cluster needs all three
  * servers.
  */
-function fewerFor({ finished, waitingFor, unmet, bytesPerSecond }: UploadFacts): string {
+function formatThresholdHint({ finished, waitingFor, unmet, bytesPerSecond }: UploadStatus): string {
   const isStuck =
     finished === null ? bytesPerSecond === 0 && waitingFor.length > 0 : finished.why === "deadline";
   const options = unmet.map((rule) => `--early-${rule}`).join(" and ");
   return isStuck && unmet.length > 0 ? `; to succeed with fewer servers, lower ${options}` : "";
 }
 
-function hostsOf(names: readonly string[], known: number): string {
+function formatHosts(names: readonly string[], known: number): string {
   const hosts =
     names.length > 0 && names.length <= NAMES_MAX ? names.map(printable).join(", ") : `${names.length} hosts`;
   return known > names.length ? `${hosts} (out of ${known} hosts)` : hosts;
 }
 
-function listOf(names: readonly string[], more: string): string {
+function formatNameList(names: readonly string[], more: string): string {
   return names.slice(0, NAMES_MAX).map(printable).join(", ") + (names.length > NAMES_MAX ? more : "");
 }
 
 /** Formats the note that our change was deployed and another client has since deployed on top of it. */
-export function followedSentence(path: string, winner: string): string {
+export function formatDeployedThenReplaced(path: string, winner: string): string {
   return `note: ${printable(path)}: the change was deployed, and another deployment has been made on top of it: the servers now have ${winner}`;
 }
 
 /** Formats the error for a change that lost the race against another client's change. */
-export function supersededSentence(path: string, winner: string): string {
+export function formatSuperseded(path: string, winner: string): string {
   return `${printable(path)}: superseded: another change was deployed first, and the servers now have ${winner}`;
 }

@@ -1,20 +1,20 @@
 /** Describes servers as text and as JSON: their names, why a server is unreachable, and why it is missing an image. */
 import { unreachable } from "../../../kernel/assert.ts";
-import { contactWords } from "../../../kernel/contact.ts";
-import type { Missing, ServerName } from "../../../kernel/report.ts";
-import type { Problem, RelayObstacle, Surveyed } from "../../../kernel/client/survey.ts";
-import { type Members, jsonObject, type Part } from "./objects.ts";
+import { formatConnectivityError } from "../../../kernel/contact.ts";
+import type { OutstandingServer, ServerName } from "../../../kernel/report.ts";
+import type { ReportedProblem, RelayObstacle, SurveyedServer } from "../../../kernel/client/survey.ts";
+import { type JsonFields, jsonObject, type NestedJsonFields } from "./objects.ts";
 import type { WARNING_REASONS } from "./reasons.ts";
-import type { Voice } from "./voice.ts";
+import type { Reporter } from "./voice.ts";
 import { printable } from "./text.ts";
-import { denialWords, refusalAt } from "./unreachable.ts";
+import { describeDenial, authFailureAt } from "./unreachable.ts";
 
 /** Maximum number of problems printed for each server. The server's `/status/` endpoint lists them all. */
 const PROBLEMS_MAX = 3;
 const NAMES_MAX = 3;
 
 /** Formats a server as `hostname (address)`, so that every line of output names it the same way. */
-export function nameOfServer({ address, hostname }: Pick<ServerName, "address" | "hostname">): string {
+export function formatServerName({ address, hostname }: Pick<ServerName, "address" | "hostname">): string {
   if (hostname === null) return address ?? "an unnamed server";
   return address === null ? printable(hostname) : `${printable(hostname)} (${address})`;
 }
@@ -22,43 +22,44 @@ export function nameOfServer({ address, hostname }: Pick<ServerName, "address" |
 /**
  * Formats a line that explains, as far as the client knows, why a server is missing an image and what to do.
  *
- * @param isRefused true if every server that was offered the image rejected or aborted it
+ * @param isRejected true if every server that was offered the image rejected or aborted it
  */
-export function missingSentence(server: Missing, isRefused = false): string {
-  return `missing: ${nameOfServer(server)}: ${explainServer(server, isRefused)}`;
+export function formatMissingServer(server: OutstandingServer, isRejected = false): string {
+  return `missing: ${formatServerName(server)}: ${explainMissingServer(server, isRejected)}`;
 }
 
 /** Explains why a server is missing the image, without naming the server. */
-export function explainServer(server: Missing, isRefused = false): string {
+export function explainMissingServer(server: OutstandingServer, isRejected = false): string {
   const { refusal, problems, share, cause } = server;
-  const denial = refusalAt(server.address);
+  const denial = authFailureAt(server.address);
   const silence =
-    silenceSentence(server) ?? (cause === "unreachable" ? contactWords("unreachable", server.address) : "");
-  const why = [
+    describeConnectivity(server) ??
+    (cause === "unreachable" ? formatConnectivityError("unreachable", server.address) : "");
+  const reasons = [
     refusal === null ? "" : `it rejected the version: ${printable(refusal)}`,
-    denial === null ? silence : denialWords(denial),
-    problemsSentence(problems),
+    denial === null ? silence : describeDenial(denial),
+    formatServerProblems(problems),
   ].filter((each) => each !== "");
-  const activity = activityOf(server);
-  if (isRefused && refusal === null)
-    why.unshift("no server accepted the upload, so it was not replicated to this one");
-  else if (activity !== null) why.unshift(activity);
+  const activity = describeActivity(server);
+  if (isRejected && refusal === null)
+    reasons.unshift("no server accepted the upload, so it was not replicated to this one");
+  else if (activity !== null) reasons.unshift(activity);
   else if (share === 1 && refusal === null)
-    why.unshift("it has all the new data, but has not confirmed the version yet");
+    reasons.unshift("it has all the new data, but has not confirmed the version yet");
   else if (share !== undefined && refusal === null) {
-    const isFetching = share > 0 && why.length === 0 && cause !== "pending";
-    why.push(
+    const isFetching = share > 0 && reasons.length === 0 && cause !== "pending";
+    reasons.push(
       `it has ${percentOf(share)}% of the new data${isFetching ? ", and is downloading the rest" : ""}`,
     );
   }
   const unknown = server.isUnread === true ? "; `ciruela status` may show why" : ", and reports no problem";
-  return why.length === 0 ? `it has not confirmed the version${unknown}` : why.join("; ");
+  return reasons.length === 0 ? `it has not confirmed the version${unknown}` : reasons.join("; ");
 }
 
 /**
  * Describes what the server is doing. Returns null if its download progress or connectivity already explains the wait.
  */
-function activityOf({ cause, share = 0, waitsFor = [] }: Missing): string | null {
+function describeActivity({ cause, share = 0, waitsFor = [] }: OutstandingServer): string | null {
   switch (cause) {
     case "no_response":
       return "it has not responded to the upload request";
@@ -88,7 +89,7 @@ function percentOf(share: number): number {
   return Math.floor(100 * share);
 }
 
-export function missingObject(server: Missing): Part<"missing"> {
+export function missingServerToJson(server: OutstandingServer): NestedJsonFields<"missing"> {
   const { machine, address, hostname, refusal, problems, share, cause } = server;
   return {
     machine_id: machine,
@@ -97,21 +98,26 @@ export function missingObject(server: Missing): Part<"missing"> {
     ...(refusal === null ? {} : { reason: refusal }),
     ...(cause === undefined ? {} : { cause }),
     ...(share === undefined ? {} : { percent: percentOf(share) }),
-    ...silenceObject(server),
+    ...connectivityToJson(server),
     ...(problems.length === 0 ? {} : { problems }),
   };
 }
 
-export function objectOfServer({
+export function serverToJson({
   address,
   hostname,
   machine,
   ...route
-}: Surveyed): Pick<Members<"server of status">, "address" | "hostname" | "machine_id" | "relayed_by"> {
-  return { address, hostname, machine_id: machine, ...relayObject(route) };
+}: SurveyedServer): Pick<
+  JsonFields<"server of status">,
+  "address" | "hostname" | "machine_id" | "relayed_by"
+> {
+  return { address, hostname, machine_id: machine, ...relayToJson(route) };
 }
 
-export function relayObject({ relayedBy }: Pick<Surveyed, "relayedBy">): { readonly relayed_by?: string } {
+export function relayToJson({ relayedBy }: Pick<SurveyedServer, "relayedBy">): {
+  readonly relayed_by?: string;
+} {
   return relayedBy === undefined ? {} : { relayed_by: relayedBy };
 }
 
@@ -126,28 +132,30 @@ const RELAY_OBSTACLES: Readonly<Record<RelayObstacle, string>> = {
 /**
  * Describes a server's connectivity problem as its peers see it, with a remedy. Returns null if no problem is known.
  */
-export function silenceSentence({
+export function describeConnectivity({
   address,
   silence,
-}: Pick<ServerName, "address"> & Pick<Surveyed, "silence">): string | null {
+}: Pick<ServerName, "address"> & Pick<SurveyedServer, "silence">): string | null {
   if (silence === null) return null;
   const { since, name, contact, by, cause, isGone, relayObstacle } = silence;
   if (cause !== undefined) return printable(cause);
-  const heard =
+  const lastSeen =
     by !== null
       ? `${printable(by)} receives no gossip from it`
       : since === null
         ? "not seen since the other servers started"
         : `last seen ${printable(since)}`;
-  const words = contactWords(contact, address, contact === "udp_only" ? "" : heard);
-  if (relayObstacle === "relay_too_old") return `${words}; ${RELAY_OBSTACLES[relayObstacle]}`;
+  const description = formatConnectivityError(contact, address, contact === "udp_only" ? "" : lastSeen);
+  if (relayObstacle === "relay_too_old") return `${description}; ${RELAY_OBSTACLES[relayObstacle]}`;
   if (relayObstacle !== undefined) return `cannot be reached directly; ${RELAY_OBSTACLES[relayObstacle]}`;
-  return isGone ? `${words}; if it no longer exists, remove ${printable(name)} from peers.txt` : words;
+  return isGone
+    ? `${description}; if it no longer exists, remove ${printable(name)} from peers.txt`
+    : description;
 }
 
-export function silenceObject({
+export function connectivityToJson({
   silence,
-}: Pick<Surveyed, "silence">): Pick<Part<"missing">, "since" | "listed_as"> {
+}: Pick<SurveyedServer, "silence">): Pick<NestedJsonFields<"missing">, "since" | "listed_as"> {
   const isSilent = silence !== null && silence.contact !== "tcp_only";
   return isSilent ? { since: silence.since, listed_as: silence.name } : {};
 }
@@ -156,51 +164,53 @@ export function silenceObject({
  * Matches problems that one cause repeats for every peer or every directory on a disk. Only the first of each kind is
  * printed.
  */
-const REPEATED = /^(?:key of|space in|disk of|frozen disk) /;
+const REPEATED_PROBLEM_PATTERN = /^(?:key of|space in|disk of|frozen disk) /;
 
-export function problemsSentence(problems: readonly Problem[]): string {
-  const kinds = problems.map(({ about }) => REPEATED.exec(about)?.[0] ?? about);
-  const shown = problems.filter((_, at) => kinds.indexOf(kinds[at] ?? "") === at).slice(0, PROBLEMS_MAX);
-  const told = shown.map(({ about, what }) => `${about}: ${what}`);
-  const more = problems.length > shown.length ? [`and ${problems.length - shown.length} more`] : [];
-  return printable([...told, ...more].join("; "));
+export function formatServerProblems(problems: readonly ReportedProblem[]): string {
+  const kinds = problems.map(({ about }) => REPEATED_PROBLEM_PATTERN.exec(about)?.[0] ?? about);
+  const selected = problems.filter((_, at) => kinds.indexOf(kinds[at] ?? "") === at).slice(0, PROBLEMS_MAX);
+  const descriptions = selected.map(({ about, what }) => `${about}: ${what}`);
+  const more = problems.length > selected.length ? [`and ${problems.length - selected.length} more`] : [];
+  return printable([...descriptions, ...more].join("; "));
 }
 
 /**
  * Warns that the server list may be incomplete, because all responding servers are too old to report unreachable peers.
  */
-export function tellUncounted(servers: readonly Surveyed[], voice: Voice): void {
-  const answering = servers.filter(({ answered }) => answered);
-  const older = answering.filter(({ reportsSilentPeers: namesSilent }) => !namesSilent);
+export function noteIncompleteServerList(servers: readonly SurveyedServer[], reporter: Reporter): void {
+  const responding = servers.filter(({ answered }) => answered);
+  const older = responding.filter(({ reportsSilentPeers }) => !reportsSilentPeers);
   // One server that reports unreachable peers is enough.
-  if (older.length === 0 || older.length < answering.length) return;
-  const names = older.slice(0, NAMES_MAX).map(nameOfServer).join(", ");
+  if (older.length === 0 || older.length < responding.length) return;
+  const names = older.slice(0, NAMES_MAX).map(formatServerName).join(", ");
   const all = older.length > NAMES_MAX ? `${names}, ...` : names;
   const message = `${all}: this release does not report unreachable peers, so a server that has been down since the others started is not listed`;
   const reason: keyof typeof WARNING_REASONS = "silent_unknown";
   const hosts = older.map(({ address }) => address);
-  voice.note(`note: ${message}`, jsonObject("warning", { reason, message, hosts }));
+  reporter.note(`note: ${message}`, jsonObject("warning", { reason, message, hosts }));
 }
 
 /** Prints a note if only some servers support a protocol extension, because such a cluster is slower. */
-export function tellFeatures(servers: readonly Surveyed[], voice: Voice): void {
-  const answering = servers.filter(({ answered }) => answered);
-  const names = [...new Set(answering.flatMap(({ features }) => features))].toSorted();
-  const lacking = names.flatMap((feature) => {
-    const without = answering.filter(({ features }) => !features.includes(feature));
+export function noteFeatureDifferences(servers: readonly SurveyedServer[], reporter: Reporter): void {
+  const responding = servers.filter(({ answered }) => answered);
+  const names = [...new Set(responding.flatMap(({ features }) => features))].toSorted();
+  const unsupported = names.flatMap((feature) => {
+    const without = responding.filter(({ features }) => !features.includes(feature));
     return without.length === 0 ? [] : [{ feature, without }];
   });
-  if (lacking.length === 0) return;
-  const told = lacking.map(({ feature, without }) => `${namesOf(without)} without ${printable(feature)}`);
-  const message = `servers differ in features: ${told.join("; ")}: run the same release on every server, without --disable-feature`;
+  if (unsupported.length === 0) return;
+  const descriptions = unsupported.map(
+    ({ feature, without }) => `${formatServerNames(without)} without ${printable(feature)}`,
+  );
+  const message = `servers differ in features: ${descriptions.join("; ")}: run the same release on every server, without --disable-feature`;
   const reason: keyof typeof WARNING_REASONS = "features_differ";
   const features = Object.fromEntries(
-    lacking.map(({ feature, without }) => [feature, without.map(({ address }) => address)]),
+    unsupported.map(({ feature, without }) => [feature, without.map(({ address }) => address)]),
   );
-  voice.note(`note: ${message}`, jsonObject("warning", { reason, message, features }));
+  reporter.note(`note: ${message}`, jsonObject("warning", { reason, message, features }));
 }
 
-export function namesOf(servers: readonly Surveyed[]): string {
-  const names = servers.slice(0, NAMES_MAX).map(nameOfServer).join(", ");
+export function formatServerNames(servers: readonly SurveyedServer[]): string {
+  const names = servers.slice(0, NAMES_MAX).map(formatServerName).join(", ");
   return servers.length > NAMES_MAX ? `${names} and ${servers.length - NAMES_MAX} more` : names;
 }

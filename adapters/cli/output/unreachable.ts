@@ -4,12 +4,12 @@
  *
  * A process runs a single command, so the records are global.
  */
-import type { ReadingCode } from "../../../kernel/client/reader.ts";
+import type { ReadErrorCode } from "../../../kernel/client/reader.ts";
 import type { Address } from "../../../kernel/ids.ts";
-import type { Refused, TrustNews } from "../../trust/client-dialler.ts";
-import { READING_REASONS, type Reason, type Words } from "./reasons.ts";
+import type { TrustFailure, TrustNotice } from "../../trust/client-dialler.ts";
+import { READ_REASONS, type ClientErrorCode, type ReasonText } from "./reasons.ts";
 
-const CAUSES = {
+const DENIAL_DESCRIPTIONS = {
   other_cluster: "has an unexpected cluster key",
   no_tls: "does not use TLS",
   key_not_allowed: "accepts none of your keys",
@@ -17,51 +17,51 @@ const CAUSES = {
 } as const;
 
 /** The reason why a running server cannot be used: it failed our TLS checks, or it denied this user access. */
-export type Denial = keyof typeof CAUSES;
+export type AccessDenial = keyof typeof DENIAL_DESCRIPTIONS;
 
-const refusals = new Map<string, Refused>();
+const authFailures = new Map<string, TrustFailure>();
 const pinMismatches = new Set<string>();
 /**
  * The authentication failure, if any, of the latest connection attempt to each address. A later attempt replaces or
  * clears the entry.
  */
-const lasting = new Map<Address, Refused>();
+const latestAuthFailures = new Map<Address, TrustFailure>();
 
-export function noteTry(address: Address, refused: Refused | null): void {
-  if (refused === null) lasting.delete(address);
-  else lasting.set(address, refused);
+export function recordConnectionAttempt(address: Address, failure: TrustFailure | null): void {
+  if (failure === null) latestAuthFailures.delete(address);
+  else latestAuthFailures.set(address, failure);
 }
 
-export function refusalAt(address: Address | null): Refused | null {
-  return address === null ? null : (lasting.get(address) ?? null);
+export function authFailureAt(address: Address | null): TrustFailure | null {
+  return address === null ? null : (latestAuthFailures.get(address) ?? null);
 }
 
 /**
  * Describes an authentication failure from any server's latest connection attempt, or returns null if there is none.
  */
-export function lastingRefusal(): string | null {
-  const [refused] = lasting.values();
-  return refused === undefined ? null : `a server ${denialWords(refused)}`;
+export function describeLatestAuthFailure(): string | null {
+  const [failure] = latestAuthFailures.values();
+  return failure === undefined ? null : `a server ${describeDenial(failure)}`;
 }
 
 /** Returns true if access failed because of the user's keys rather than the server's. */
-export function isOfUser(denial: Denial | null): boolean {
+export function isCausedByUserKey(denial: AccessDenial | null): boolean {
   return denial === "key_not_allowed" || denial === "may_not_read";
 }
 
 /** Describes an access failure as a phrase that follows the server's name. */
-export function denialWords(denial: Denial): string {
-  return `is running, but ${CAUSES[denial]}`;
+export function describeDenial(denial: AccessDenial): string {
+  return `is running, but ${DENIAL_DESCRIPTIONS[denial]}`;
 }
 
 /** Returns the reason code that `--json` errors use for an access failure. */
-export function reasonOfDenial(denial: Denial): Reason {
+export function reasonOfDenial(denial: AccessDenial): ClientErrorCode {
   return denial === "other_cluster" ? "other_cluster_key" : denial;
 }
 
-export function noteRefusal(address: string, news: TrustNews): void {
-  if (news.kind !== "new_cluster") refusals.set(address, news.kind);
-  if ("expected" in news && news.expected === "known") pinMismatches.add(address);
+export function recordAuthFailure(address: string, notice: TrustNotice): void {
+  if (notice.kind !== "new_cluster") authFailures.set(address, notice.kind);
+  if ("expected" in notice && notice.expected === "known") pinMismatches.add(address);
 }
 
 /**
@@ -69,26 +69,26 @@ export function noteRefusal(address: string, news: TrustNews): void {
  * mismatch.
  */
 export function contradictsPinnedKey(address: Address): boolean {
-  return pinMismatches.has(address) && lasting.has(address);
+  return pinMismatches.has(address) && latestAuthFailures.has(address);
 }
 
 /**
  * Returns advice if authentication failed with this server, or with any server if no address is given. Otherwise
  * returns null.
  */
-export function adviceOnRefusal(address?: string): string | null {
-  const [kind] = address === undefined ? refusals.values() : [refusals.get(address)];
+export function authFailureAdvice(address?: string): string | null {
+  const [kind] = address === undefined ? authFailures.values() : [authFailures.get(address)];
   if (kind === undefined) return null;
-  return `${address === undefined ? "a" : "the"} server is running, but ${CAUSES[kind]}: see the earlier error`;
+  return `${address === undefined ? "a" : "the"} server is running, but ${DENIAL_DESCRIPTIONS[kind]}: see the earlier error`;
 }
 
-export function wordsOfReading(code: ReadingCode, detail = ""): Words {
-  if (code === "incomplete" && detail.endsWith(": other_device")) return COVERED_BY_MOUNT;
-  const [means, todo] = READING_REASONS[code];
-  return [means, (code === "unreachable" ? adviceOnRefusal() : null) ?? todo];
+export function readErrorTextOf(code: ReadErrorCode, detail = ""): ReasonText {
+  if (code === "incomplete" && detail.endsWith(": other_device")) return HIDDEN_BY_MOUNT_TEXT;
+  const [meaning, remedy] = READ_REASONS[code];
+  return [meaning, (code === "unreachable" ? authFailureAdvice() : null) ?? remedy];
 }
 
-const COVERED_BY_MOUNT: Words = [
+const HIDDEN_BY_MOUNT_TEXT: ReasonText = [
   "a mount point on the server hides a file of this version, and servers do not read mounted volumes",
   "move the mount point outside the deployed directory; `ciruela status` shows where it is",
 ];

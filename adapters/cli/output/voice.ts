@@ -5,25 +5,25 @@
  *   plain (`lines.ts`)     otherwise: data on stdout and the rest on stderr, with a progress display (`bar.ts`) if stderr is a terminal
  *   JSON (`json.ts`)       with `--json`: one object per line on stdout
  */
-import type { Report, Subject } from "../../../kernel/report.ts";
+import type { UploaderReport, UploadSubject } from "../../../kernel/report.ts";
 import type { SigningKey } from "../../keys/private.ts";
-import type { JsonObject, Members } from "./objects.ts";
-import type { Reason } from "./reasons.ts";
+import type { JsonObject, JsonFields } from "./objects.ts";
+import type { ClientErrorCode } from "./reasons.ts";
 import { shortId } from "./text.ts";
-import type { Operation } from "./terminal/operation.ts";
+import type { ReleaseOperation } from "./terminal/operation.ts";
 
-export type ErrorDetails = Omit<Members<"error">, "reason" | "message">;
+export type ErrorDetails = Omit<JsonFields<"error">, "reason" | "message">;
 
 /** Methods that only the concise terminal format supports. */
-export type Terminal = {
+export type TerminalReporterMethods = {
   /** Returns the current width of the terminal. */
   columns(): number;
   /** Returns the display name of a path, prefixed with its cluster if the command addresses several clusters. */
-  labelOf(upload: Pick<Subject, "cluster" | "path">): string;
+  labelOf(upload: Pick<UploadSubject, "cluster" | "path">): string;
   /** Erases the progress display. Call this before prompting the user. */
   clearProgress(): void;
   /** Announces a rollback, stop or redeployment, which also determines the wording of the final message. */
-  begin(operation: Operation): void;
+  begin(operation: ReleaseOperation): void;
   /** Appends lines to the result of a command that uploads nothing. The result is printed last, after any warnings. */
   conclude(lines: readonly string[]): void;
   /**
@@ -33,9 +33,9 @@ export type Terminal = {
   prepareSummary(): Promise<void>;
 };
 
-export type Voice = {
+export type Reporter = {
   /** Terminal-only methods, which are present only in the concise format. */
-  readonly terminal?: Terminal;
+  readonly terminal?: TerminalReporterMethods;
   /** The interval between progress reports. */
   readonly progressMs: number;
   /** Prints the user's public keys, given in key file format, and any warnings about the files that they came from. */
@@ -48,7 +48,7 @@ export type Voice = {
    * Handles a report from the kernel. `isSignedAgain` marks the final report of an upload that only re-signs an
    * existing version.
    */
-  report(report: Report & { readonly isSignedAgain?: true }): void;
+  report(report: UploaderReport & { readonly isSignedAgain?: true }): void;
   /** Prints the command's primary output, as text or as JSON. Pass null for a format that should print nothing. */
   data(line: string | null, object: JsonObject | null): void;
   /** Writes raw bytes to stdout. In JSON mode, prints the given object instead. */
@@ -56,9 +56,9 @@ export type Voice = {
   /** Prints an informational message. In JSON mode, prints only the object, if one is given. */
   note(line: string, object?: JsonObject): void;
   /** Reports that the command, or a part of it, has failed. The message must be a single line. */
-  error(reason: Reason, message: string, more?: ErrorDetails): void;
+  error(reason: ClientErrorCode, message: string, details?: ErrorDetails): void;
   /** Reports an error and returns `status`, so that the caller can return it as the exit status. */
-  fail(reason: Reason, message: string, status: number, more?: ErrorDetails): number;
+  fail(reason: ClientErrorCode, message: string, status: number, details?: ErrorDetails): number;
   /** Reports that a signal has interrupted the command. */
   interrupted(signal: string): void;
   /** Prints the final result. Must be called exactly once, after all other output. */
@@ -69,16 +69,16 @@ export type Voice = {
  * Returns an image ID for display, abbreviated in the concise format. Every option that selects a version accepts the
  * short form.
  */
-export function displayId(voice: Voice, image: string): string {
-  return voice.terminal === undefined ? image : shortId(image);
+export function displayId(reporter: Reporter, image: string): string {
+  return reporter.terminal === undefined ? image : shortId(image);
 }
 
 /** Completes a reporter by adding the `fail` method. */
-export function withFail(voice: Omit<Voice, "fail">): Voice {
+export function withFail(reporter: Omit<Reporter, "fail">): Reporter {
   return {
-    ...voice,
-    fail(reason, message, status, more) {
-      voice.error(reason, message, more);
+    ...reporter,
+    fail(reason, message, status, details) {
+      reporter.error(reason, message, details);
       return status;
     },
   };

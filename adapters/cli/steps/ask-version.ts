@@ -10,26 +10,26 @@ import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { type Address, keyOf, nameOf, parentOf, suffixOf, type VPath } from "../../../kernel/ids.ts";
 import {
-  isPage,
+  isJsonObject,
   LIST_PAGE_BYTES_MAX,
   listPagePath,
   newestPagePaths,
-  type Page,
-  textIn,
+  type JsonPage,
+  stringFieldOf,
 } from "../../../kernel/page.ts";
-import { normalHost, splitAddress } from "../../net/address.ts";
-import { PAGE_MS } from "../../net/pages.ts";
-import { accessOfRun } from "../access.ts";
-import { refusalAt } from "../output/unreachable.ts";
-import { createServerPages } from "./server-pages.ts";
-import { serversIn } from "./servers-beside.ts";
-import { type There, versionThere } from "./version-there.ts";
+import { normaliseHost, splitAddress } from "../../net/address.ts";
+import { PAGE_TIMEOUT_MS } from "../../net/pages.ts";
+import { currentClusterAccess } from "../access.ts";
+import { authFailureAt } from "../output/unreachable.ts";
+import { createStatusClient } from "./server-pages.ts";
+import { selectPeerAddresses } from "./servers-beside.ts";
+import { type ServedVersion, servedVersionOf } from "./version-there.ts";
 
 /** How often to refresh the list of fallback servers, or to retry the user's hosts while a fallback is in use. */
-const AROUND_MS = 10_000;
+const REDISCOVERY_INTERVAL_MS = 10_000;
 
-export type Answer =
-  | { readonly kind: "version"; readonly version: There; readonly address: Address }
+export type VersionPollResult =
+  | { readonly kind: "version"; readonly version: ServedVersion; readonly address: Address }
   | { readonly kind: "nothing" }
   /** The server is downloading a newer version, and does not report which version it currently serves. */
   | { readonly kind: "unsaid" }
@@ -38,7 +38,7 @@ export type Answer =
   | { readonly kind: "refused" }
   | { readonly kind: "silent" };
 
-export type AskOptions = {
+export type VersionPollOptions = {
   /** The default port, for hosts that are given without one. */
   readonly port: number;
   readonly entryPoints: readonly string[];
@@ -46,8 +46,8 @@ export type AskOptions = {
   readonly allowsFallback?: boolean;
 };
 
-export type VersionQuestion = {
-  readonly poll: () => Promise<Answer>;
+export type VersionPoller = {
+  readonly poll: () => Promise<VersionPollResult>;
   /** Returns the duration of the last response, excluding time spent waiting for unresponsive servers. */
   readonly lastResponseMs: () => number;
   /** Returns true if an HTTP request timed out during the last poll. */
@@ -59,47 +59,47 @@ export type VersionQuestion = {
   readonly directoryOf: (address: Address) => Promise<string | null>;
 };
 
-export function createVersionQuestion(
+export function createVersionPoller(
   path: VPath,
-  { port, entryPoints, allowsFallback: withOthers = false }: AskOptions,
-): VersionQuestion {
-  const access = accessOfRun();
+  { port, entryPoints, allowsFallback = false }: VersionPollOptions,
+): VersionPoller {
+  const access = currentClusterAccess();
   let isForbidden = false;
-  let isLate = false;
-  const { get, resolve } = createServerPages(port, {
-    onTimeout: () => (isLate = true),
+  let hasTimedOut = false;
+  const { get, resolve } = createStatusClient(port, {
+    onTimeout: () => (hasTimedOut = true),
     onForbidden: () => (isForbidden = true),
     keepAlive: true,
     bytesMax: LIST_PAGE_BYTES_MAX,
   });
   /** Older servers that cannot report a single path, so we must fetch the listing of its parent directory. */
-  const older = new Set<Address>();
-  let answering: Address | null = null;
-  let isStandIn = false;
-  let others: readonly Address[] = [];
-  let aroundAt = 0;
-  let answerMs = 0;
+  const olderServers = new Set<Address>();
+  let currentServer: Address | null = null;
+  let isUsingFallback = false;
+  let fallbacks: readonly Address[] = [];
+  let rediscoverAt = 0;
+  let lastResponseMs = 0;
   const keysFailed = new Promise<never>((_, fail) => access?.onFailure(fail));
   keysFailed.catch(() => {}); // The next poll rejects with the error.
 
   /** Fetches the listing entry for the path, or the whole listing of its parent from an older server. */
-  async function listingAt(address: Address): Promise<Page | null> {
+  async function fetchListing(address: Address): Promise<JsonPage | null> {
     isForbidden = false;
-    const askedAt = performance.now();
+    const startedAt = performance.now();
     const [target = ""] = newestPagePaths([path]);
-    const newest = older.has(address) ? null : await get(address, target);
+    const newest = olderServers.has(address) ? null : await get(address, target);
     if (newest !== null && Object.hasOwn(newest, path)) return { [nameOf(path)]: newest[path] };
     isForbidden = false;
-    if (newest === null && performance.now() - askedAt >= PAGE_MS) return null;
+    if (newest === null && performance.now() - startedAt >= PAGE_TIMEOUT_MS) return null;
     const listing = await get(address, listPagePath(parentOf(path) ?? path));
-    if (newest === null && listing !== null) older.add(address);
+    if (newest === null && listing !== null) olderServers.add(address);
     return listing;
   }
 
-  async function askAt(address: Address): Promise<Answer> {
-    const listing = await listingAt(address);
+  async function queryServer(address: Address): Promise<VersionPollResult> {
+    const listing = await fetchListing(address);
     if (listing === null) {
-      if (isForbidden || refusalAt(address) === "key_not_allowed") return { kind: "refused" };
+      if (isForbidden || authFailureAt(address) === "key_not_allowed") return { kind: "refused" };
       // A directory has no listing before its first image, so check whether the server is configured for it.
       const configs = await get(address, "/configs/");
       if (configs === null) return isForbidden ? { kind: "not_configured", address } : { kind: "silent" };
@@ -107,104 +107,107 @@ export function createVersionQuestion(
     }
     const downloading = await get(address, "/downloading/");
     if (downloading === null)
-      return { kind: isForbidden || refusalAt(address) === "key_not_allowed" ? "refused" : "silent" };
-    const version = versionThere(path, listing, downloading);
+      return { kind: isForbidden || authFailureAt(address) === "key_not_allowed" ? "refused" : "silent" };
+    const version = servedVersionOf(path, listing, downloading);
     if (version === undefined) return { kind: "unsaid" };
     return version === null ? { kind: "nothing" } : { kind: "version", version, address };
   }
 
   async function directoryOf(address: Address): Promise<string | null> {
-    if (!isOwn(address)) return null;
+    if (!isLocalAddress(address)) return null;
     const configs = await get(address, "/configs/");
     const config = configs !== null && Object.hasOwn(configs, keyOf(path)) ? configs[keyOf(path)] : null;
-    const root = isPage(config) ? textIn(config, "directory") : null;
+    const root = isJsonObject(config) ? stringFieldOf(config, "directory") : null;
     const directory = root === null ? null : join(root, ...suffixOf(path));
     // Check that the directory exists here, because a server in a container sees a different file system.
     return directory !== null && existsSync(directory) ? directory : null;
   }
 
-  async function askTimed(address: Address): Promise<Answer> {
-    const askedAt = performance.now();
-    const answer = await askAt(address);
-    answerMs = answer.kind === "silent" ? 0 : performance.now() - askedAt;
-    return answer;
+  async function queryAndMeasure(address: Address): Promise<VersionPollResult> {
+    const startedAt = performance.now();
+    const result = await queryServer(address);
+    lastResponseMs = result.kind === "silent" ? 0 : performance.now() - startedAt;
+    return result;
   }
 
   /**
    * Discovers fallback servers from a server's peers. A local server has only local fallbacks, because the user's
    * command relies on its directory.
    */
-  async function learnOthers(address: Address): Promise<void> {
+  async function discoverFallbacks(address: Address): Promise<void> {
     const [peers, configs] = [await get(address, "/peers/"), await get(address, "/cluster/configs/")];
-    const found = serversIn(peers, (machine, other) => {
+    const found = selectPeerAddresses(peers, (machine, other) => {
       const row = configs?.[machine];
-      const served = isPage(row) ? row["configs"] : null;
+      const served = isJsonObject(row) ? row["configs"] : null;
       const serves = !Array.isArray(served) || served.length === 0 || served.includes(`/${keyOf(path)}`);
-      return serves && (isOwn(other) || !isOwn(address));
+      return serves && (isLocalAddress(other) || !isLocalAddress(address));
     });
-    if (found.length > 0) others = found; // Keep the old list, since a restarted server knows no peers yet.
+    if (found.length > 0) fallbacks = found; // Keep the old list, since a restarted server knows no peers yet.
   }
 
-  async function ask(): Promise<Answer> {
-    isLate = false;
-    const isDue = performance.now() >= aroundAt;
-    const before = answering;
-    if (isDue && isStandIn) answering = null;
-    const answer = await askAny();
-    if (answering === null || (!isDue && answering === before)) return answer;
-    if (withOthers && !isStandIn) await learnOthers(answering);
-    aroundAt = performance.now() + AROUND_MS;
-    return answer;
+  async function pollOnce(): Promise<VersionPollResult> {
+    hasTimedOut = false;
+    const isDue = performance.now() >= rediscoverAt;
+    const before = currentServer;
+    if (isDue && isUsingFallback) currentServer = null;
+    const result = await queryAnyServer();
+    if (currentServer === null || (!isDue && currentServer === before)) return result;
+    if (allowsFallback && !isUsingFallback) await discoverFallbacks(currentServer);
+    rediscoverAt = performance.now() + REDISCOVERY_INTERVAL_MS;
+    return result;
   }
 
-  async function askAny(): Promise<Answer> {
-    let last: Answer = answering === null ? { kind: "silent" } : await askTimed(answering);
+  async function queryAnyServer(): Promise<VersionPollResult> {
+    let last: VersionPollResult =
+      currentServer === null ? { kind: "silent" } : await queryAndMeasure(currentServer);
     if (last.kind !== "silent" && last.kind !== "refused") return last;
-    answering = null;
+    currentServer = null;
     for (const name of entryPoints) {
       for (const address of await resolve(name)) {
-        const answer = await askTimed(address);
-        if (answer.kind === "silent") continue;
-        if (last.kind !== "refused") last = answer;
+        const result = await queryAndMeasure(address);
+        if (result.kind === "silent") continue;
+        if (last.kind !== "refused") last = result;
         // Another host may still serve the path.
-        if (answer.kind === "not_configured" || answer.kind === "refused") continue;
-        [answering, isStandIn] = [address, false];
-        return answer;
+        if (result.kind === "not_configured" || result.kind === "refused") continue;
+        [currentServer, isUsingFallback] = [address, false];
+        return result;
       }
     }
-    for (const address of others) {
-      const answer = await askTimed(address);
-      if (answer.kind === "refused") last = answer;
-      if (answer.kind === "silent" || answer.kind === "refused" || answer.kind === "not_configured") continue;
-      [answering, isStandIn] = [address, true];
-      others = [address, ...others.filter((each) => each !== address)];
-      return answer;
+    for (const address of fallbacks) {
+      const result = await queryAndMeasure(address);
+      if (result.kind === "refused") last = result;
+      if (result.kind === "silent" || result.kind === "refused" || result.kind === "not_configured") continue;
+      [currentServer, isUsingFallback] = [address, true];
+      fallbacks = [address, ...fallbacks.filter((each) => each !== address)];
+      return result;
     }
     return last;
   }
 
   /** Polls again if the servers timed out while the user was being prompted, for example for a passphrase. */
-  async function askInTime(): Promise<Answer> {
+  async function pollWithPromptRetry(): Promise<VersionPollResult> {
     const startedAt = performance.now();
-    const answer = await ask();
-    return answer.kind === "silent" && (await access?.wasBlockedByPrompt(startedAt)) === true ? askInTime() : answer;
+    const result = await pollOnce();
+    return result.kind === "silent" && (await access?.wasBlockedByPrompt(startedAt)) === true
+      ? pollWithPromptRetry()
+      : result;
   }
 
   return {
-    poll: () => Promise.race([askInTime(), keysFailed]),
-    lastResponseMs: () => answerMs,
-    didTimeOut: () => isLate,
+    poll: () => Promise.race([pollWithPromptRetry(), keysFailed]),
+    lastResponseMs: () => lastResponseMs,
+    didTimeOut: () => hasTimedOut,
     directoryOf,
   };
 }
 
-function isOwn(address: Address): boolean {
+function isLocalAddress(address: Address): boolean {
   const { host } = splitAddress(address);
   if (isIPv4(host) && host.startsWith("127.")) return true; // Loopback range (RFC 1122, section 3.2.1.3).
   try {
     return Object.values(networkInterfaces())
       .flat()
-      .some((each) => each !== undefined && normalHost(each.address) === host);
+      .some((each) => each !== undefined && normaliseHost(each.address) === host);
   } catch {
     return false; // A sandbox may forbid the netlink sockets that this needs.
   }

@@ -2,97 +2,108 @@
  * Plans `ciruela sync --canary`: assigns servers to rollout steps, and checks that all responding servers support
  * canary rollouts.
  */
-import { releasesAt } from "../../../kernel/client/releases.ts";
-import type { Surveyed } from "../../../kernel/client/survey.ts";
+import { mergeReleaseHistories } from "../../../kernel/client/releases.ts";
+import type { SurveyedServer } from "../../../kernel/client/survey.ts";
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
 import { parseMachineId, type ImageId, type MachineId } from "../../../kernel/ids.ts";
-import { type Result, accepted, refused } from "../../../kernel/result.ts";
+import { type Result, okResult, errorResult } from "../../../kernel/result.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import type { CanaryStep } from "../words/canary-steps.ts";
 import type { ClusterOptions } from "../words/options.ts";
 import { EXIT } from "../exit.ts";
-import { nameOf } from "../output/sentences.ts";
-import { nameOfServer, namesOf } from "../output/servers.ts";
+import { formatUploadName } from "../output/sentences.ts";
+import { formatServerName, formatServerNames } from "../output/servers.ts";
 import { createServerNames } from "../output/terminal/server-names.ts";
 import { quoted } from "../output/text.ts";
-import { adviceOnRefusal } from "../output/unreachable.ts";
-import type { Voice } from "../output/voice.ts";
-import { refusalOf } from "./build-on.ts";
-import { byCause, mayNotRead } from "./denials.ts";
-import { fromOf, MAY_NOT_READ, readingSentence, survey } from "./read.ts";
-import { NO_SIGNER, signerOf } from "./signer.ts";
-import { scopeOf, trustOf } from "./trust.ts";
+import { authFailureAdvice } from "../output/unreachable.ts";
+import type { Reporter } from "../output/voice.ts";
+import { checkBaseSigner } from "./build-on.ts";
+import { groupByFailureCause, isReadAccessDenied } from "./denials.ts";
+import { readSourceOf, READ_ACCESS_DENIED, formatReadError, surveyCluster } from "./read.ts";
+import { UNKNOWN_SIGNER, identifySigner } from "./signer.ts";
+import { trustScopeOf, loadTrustPolicy } from "./trust.ts";
 
-const LOOK_MS = 10_000;
+const SURVEY_TIMEOUT_MS = 10_000;
 
-type Refusal = "canary_unknown" | "unreachable" | "usage" | "keys" | "not_signed" | "may_not_read";
+type CanaryPlanError = "canary_unknown" | "unreachable" | "usage" | "keys" | "not_signed" | "may_not_read";
 
 /**
  * Adds a canary plan to each upload job. Fails before anything is sent if a server does not support canary rollouts.
  */
-export async function withCanaries(
+export async function planCanaryRollout(
   command: ClusterOptions & { readonly uploads: readonly UploadJob[] },
   steps: readonly CanaryStep[],
   keys: readonly SigningKey[],
-  voice: Voice,
-): Promise<Result<readonly UploadJob[], Refusal>> {
+  reporter: Reporter,
+): Promise<Result<readonly UploadJob[], CanaryPlanError>> {
   const { uploads, clusters } = command;
   const [cluster] = clusters;
   if (cluster === undefined || clusters.length > 1)
-    return refused(
+    return errorResult(
       "usage",
       "--canary works on one cluster at a time: give one host, or add -m if the hosts are in the same cluster",
     );
   const jobs: UploadJob[] = [];
   for (const job of uploads) {
-    const about = nameOf({ cluster: cluster.name, path: job.path });
-    const all = await survey(job.path, fromOf(command, LOOK_MS));
-    if (mayNotRead(all)) return refused("may_not_read", readingSentence(`${about}: --canary`, MAY_NOT_READ));
+    const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
+    const all = await surveyCluster(job.path, readSourceOf(command, SURVEY_TIMEOUT_MS));
+    if (isReadAccessDenied(all))
+      return errorResult("may_not_read", formatReadError(`${uploadName}: --canary`, READ_ACCESS_DENIED));
     const servers = all.filter(({ isConfigured }) => isConfigured !== false);
-    const answering = servers.filter(({ answered }) => answered);
-    if (answering.length === 0)
-      return refused(
+    const responding = servers.filter(({ answered }) => answered);
+    if (responding.length === 0)
+      return errorResult(
         "unreachable",
-        `${about}: no server responded: ${adviceOnRefusal() ?? "check the host and port"}`,
+        `${uploadName}: no server responded: ${authFailureAdvice() ?? "check the host and port"}`,
       );
-    const unable = answering.filter((server) => !server.features.includes("canary"));
-    if (unable.length > 0)
-      return refused(
+    const unsupported = responding.filter((server) => !server.features.includes("canary"));
+    if (unsupported.length > 0)
+      return errorResult(
         "canary_unknown",
-        `${about}: canary rollouts are not supported by ${namesOf(unable)}: upgrade Ciruela there, or omit --canary; nothing was sent`,
+        `${uploadName}: canary rollouts are not supported by ${formatServerNames(unsupported)}: upgrade Ciruela there, or omit --canary; nothing was sent`,
       );
     const silent = servers.filter(({ answered }) => !answered);
     // The concise format lists unresponsive servers in its summary, so only the other formats need this note.
-    for (const [words, some] of byCause(voice.terminal === undefined ? silent : []))
-      voice.note(`note: ${about}: ${namesOf(some)} ${words}, so it is left for the last step`);
-    const groups = groupsOf(answering, steps);
+    for (const [cause, affected] of groupByFailureCause(reporter.terminal === undefined ? silent : []))
+      reporter.note(
+        `note: ${uploadName}: ${formatServerNames(affected)} ${cause}, so it is left for the last step`,
+      );
+    const groups = assignCanaryGroups(responding, steps);
     if (!groups.ok) return groups;
-    const before = presentAt(answering);
-    const trust = await trustOf(command, job.path, keys);
+    const before = currentImageOf(responding);
+    const trust = await loadTrustPolicy(command, job.path, keys);
     if (!trust.ok) return trust;
     if (before !== null) {
       // The user will pre-sign a rollback to a version that the servers reported, so check who signed that version.
-      const listed = releasesAt(answering).versions.find(({ image }) => image === before);
-      const signer = listed === undefined ? NO_SIGNER : await signerOf(listed, trust.value);
-      const why = refusalOf(
-        { scope: scopeOf(command, job.path), image: before, signer, trust: trust.value, isRollbackTarget: true },
-        voice,
+      const listed = mergeReleaseHistories(responding).versions.find(({ image }) => image === before);
+      const signer = listed === undefined ? UNKNOWN_SIGNER : await identifySigner(listed, trust.value);
+      const signerError = checkBaseSigner(
+        {
+          scope: trustScopeOf(command, job.path),
+          image: before,
+          signer,
+          trust: trust.value,
+          isRollbackTarget: true,
+        },
+        reporter,
       );
-      if (why !== null) return refused("not_signed", why);
+      if (signerError !== null) return errorResult("not_signed", signerError);
     }
-    if (voice.terminal === undefined)
-      voice.note(`canary: ${about}: ${groups.value.map(namesOf).join(", then ")}, then all others`);
+    if (reporter.terminal === undefined)
+      reporter.note(
+        `canary: ${uploadName}: ${groups.value.map(formatServerNames).join(", then ")}, then all others`,
+      );
     else {
       const names = createServerNames(servers);
       const order = groups.value.map((group) => names.list(group)).join(", then ");
-      voice.note(`Canary rollout of ${job.path}: ${order} first, then all other servers.`);
+      reporter.note(`Canary rollout of ${job.path}: ${order} first, then all other servers.`);
     }
     jobs.push({ ...job, canary: { steps: groups.value.map(machinesOf), before } });
   }
-  return accepted(jobs);
+  return okResult(jobs);
 }
 
-export function exitOfCanaries(code: Refusal): number {
+export function canaryExitStatusOf(code: CanaryPlanError): number {
   return code === "usage" || code === "keys" ? EXIT.usage : EXIT.upload;
 }
 
@@ -100,43 +111,50 @@ export function exitOfCanaries(code: Refusal): number {
  * Assigns each server to the first step that selects it. Servers are sorted by name, so that every rollout uses the
  * same canaries.
  */
-export function groupsOf(
-  servers: readonly Surveyed[],
+export function assignCanaryGroups(
+  servers: readonly SurveyedServer[],
   steps: readonly CanaryStep[],
-): Result<readonly (readonly Surveyed[])[], "usage"> {
-  const sorted = servers.toSorted((a, b) => (nameOfServer(a) < nameOfServer(b) ? -1 : 1));
-  const taken = new Set<Surveyed>();
-  const groups: (readonly Surveyed[])[] = [];
+): Result<readonly (readonly SurveyedServer[])[], "usage"> {
+  const sorted = servers.toSorted((a, b) => (formatServerName(a) < formatServerName(b) ? -1 : 1));
+  const assigned = new Set<SurveyedServer>();
+  const groups: (readonly SurveyedServer[])[] = [];
   for (const step of steps) {
-    const group: Surveyed[] = [];
+    const group: SurveyedServer[] = [];
     if (step.kind === "name") {
-      const named = sorted.filter((server) => isCalled(server, step.name));
+      const named = sorted.filter((server) => matchesName(server, step.name));
       if (named.length === 0)
-        return refused(
+        return errorResult(
           "usage",
           `--canary: the cluster has no server named ${quoted(step.name)}: run \`ciruela status\` to list the servers`,
         );
-      group.push(...named.filter((server) => !taken.has(server)));
+      group.push(...named.filter((server) => !assigned.has(server)));
     } else {
-      const wanted = step.kind === "count" ? step.servers : Math.ceil((servers.length * step.percent) / 100);
-      group.push(...sorted.filter((server) => !taken.has(server)).slice(0, Math.max(0, wanted - taken.size)));
+      const targetCount =
+        step.kind === "count" ? step.servers : Math.ceil((servers.length * step.percent) / 100);
+      group.push(
+        ...sorted
+          .filter((server) => !assigned.has(server))
+          .slice(0, Math.max(0, targetCount - assigned.size)),
+      );
     }
-    for (const server of group) taken.add(server);
+    for (const server of group) assigned.add(server);
     if (group.length > 0) groups.push(group);
   }
-  return accepted(groups);
+  return okResult(groups);
 }
 
-function isCalled({ hostname, addresses }: Surveyed, name: string): boolean {
+function matchesName({ hostname, addresses }: SurveyedServer, name: string): boolean {
   return hostname === name || addresses.some((address) => address === name || address.startsWith(`${name}:`));
 }
 
-function machinesOf(servers: readonly Surveyed[]): readonly MachineId[] {
+function machinesOf(servers: readonly SurveyedServer[]): readonly MachineId[] {
   return servers.flatMap(({ machine }) => parseMachineId(machine ?? "") ?? []);
 }
 
 /** Returns the newest image that is complete on any server, which is the rollback target if the canary fails. */
-function presentAt(servers: readonly Surveyed[]): ImageId | null {
-  const there = servers.flatMap(({ holdings }) => holdings.filter(({ state }) => state === "complete"));
-  return there.toSorted((a, b) => (a.since > b.since ? -1 : 1))[0]?.image ?? null;
+function currentImageOf(servers: readonly SurveyedServer[]): ImageId | null {
+  const completeImages = servers.flatMap(({ holdings }) =>
+    holdings.filter(({ state }) => state === "complete"),
+  );
+  return completeImages.toSorted((a, b) => (a.since > b.since ? -1 : 1))[0]?.image ?? null;
 }

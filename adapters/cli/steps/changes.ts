@@ -1,12 +1,12 @@
 /** Computes and prints the differences between two versions, entry by entry and as totals. */
-import { type Difference, differencesBetween } from "../../../kernel/index/difference.ts";
+import { type TreeDifference, differencesBetween } from "../../../kernel/index/difference.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import { findFile, sizeOf } from "../../../kernel/index/view.ts";
 import { jsonObject } from "../output/objects.ts";
 import { formatBytes, printable, textOfPath } from "../output/text.ts";
-import type { Voice } from "../output/voice.ts";
+import type { Reporter } from "../output/voice.ts";
 
-export type Changed = Difference & {
+export type EntryChange = TreeDifference & {
   /**
    * The size of the file in the older version, or null if the entry is not a file there. `after` is the same for the
    * newer version.
@@ -18,7 +18,7 @@ export type Changed = Difference & {
 /**
  * Labels for each kind of difference in text output. JSON output uses the kinds themselves, as `ciruela audit` does.
  */
-const CHANGE_WORDS: Readonly<Record<Difference["kind"], string>> = {
+const CHANGE_LABELS: Readonly<Record<TreeDifference["kind"], string>> = {
   extra: "added",
   missing: "removed",
   type: "type",
@@ -27,7 +27,7 @@ const CHANGE_WORDS: Readonly<Record<Difference["kind"], string>> = {
   target: "target",
 };
 
-export type Amounts = {
+export type ChangeTotals = {
   readonly added: number;
   readonly changed: number;
   readonly removed: number;
@@ -35,17 +35,17 @@ export type Amounts = {
   readonly bytes: number;
 };
 
-export function changesBetween(older: PackedIndex, newer: PackedIndex): readonly Changed[] {
+export function changesBetween(older: PackedIndex, newer: PackedIndex): readonly EntryChange[] {
   return differencesBetween(older, newer).map((each) => ({
     ...each,
-    before: bytesOf(older, each),
-    after: bytesOf(newer, each),
+    before: fileSizeOf(older, each),
+    after: fileSizeOf(newer, each),
   }));
 }
 
-export function amountsOf(changes: readonly Changed[]): Amounts {
-  const count = (isMeant: (kind: Difference["kind"]) => boolean): number =>
-    changes.filter(({ kind }) => isMeant(kind)).length;
+export function changeTotalsOf(changes: readonly EntryChange[]): ChangeTotals {
+  const count = (matches: (kind: TreeDifference["kind"]) => boolean): number =>
+    changes.filter(({ kind }) => matches(kind)).length;
   return {
     added: count((kind) => kind === "extra"),
     changed: count((kind) => kind !== "extra" && kind !== "missing"),
@@ -54,30 +54,30 @@ export function amountsOf(changes: readonly Changed[]): Amounts {
   };
 }
 
-function bytesOf(index: PackedIndex, { path }: Difference): number | null {
+function fileSizeOf(index: PackedIndex, { path }: TreeDifference): number | null {
   const at = findFile(index, path);
   return at < 0 ? null : sizeOf(index, at);
 }
 
-export function amountsSentence({ added, changed, removed, bytes }: Amounts): string {
+export function formatChangeTotals({ added, changed, removed, bytes }: ChangeTotals): string {
   return `${added} added, ${changed} changed, ${removed} removed, ${formatBytes(bytes)}`;
 }
 
-export function tellChanges(changes: readonly Changed[], voice: Voice): void {
+export function printEntryChanges(changes: readonly EntryChange[], reporter: Reporter): void {
   for (const { kind, path, before, after } of changes) {
     const sizes = [before, after].flatMap((size) => (size === null ? [] : [formatBytes(size)]));
     const size = sizes.length === 0 ? "" : `  ${sizes.join(" -> ")}`;
-    voice.data(
-      `${CHANGE_WORDS[kind]}  ${printable(textOfPath(path))}${size}`,
+    reporter.data(
+      `${CHANGE_LABELS[kind]}  ${printable(textOfPath(path))}${size}`,
       jsonObject("difference of diff", { kind, path: textOfPath(path), old_size: before, size: after }),
     );
   }
 }
 
 /** Prints one line for each difference, without file sizes. */
-export function tellDifferences(differences: readonly Difference[], voice: Voice): void {
+export function printDifferences(differences: readonly TreeDifference[], reporter: Reporter): void {
   for (const { kind, path: bytes } of differences) {
     const path = textOfPath(bytes);
-    voice.data(`${CHANGE_WORDS[kind]}  ${printable(path)}`, jsonObject("difference", { kind, path }));
+    reporter.data(`${CHANGE_LABELS[kind]}  ${printable(path)}`, jsonObject("difference", { kind, path }));
   }
 }

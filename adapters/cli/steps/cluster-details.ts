@@ -3,18 +3,18 @@
  * version, and the base directories of each server. A failed request only leaves its part empty.
  */
 import {
-  type Holding,
+  type ServerHolding,
   type ListedVersion,
-  type Surveyed,
-  versionsIn,
+  type SurveyedServer,
+  parseListedVersions,
 } from "../../../kernel/client/survey.ts";
 import type { VPath } from "../../../kernel/ids.ts";
-import { historyPagePath, isPage, type Page, textIn } from "../../../kernel/page.ts";
+import { historyPagePath, isJsonObject, type JsonPage, stringFieldOf } from "../../../kernel/page.ts";
 import type { SecurityMode } from "../../../kernel/security.ts";
 import { groupBy, keyName } from "../output/terminal/format.ts";
 import { type ClusterDetails, signerKey } from "../output/terminal/status-table.ts";
-import { createServerPages, type ServerPages } from "./server-pages.ts";
-import { signerOf } from "./signer.ts";
+import { createStatusClient, type StatusClient } from "./server-pages.ts";
+import { identifySigner } from "./signer.ts";
 import { NO_TRUST } from "./trust.ts";
 
 /** Maximum number of versions whose signer is looked up, newest first, since each lookup costs one request. */
@@ -23,10 +23,10 @@ const MODE_QUERIES_MAX = 8;
 const MODES_BY_EXPOSURE: readonly SecurityMode[] = ["open", "mixed", "closed"];
 
 export async function fetchClusterDetails(
-  servers: readonly Surveyed[],
+  servers: readonly SurveyedServer[],
   port: number,
 ): Promise<ClusterDetails> {
-  const pages = createServerPages(port);
+  const pages = createStatusClient(port);
   const direct = servers.filter(({ answered, relayedBy }) => answered && relayedBy === undefined);
   const [mode, signers, configured] = await Promise.all([
     fetchMode(direct, pages),
@@ -40,19 +40,22 @@ export async function fetchClusterDetails(
  * Returns the weakest security mode among the queried servers. A server that reports no mode predates TLS and counts as
  * open.
  */
-async function fetchMode(servers: readonly Surveyed[], pages: ServerPages): Promise<SecurityMode | null> {
+async function fetchMode(
+  servers: readonly SurveyedServer[],
+  pages: StatusClient,
+): Promise<SecurityMode | null> {
   const queried = servers.slice(0, MODE_QUERIES_MAX);
   const statuses = await Promise.all(queried.map(({ address }) => pages.get(address, "/status/")));
   const modes = statuses.flatMap((page) => {
     if (page === null) return [];
-    return isPage(page["security"]) ? textIn(page["security"], "mode") : "open";
+    return isJsonObject(page["security"]) ? stringFieldOf(page["security"], "mode") : "open";
   });
   return MODES_BY_EXPOSURE.find((mode) => modes.includes(mode)) ?? null;
 }
 
 async function fetchSigners(
-  servers: readonly Surveyed[],
-  pages: ServerPages,
+  servers: readonly SurveyedServer[],
+  pages: StatusClient,
 ): Promise<ReadonlyMap<string, string>> {
   const copies = servers.flatMap((server) =>
     server.holdings.filter(({ state }) => state === "complete").map((holding) => ({ ...holding, server })),
@@ -62,14 +65,14 @@ async function fetchSigners(
   const signers = new Map<string, string>();
   const fetchOne = async ([key, group]: [
     string,
-    (Holding & { readonly server: Surveyed })[],
+    (ServerHolding & { readonly server: SurveyedServer })[],
   ]): Promise<void> => {
     const newest = group.filter(({ since }) => since === group[0]?.since);
     const copy = newest.find(({ server }) => server.relayedBy === undefined) ?? newest[0];
     if (copy === undefined) return;
     const listed = (await historyAt(copy.server, copy.path, pages)).find(({ image }) => image === copy.image);
     if (listed === undefined) return;
-    const signer = await signerOf(listed, NO_TRUST);
+    const signer = await identifySigner(listed, NO_TRUST);
     signers.set(key, keyName(signer.key, signer.comment));
   };
   await Promise.all([...groupBy(newestFirst, signerKey)].slice(0, SIGNERS_MAX).map(fetchOne));
@@ -77,29 +80,29 @@ async function fetchSigners(
 }
 
 async function historyAt(
-  server: Surveyed,
+  server: SurveyedServer,
   path: VPath,
-  pages: ServerPages,
+  pages: StatusClient,
 ): Promise<readonly ListedVersion[]> {
   // A survey of a single path already includes the version history, so no request is needed.
   if (server.versions !== null && server.versions.length > 0) return server.versions;
   if (server.relayedBy !== undefined) return [];
-  return versionsIn((await pages.get(server.address, historyPagePath(path))) ?? {}, path);
+  return parseListedVersions((await pages.get(server.address, historyPagePath(path))) ?? {}, path);
 }
 
 /**
  * Fetches the base directories of every server from one server, which learns its peers' configuration through gossip.
  */
 async function fetchConfigured(
-  server: Surveyed | undefined,
-  pages: ServerPages,
+  server: SurveyedServer | undefined,
+  pages: StatusClient,
 ): Promise<ClusterDetails["configured"]> {
   const configured = new Map<string, ReadonlySet<string>>();
   if (server === undefined) return configured;
-  const get = (target: string): Promise<Page | null> => pages.get(server.address, target);
+  const get = (target: string): Promise<JsonPage | null> => pages.get(server.address, target);
   const [own, peers] = await Promise.all([get("/configs/"), get("/cluster/configs/")]);
   for (const [machine, peer] of Object.entries(peers ?? {})) {
-    const directories: unknown = isPage(peer) ? peer["configs"] : null;
+    const directories: unknown = isJsonObject(peer) ? peer["configs"] : null;
     // An empty list means that the server has not fetched this peer's configuration yet.
     if (Array.isArray(directories) && directories.length > 0)
       configured.set(machine, new Set(directories.map((directory) => String(directory).slice(1))));

@@ -4,23 +4,23 @@
  * To a plain survey, such a server looks unreachable. It can also look as if it did not have the directory, because
  * status pages omit anything that the user may not read.
  */
-import type { Surveyed } from "../../../kernel/client/survey.ts";
+import type { SurveyedServer } from "../../../kernel/client/survey.ts";
 import { type Address, keyOf, type VPath } from "../../../kernel/ids.ts";
-import { historyPagePath, isPage } from "../../../kernel/page.ts";
+import { historyPagePath, isJsonObject } from "../../../kernel/page.ts";
 import {
   contradictsPinnedKey,
-  type Denial,
-  denialWords,
-  isOfUser,
-  refusalAt,
+  type AccessDenial,
+  describeDenial,
+  isCausedByUserKey,
+  authFailureAt,
 } from "../output/unreachable.ts";
-import { createServerPages } from "./server-pages.ts";
+import { createStatusClient } from "./server-pages.ts";
 
 /**
  * A surveyed server, annotated with the reason why access failed, if it did. Such a server counts as not having
  * responded.
  */
-export type Seen = Surveyed & { readonly denial: Denial | null };
+export type SurveyedServerAccess = SurveyedServer & { readonly denial: AccessDenial | null };
 
 /**
  * Annotates survey results with access denials.
@@ -28,13 +28,13 @@ export type Seen = Surveyed & { readonly denial: Denial | null };
  * @param isForbidden returns true if the server denied the survey's request for an endpoint; a survey of one path
  *   includes that path's history endpoint
  */
-export async function withDenials(
-  servers: readonly Surveyed[],
+export async function annotateAccessDenials(
+  servers: readonly SurveyedServer[],
   path: VPath | null,
   port: number,
   isForbidden: (address: Address, page: string) => boolean,
-): Promise<readonly Seen[]> {
-  const seen = servers.map((server): Seen => {
+): Promise<readonly SurveyedServerAccess[]> {
+  const annotated = servers.map((server): SurveyedServerAccess => {
     const { address, answered, relayedBy, relayedErrors } = server;
     const denied = { ...server, answered: false, silence: null };
     // If the responses were relayed, ignore direct denials, because a different machine may have answered at that
@@ -45,48 +45,50 @@ export async function withDenials(
       return { ...denied, isConfigured: true, denial: "may_not_read" };
     if (relayedBy !== undefined && contradictsPinnedKey(address)) {
       const { relayedBy: _, ...unrelayed } = denied;
-      return { ...unrelayed, holdings: [], versions: null, denial: refusalAt(address) };
+      return { ...unrelayed, holdings: [], versions: null, denial: authFailureAt(address) };
     }
     if (answered) return { ...server, denial: null };
     if (isHidden("/status/"))
       return { ...denied, isConfigured: path === null ? null : false, denial: "may_not_read" };
-    const denial = relayedErrors?.get("/status/") === 401 ? "key_not_allowed" : refusalAt(address);
+    const denial = relayedErrors?.get("/status/") === 401 ? "key_not_allowed" : authFailureAt(address);
     return denial === null ? { ...server, denial } : { ...denied, denial };
   });
-  const isOpen = ({ denial, isConfigured }: Seen): boolean =>
+  const needsConfigLookup = ({ denial, isConfigured }: SurveyedServerAccess): boolean =>
     denial === "key_not_allowed" && isConfigured === null;
-  const witness = seen.find(
+  const witness = annotated.find(
     ({ answered, isConfigured, relayedBy }) => answered && isConfigured === true && relayedBy === undefined,
   );
-  if (path === null || witness === undefined || !seen.some(isOpen)) return seen;
+  if (path === null || witness === undefined || !annotated.some(needsConfigLookup)) return annotated;
   // Query a server that grants access to find out whether the servers that denied it are configured for the path.
-  const configs = await createServerPages(port).get(witness.address, "/cluster/configs/");
-  return seen.map((server) => {
-    const row = isOpen(server) ? configs?.[server.machine ?? ""] : null;
-    const served = isPage(row) ? row["configs"] : null;
+  const configs = await createStatusClient(port).get(witness.address, "/cluster/configs/");
+  return annotated.map((server) => {
+    const row = needsConfigLookup(server) ? configs?.[server.machine ?? ""] : null;
+    const served = isJsonObject(row) ? row["configs"] : null;
     return Array.isArray(served) ? { ...server, isConfigured: served.includes(`/${keyOf(path)}`) } : server;
   });
 }
 
 /** Returns true if no server for the path responded and the reason is that the user's keys have no read access. */
-export function mayNotRead(servers: readonly Seen[]): boolean {
-  const counted = servers.filter(({ isConfigured }) => isConfigured !== false);
-  if (counted.some(({ answered }) => answered)) return false;
+export function isReadAccessDenied(servers: readonly SurveyedServerAccess[]): boolean {
+  const relevant = servers.filter(({ isConfigured }) => isConfigured !== false);
+  if (relevant.some(({ answered }) => answered)) return false;
   // If the cluster rejected all of the user's keys during the TLS handshake, that error has already been reported.
-  const isAnswered = servers.some(({ answered }) => answered);
-  return isAnswered
-    ? counted.some(({ denial }) => isOfUser(denial))
+  const hasAnyResponse = servers.some(({ answered }) => answered);
+  return hasAnyResponse
+    ? relevant.some(({ denial }) => isCausedByUserKey(denial))
     : servers.some(({ denial }) => denial === "may_not_read");
 }
 
 /** Groups unresponsive servers by cause. Each key is a phrase that can follow the server names in a message. */
-export function byCause(silent: readonly Seen[]): ReadonlyMap<string, readonly Seen[]> {
-  const causes = new Map<string, Seen[]>();
+export function groupByFailureCause(
+  silent: readonly SurveyedServerAccess[],
+): ReadonlyMap<string, readonly SurveyedServerAccess[]> {
+  const causes = new Map<string, SurveyedServerAccess[]>();
   for (const server of silent) {
-    const words = server.denial === null ? "does not respond" : denialWords(server.denial);
-    const same = causes.get(words) ?? [];
+    const cause = server.denial === null ? "does not respond" : describeDenial(server.denial);
+    const same = causes.get(cause) ?? [];
     same.push(server);
-    causes.set(words, same);
+    causes.set(cause, same);
   }
   return causes;
 }

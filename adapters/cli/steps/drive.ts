@@ -14,47 +14,47 @@ import {
 } from "../../../kernel/client/survey.ts";
 import { LIST_PAGE_BYTES_MAX } from "../../../kernel/page.ts";
 import type { Features } from "../../../kernel/features/feature.ts";
-import type { Report } from "../../../kernel/report.ts";
-import { accessOfRun } from "../access.ts";
+import type { UploaderReport } from "../../../kernel/report.ts";
+import { currentClusterAccess } from "../access.ts";
 import { createClock, now } from "../../clock.ts";
 import { createDigester } from "../../digester.ts";
 import { createDriver, type Driver } from "../../driver.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { createKeySigner } from "../../keys/sign.ts";
-import { createNames } from "../../net/names.ts";
-import { createPages, type PagesOptions } from "../../net/pages.ts";
-import type { Machine, Storage, Taker } from "../../port.ts";
+import { createHostResolver } from "../../net/names.ts";
+import { createPageClient, type PageClientOptions } from "../../net/pages.ts";
+import type { Machine, Storage, BlockSink } from "../../port.ts";
 import { createVerifier } from "../../verifier.ts";
 import { createWebSocketLinks } from "../../net/websocket.ts";
 import { createSourceStorage } from "./source-storage.ts";
 
-export type DriveOptions = {
+export type ClientDriverOptions = {
   /** The default port, for hosts that are given without one. */
   readonly port: number;
   /** The protocol extensions that the client supports in addition to the 0.6.12 protocol. */
   readonly features: Features;
   readonly storage: Storage;
   readonly keys: readonly SigningKey[];
-  readonly report: (report: Report) => void;
+  readonly report: (report: UploaderReport) => void;
   /** Stops the state machine early when aborted. */
   readonly stop?: AbortSignal;
   /** Used only by mounts. Called once, as soon as blocks can be requested; the blocks are delivered to `taker`. */
   readonly ready?: (feed: Driver["feed"]) => void;
-  readonly taker?: Taker;
-  readonly pages?: Pick<PagesOptions, "onForbidden" | "pageMs" | "onTimeout">;
+  readonly taker?: BlockSink;
+  readonly pages?: Pick<PageClientOptions, "onForbidden" | "pageMs" | "onTimeout">;
 };
 
-export async function drive(
+export async function runClientMachine(
   machine: Machine,
-  { port, features, storage, keys, report, stop, ready, taker, pages }: DriveOptions,
+  { port, features, storage, keys, report, stop, ready, taker, pages }: ClientDriverOptions,
 ): Promise<void> {
   const clock = createClock();
   const digester = await createDigester();
-  const access = accessOfRun();
+  const access = currentClusterAccess();
   const dialler = access === null ? {} : { dialler: access.dialler };
-  const names = createNames({ port });
+  const names = createHostResolver({ port });
   let driver: Driver | null = null;
-  const end = (): void => driver?.feed({ kind: "stop" });
+  const requestStop = (): void => driver?.feed({ kind: "stop" });
   const links = createWebSocketLinks({
     localHost: "0.0.0.0",
     features,
@@ -67,8 +67,8 @@ export async function drive(
     },
   });
   try {
-    await new Promise<void>((stopped, failed) => {
-      access?.onFailure(failed);
+    await new Promise<void>((stopped, reject) => {
+      access?.onFailure(reject);
       driver = createDriver(machine, {
         clock,
         links,
@@ -76,7 +76,7 @@ export async function drive(
         digester,
         names: access?.wrapResolver(names) ?? names,
         signer: {
-          sign: (payloads, done) => void signAll(keys, payloads).then(done, failed),
+          sign: (payloads, done) => void signAll(keys, payloads).then(done, reject),
         },
         reporter: { report },
         tracer: { trace: () => {} },
@@ -84,27 +84,32 @@ export async function drive(
         ready: () => ready?.((event) => driver?.feed(event)),
         stopped,
         verifier: createVerifier(),
-        pages: createPages({ localHost: "0.0.0.0", bytesMax: LIST_PAGE_BYTES_MAX, ...pages, ...dialler }),
+        pages: createPageClient({
+          localHost: "0.0.0.0",
+          bytesMax: LIST_PAGE_BYTES_MAX,
+          ...pages,
+          ...dialler,
+        }),
         datagrams: { send: () => assert(false, "only servers send datagrams") },
       });
-      stop?.addEventListener("abort", end);
+      stop?.addEventListener("abort", requestStop);
       driver.feed({ kind: "wake" });
     });
   } finally {
-    stop?.removeEventListener("abort", end);
+    stop?.removeEventListener("abort", requestStop);
     driver = null;
     links.closeAll();
     clock.close();
   }
 }
 
-export async function driveSurvey(
+export async function runSurveyMachine(
   config: SurveyConfig,
   port: number,
-  pages: DriveOptions["pages"] = {},
+  pages: ClientDriverOptions["pages"] = {},
 ): Promise<SurveyState> {
   const state = createSurvey(config, now());
-  await drive(
+  await runClientMachine(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
     { port, features: [], storage: await createSourceStorage(1), keys: [], report: () => {}, pages },
   );
@@ -115,7 +120,7 @@ async function signAll(
   keys: readonly SigningKey[],
   payloads: readonly Uint8Array[],
 ): Promise<readonly (readonly Uint8Array[])[]> {
-  const signer = createKeySigner((warning) => accessOfRun()?.warn(warning));
+  const signer = createKeySigner((warning) => currentClusterAccess()?.warn(warning));
   const all: Uint8Array[][] = [];
   for (const payload of payloads)
     all.push((await signer.sign(keys, payload)).map(({ signature }) => signature));

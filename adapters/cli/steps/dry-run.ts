@@ -4,99 +4,102 @@
  */
 import { differencesBetween } from "../../../kernel/index/difference.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../kernel/index/packed.ts";
-import { fileCount, hashOfBlock, kindOf, placeOfBlock } from "../../../kernel/index/view.ts";
+import { fileCount, hashOfBlock, kindOf, locateBlock } from "../../../kernel/index/view.ts";
 import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../kernel/client/uploader.ts";
-import { keyProblems } from "../../keys/gather.ts";
+import { findKeyErrors } from "../../keys/gather.ts";
 import { readPipes } from "../../keys/piped.ts";
 import type { ClusterOptions } from "../words/options.ts";
-import { counted } from "../../plural.ts";
+import { pluralise } from "../../plural.ts";
 import { EXIT } from "../exit.ts";
-import { indexOfDirectory } from "./local-index.ts";
+import { scanDirectoryIndex } from "./local-index.ts";
 import { jsonObject } from "../output/objects.ts";
-import { fromOf, read, survey } from "./read.ts";
+import { readSourceOf, readImage, surveyCluster } from "./read.ts";
 import { NO_TRUST } from "./trust.ts";
-import { nameOfServer } from "../output/servers.ts";
-import { nameOf } from "../output/sentences.ts";
+import { formatServerName } from "../output/servers.ts";
+import { formatUploadName } from "../output/sentences.ts";
 import { renderSyncPreview } from "../output/terminal/sync-preview.ts";
 import { formatBytes, quoted } from "../output/text.ts";
-import { adviceOnRefusal, denialWords } from "../output/unreachable.ts";
-import type { Voice } from "../output/voice.ts";
+import { authFailureAdvice, describeDenial } from "../output/unreachable.ts";
+import type { Reporter } from "../output/voice.ts";
 
-const READ_MS = 30_000;
+const READ_TIMEOUT_MS = 30_000;
 
 type SyncCommand = ClusterOptions & { readonly uploads: readonly UploadJob[]; readonly allowEmpty: boolean };
 
 /** Previews every upload without sending it, and returns an exit status with the same meaning as for a real upload. */
-export async function dryRun(command: SyncCommand, voice: Voice): Promise<number> {
-  await warnOfKeys(command, voice);
+export async function previewSync(command: SyncCommand, reporter: Reporter): Promise<number> {
+  await warnAboutKeys(command, reporter);
   let status: number = EXIT.ok;
   const indexes = new Map<string, PackedIndex>();
   for (const job of command.uploads) {
     const known = indexes.get(job.source);
-    const index = known === undefined ? await indexOfDirectory(job.source, voice) : null;
-    if (index?.ok === false) return voice.fail("source", index.detail, EXIT.destination);
-    const own = known ?? index?.value;
-    if (own === undefined) continue;
-    indexes.set(job.source, own);
+    const index = known === undefined ? await scanDirectoryIndex(job.source, reporter) : null;
+    if (index?.ok === false) return reporter.fail("source", index.detail, EXIT.destination);
+    const sourceIndex = known ?? index?.value;
+    if (sourceIndex === undefined) continue;
+    indexes.set(job.source, sourceIndex);
     for (const cluster of command.clusters) {
-      if (await tellUpload(command, job, cluster, own, voice)) continue;
-      const about = nameOf({ cluster: cluster.name, path: job.path });
-      const advice = adviceOnRefusal() ?? "check the host and port";
-      status = voice.fail("unreachable", `${about}: no server responded: ${advice}`, EXIT.upload);
+      if (await previewUpload(command, job, cluster, sourceIndex, reporter)) continue;
+      const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
+      const advice = authFailureAdvice() ?? "check the host and port";
+      status = reporter.fail("unreachable", `${uploadName}: no server responded: ${advice}`, EXIT.upload);
     }
   }
   return status;
 }
 
 /** Warns about key problems that would make the real upload fail. A dry run needs no key, so it continues. */
-async function warnOfKeys({ identityFiles, identityVariables }: SyncCommand, voice: Voice): Promise<void> {
+async function warnAboutKeys(
+  { identityFiles, identityVariables }: SyncCommand,
+  reporter: Reporter,
+): Promise<void> {
   await readPipes(identityFiles);
-  for (const problem of await keyProblems(
+  for (const problem of await findKeyErrors(
     { files: identityFiles, variables: identityVariables },
     process.env,
   )) {
     const message = `the upload would fail: ${problem}`;
-    voice.note(`warning: ${message}`, jsonObject("warning", { reason: "unusable_key", message }));
+    reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "unusable_key", message }));
   }
 }
 
 /** Prints the preview of one upload to one cluster. Returns false if no server responded. */
-async function tellUpload(
+async function previewUpload(
   command: SyncCommand,
   job: UploadJob,
   cluster: ClusterJob,
   index: PackedIndex,
-  voice: Voice,
+  reporter: Reporter,
 ): Promise<boolean> {
   const { path, source, mode } = job;
   const { name } = cluster;
-  const from = fromOf(command, READ_MS, cluster);
-  const servers = await survey(path, from);
-  const there = await read(path, { kind: "index" }, from, NO_TRUST);
-  const old = there.ok ? there.index : null;
-  const counts = countsOf(index);
-  const fresh = freshBytes(index, old);
+  const from = readSourceOf(command, READ_TIMEOUT_MS, cluster);
+  const servers = await surveyCluster(path, from);
+  const currentRead = await readImage(path, { kind: "index" }, from, NO_TRUST);
+  const old = currentRead.ok ? currentRead.index : null;
+  const counts = countEntries(index);
+  const newBytes = countNewBytes(index, old);
   const changed = old === null ? null : differencesBetween(old, index).length;
-  const about = nameOf({ cluster: name, path });
-  const isRefused =
+  const uploadName = formatUploadName({ cluster: name, path });
+  const needsAllowEmpty =
     mode === "replace" &&
     !command.allowEmpty &&
     fileCount(index) === 0 &&
     (old === null ? 0 : fileCount(old)) > 0;
   // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
   const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
-  if (voice.terminal !== undefined) {
-    const label = voice.terminal.labelOf({ cluster: name, path });
-    const sizes = { files: counts.files, bytes: index.totalBytes, newBytes: fresh };
-    const preview = { ...sizes, source, label, image: index.image, needsAllowEmpty: isRefused, servers };
-    if (hasResponded) voice.terminal.conclude(renderSyncPreview(preview));
+  if (reporter.terminal !== undefined) {
+    const label = reporter.terminal.labelOf({ cluster: name, path });
+    const sizes = { files: counts.files, bytes: index.totalBytes, newBytes };
+    const preview = { ...sizes, source, label, image: index.image, needsAllowEmpty, servers };
+    if (hasResponded) reporter.terminal.conclude(renderSyncPreview(preview));
     return hasResponded;
   }
-  const refusal = isRefused
+  const refusal = needsAllowEmpty
     ? "; the source has no files but the current version does, so the upload needs --allow-empty"
     : "";
-  const files = `${counted(counts.files, "file")}, ${formatBytes(index.totalBytes)}, ${formatBytes(fresh)} of it new${refusal}`;
-  const line = `${about}: would ${mode === "replace" ? "replace the current version with" : "deploy"} ${quoted(source)}: ${files}`;
+  const files = `${pluralise(counts.files, "file")}, ${formatBytes(index.totalBytes)}, ${formatBytes(newBytes)} of it new${refusal}`;
+  const line = `${uploadName}: would ${mode === "replace" ? "replace the current version with" : "deploy"} ${quoted(source)}: ${files}`;
   const object = jsonObject("dry_run of sync", {
     cluster: name,
     path,
@@ -104,9 +107,9 @@ async function tellUpload(
     mode,
     image: index.image,
     ...counts,
-    ...(isRefused ? { reason: SOURCE_EMPTY } : {}),
+    ...(needsAllowEmpty ? { reason: SOURCE_EMPTY } : {}),
     bytes: index.totalBytes,
-    new_bytes: fresh,
+    new_bytes: newBytes,
     present: old?.image ?? null,
     entries_changed: changed,
     hosts: servers.map(({ address, hostname, answered, denial, holdings }) => ({
@@ -117,25 +120,25 @@ async function tellUpload(
       state: holdings[0]?.state ?? null,
     })),
   });
-  voice.data(line, object);
+  reporter.data(line, object);
   for (const server of servers) {
     const [holding] = server.holdings;
-    const has = !server.answered
+    const state = !server.answered
       ? server.denial === null
         ? "unreachable"
-        : denialWords(server.denial)
+        : describeDenial(server.denial)
       : holding === undefined
         ? "has no version at this path"
         : `has ${holding.image}`;
-    voice.data(
-      `  ${nameOfServer(server)}  ${holding?.image === index.image ? "already has this version" : has}`,
+    reporter.data(
+      `  ${formatServerName(server)}  ${holding?.image === index.image ? "already has this version" : state}`,
       null,
     );
   }
   return hasResponded;
 }
 
-function countsOf(index: PackedIndex): { files: number; directories: number; links: number } {
+function countEntries(index: PackedIndex): { files: number; directories: number; links: number } {
   const counts = { files: 0, directories: 0, links: 0 };
   for (let at = 0; at < index.entryCount; at++) {
     const kind = kindOf(index, at);
@@ -147,7 +150,7 @@ function countsOf(index: PackedIndex): { files: number; directories: number; lin
 }
 
 /** Returns the total size of the distinct blocks that the current image does not have. */
-function freshBytes(index: PackedIndex, old: PackedIndex | null): number {
+function countNewBytes(index: PackedIndex, old: PackedIndex | null): number {
   const known = new Set<string>();
   for (let block = 0; block < (old?.blockCount ?? 0); block++)
     if (old !== null) known.add(hashOfBlock(old, block));
@@ -156,7 +159,7 @@ function freshBytes(index: PackedIndex, old: PackedIndex | null): number {
     const hash = hashOfBlock(index, block);
     if (known.has(hash)) continue;
     known.add(hash);
-    bytes += placeOfBlock(index, block).length;
+    bytes += locateBlock(index, block).length;
   }
   return bytes;
 }

@@ -4,7 +4,7 @@ import { existsSync, statSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { isatty } from "node:tty";
-import { escaped } from "../../printable.ts";
+import { escapeForTerminal } from "../../printable.ts";
 import { startProgram } from "../../program.ts";
 import { formatBytes, printable, quoted } from "../output/text.ts";
 
@@ -13,13 +13,13 @@ const EDITORS = ["vim", "vi", "nano", "editor"];
 const STDIN = 0;
 const STDERR = 2;
 /** Maximum size of the diff output. For a larger diff, only the file sizes are shown. */
-const DIFFERENCE_BYTES_MAX = 64 * 1024 * 1024;
+const DIFF_BYTES_MAX = 64 * 1024 * 1024;
 
 /**
  * Opens the file in the user's editor. Returns an error message, or null on success. Saved edits stay in the file
  * either way.
  */
-export async function edit(file: string): Promise<string | null> {
+export async function editFile(file: string): Promise<string | null> {
   const editor = findEditor();
   if (editor === null)
     return `no editor was found: set one of ${EDITOR_VARIABLES.join(", ")}, or install one of ${EDITORS.join(", ")}`;
@@ -37,15 +37,15 @@ function findEditor(): string | null {
     const editor = process.env[name] ?? "";
     if (editor !== "") return editor;
   }
-  const folders = (process.env["PATH"] ?? "").split(delimiter);
-  return EDITORS.find((name) => folders.some((folder) => existsSync(join(folder, name)))) ?? null;
+  const directories = (process.env["PATH"] ?? "").split(delimiter);
+  return EDITORS.find((name) => directories.some((directory) => existsSync(join(directory, name)))) ?? null;
 }
 
 /**
  * Returns the command line that starts the editor. A program name or an existing path, even one with spaces, is run
  * directly, as in 0.6.12. Anything else, such as `code --wait`, is run through the shell, as git does.
  */
-function commandOf(editor: string): readonly string[] {
+function editorCommandOf(editor: string): readonly string[] {
   if (!/\s/.test(editor.trim()) || existsSync(editor)) return [editor];
   return ["sh", "-c", `${editor} "$@"`, "sh"];
 }
@@ -60,7 +60,7 @@ async function runEditor(editor: string, file: string): Promise<string | null> {
   process.removeAllListeners("SIGINT");
   process.on("SIGINT", ignore);
   try {
-    const started = await startProgram([...commandOf(editor), file], { stdio: "inherit" });
+    const started = await startProgram([...editorCommandOf(editor), file], { stdio: "inherit" });
     if (!started.ok) return started.detail;
     return await new Promise((done) => {
       started.value.once("close", (status, signal) => {
@@ -75,14 +75,14 @@ async function runEditor(editor: string, file: string): Promise<string | null> {
 }
 
 /** Returns true if stdin and stderr are terminals, so that the user can be prompted. */
-export function isTerminal(): boolean {
+export function isInteractive(): boolean {
   return isatty(STDIN) && isatty(STDERR);
 }
 
 /** Asks a yes/no question and returns true for yes. End of input counts as no. */
-export async function agrees(question: string): Promise<boolean> {
+export async function promptYesNo(question: string): Promise<boolean> {
   const lines = createInterface({ input: process.stdin, output: process.stderr, terminal: false });
-  process.stderr.write(`${escaped(question)} [y/n] `);
+  process.stderr.write(`${escapeForTerminal(question)} [y/n] `);
   try {
     for await (const line of lines) {
       if (/^y(es)?$/i.test(line.trim())) return true;
@@ -99,20 +99,20 @@ export async function agrees(question: string): Promise<boolean> {
  * Returns the lines of a unified diff. Falls back to the two file sizes if the diff is too long or `diff` is
  * unavailable.
  */
-export function differenceOf(
+export function renderFileDiff(
   before: Uint8Array,
   file: string,
-  folder: string,
+  directory: string,
   name: string,
 ): readonly string[] {
-  const old = join(folder, "before");
+  const old = join(directory, "before");
   writeFileSync(old, before);
   const labels = ["--label", printable(name), "--label", `${printable(name)} (edited)`];
   const { status, stdout } = spawnSync("diff", ["-u", ...labels, "--", old, file], {
-    maxBuffer: DIFFERENCE_BYTES_MAX,
+    maxBuffer: DIFF_BYTES_MAX,
   });
-  const DIFFERENT = 1;
-  if (status === DIFFERENT && stdout.length > 0)
+  const FILES_DIFFER_STATUS = 1;
+  if (status === FILES_DIFFER_STATUS && stdout.length > 0)
     return stdout
       .toString()
       .trimEnd()

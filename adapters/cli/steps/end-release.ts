@@ -5,17 +5,17 @@
  * prevent that, we re-sign the new version with a timestamp just after the rollback's. Any newer upload still takes
  * precedence.
  */
-import { RELEASE_END_MS } from "../../../kernel/client/releases.ts";
+import { RELEASE_END_OFFSET_MS } from "../../../kernel/client/releases.ts";
 import { isConflict } from "../../../kernel/client/settle.ts";
 import type { UploaderState, UploadJob } from "../../../kernel/client/uploader.ts";
-import type { Report } from "../../../kernel/report.ts";
+import type { UploaderReport } from "../../../kernel/report.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { AgentRefused, type SigningKey } from "../../keys/private.ts";
 import { jsonObject } from "../output/objects.ts";
 import { printable } from "../output/text.ts";
-import type { Voice } from "../output/voice.ts";
+import type { Reporter } from "../output/voice.ts";
 import type { ClusterOptions } from "../words/options.ts";
-import { type Ended, upload } from "./upload.ts";
+import { type UploadRunResult, runUpload } from "./upload.ts";
 
 /** Time limit for re-signing, equal to the default time that an upload waits for all servers. */
 const DEADLINE_MS = 30_000;
@@ -23,51 +23,60 @@ const DEADLINE_MS = 30_000;
  * How long to wait for other servers once one has accepted the signature. That server has stored it and will propagate
  * it.
  */
-const OTHERS_MS = 1_000;
+const PROPAGATION_WAIT_MS = 1_000;
 
 /**
  * Returns the re-signing job for each finished rollout. These jobs have no canary plan, so every server would activate
  * the version immediately. A job is therefore created only if every canary server has reported, regardless of the
  * early-success rules.
  */
-export function lastUploadsOf(transfers: Readonly<UploaderState["transfers"]>): readonly UploadJob[] {
-  return transfers.flatMap(({ job: { path }, source, signed, receipts: done, finished }) => {
+export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"]>): readonly UploadJob[] {
+  return transfers.flatMap(({ job: { path }, source, signed, receipts, finished }) => {
     const plan = signed?.canary;
     const image = source.index?.image;
     if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
-    if (!plan.steps.flat().every((machine) => done.has(machine))) return [];
-    const when = { signedAt: signed.timestamp + RELEASE_END_MS, newest: signed.timestamp };
+    if (!plan.steps.flat().every((machine) => receipts.has(machine))) return [];
+    const timestamps = { signedAt: signed.timestamp + RELEASE_END_OFFSET_MS, newest: signed.timestamp };
     // Make the replace conditional on the same image, so that it cannot override a newer version or a rollback deployed
     // meanwhile.
     return [
-      { source: "" as RootName, known: image, path, mode: "replace", oldImage: image, ...when } as const,
+      {
+        source: "" as RootName,
+        known: image,
+        path,
+        mode: "replace",
+        oldImage: image,
+        ...timestamps,
+      } as const,
     ];
   });
 }
 
 /** Re-signs each finished rollout. A failure is only a warning, because the servers already have the version. */
-export async function endReleases(
-  { transfers = [] }: Ended,
+export async function finaliseCanaryRollouts(
+  { transfers = [] }: UploadRunResult,
   options: ClusterOptions,
   keys: readonly SigningKey[],
-  voice: Voice,
+  reporter: Reporter,
 ): Promise<void> {
   // Disable early success. Servers already have the image, so their receipts arrive at once and prove nothing about the
   // new signature.
-  const brief = { ...options, confirm: null, earlyMs: DEADLINE_MS, deadlineMs: DEADLINE_MS };
-  for (const job of lastUploadsOf(transfers)) {
-    let isOver = false;
+  const uploadOptions = { ...options, confirm: null, earlyMs: DEADLINE_MS, deadlineMs: DEADLINE_MS };
+  for (const job of finalisationJobsOf(transfers)) {
+    let isFinalised = false;
     const stop = new AbortController();
-    const heard = (report: Report): void => {
-      if (report.type === "accepted") setTimeout(() => stop.abort(), OTHERS_MS).unref();
-      isOver ||= report.type === "accepted" || (report.type === "rejected" && isConflict(report.reason));
+    const onReport = (report: UploaderReport): void => {
+      if (report.type === "accepted") setTimeout(() => stop.abort(), PROPAGATION_WAIT_MS).unref();
+      isFinalised ||= report.type === "accepted" || (report.type === "rejected" && isConflict(report.reason));
     };
-    await upload([job], brief, DEADLINE_MS, keys, heard, { stop: stop.signal }).catch((error: unknown) => {
-      if (!(error instanceof AgentRefused)) throw error;
-    });
-    if (isOver) continue;
-    const what = `${printable(job.path)}: the rollout finished, but the version could not be re-signed, so its pre-signed rollback is still valid`;
-    const message = `warning: ${what}; deploy the same version again without --canary`;
-    voice.note(message, jsonObject("warning", { reason: "way_back_valid", message, path: job.path }));
+    await runUpload([job], uploadOptions, DEADLINE_MS, keys, onReport, { stop: stop.signal }).catch(
+      (error: unknown) => {
+        if (!(error instanceof AgentRefused)) throw error;
+      },
+    );
+    if (isFinalised) continue;
+    const problem = `${printable(job.path)}: the rollout finished, but the version could not be re-signed, so its pre-signed rollback is still valid`;
+    const message = `warning: ${problem}; deploy the same version again without --canary`;
+    reporter.note(message, jsonObject("warning", { reason: "way_back_valid", message, path: job.path }));
   }
 }

@@ -11,11 +11,11 @@ import { setTimeout } from "node:timers/promises";
 import { rescanDelayMs, SCANS_MAX, settleMs } from "../../../kernel/storage/source-scan.ts";
 import { settledAtMs } from "../../../kernel/storage/stamps.ts";
 import { byteString, compareBytes } from "../../../kernel/text.ts";
-import { LOCAL } from "../../disk/file-system-types.ts";
+import { LOCAL_FILE_SYSTEM_TYPES } from "../../disk/file-system-types.ts";
 import { closeQuietly, errnoOf } from "../../os-error.ts";
-import { sourceSentence } from "../output/sentences.ts";
+import { formatSourceError } from "../output/sentences.ts";
 import { textOfPath } from "../output/text.ts";
-import type { Voice } from "../output/voice.ts";
+import type { Reporter } from "../output/voice.ts";
 
 export type LocalEntry = {
   readonly file: Buffer;
@@ -34,7 +34,7 @@ export type LocalEntry = {
 const COMPARE_BYTES = 1024 * 1024;
 const EXECUTABLE_BIT = 0o100;
 
-export function observeLocal(file: Buffer, isNamed: boolean): LocalEntry {
+export function observeLocalEntry(file: Buffer, isNamed: boolean): LocalEntry {
   const nowMs = Date.now();
   const stats = isNamed ? fs.statSync(file) : fs.lstatSync(file);
   const names = stats.isDirectory() ? namesIn(file) : [];
@@ -42,7 +42,7 @@ export function observeLocal(file: Buffer, isNamed: boolean): LocalEntry {
 }
 
 /** Returns true if the error means that a previously seen entry was removed or changed its type. */
-export function isGone(error: unknown): boolean {
+export function isMissingEntryError(error: unknown): boolean {
   return ["ENOENT", "ENOTDIR"].includes(errnoOf(error));
 }
 
@@ -50,16 +50,16 @@ export function isGone(error: unknown): boolean {
  * Returns true if the entry has changed since it was observed. `copy` is the staged copy of a file or link, if there is
  * one.
  */
-export function hasChanged(entry: LocalEntry, copy?: fs.PathLike): boolean {
+export function hasLocalEntryChanged(entry: LocalEntry, copy?: fs.PathLike): boolean {
   try {
-    return !readsTheSame(entry, copy);
+    return !isUnchanged(entry, copy);
   } catch (error) {
-    if (isGone(error)) return true;
+    if (isMissingEntryError(error)) return true;
     throw error;
   }
 }
 
-function readsTheSame(
+function isUnchanged(
   { file, isNamed, stats: before, isRacy, names }: LocalEntry,
   copy?: fs.PathLike,
 ): boolean {
@@ -71,7 +71,7 @@ function readsTheSame(
   if (isUnmodified && now.ctimeMs === before.ctimeMs && !isRacy) return true;
   if (now.isDirectory()) {
     // Some FUSE file systems report the current time as the mtime of every directory.
-    if (!isUnmodified && LOCAL.has(fs.statfsSync(file).type)) return false;
+    if (!isUnmodified && LOCAL_FILE_SYSTEM_TYPES.has(fs.statfsSync(file).type)) return false;
     const listed = namesIn(file);
     return listed.length === names.length && names.every((name, at) => listed[at]?.equals(name));
   }
@@ -121,11 +121,11 @@ export async function awaitSettling(attempt: number): Promise<void> {
  * Handles a file that changed during an attempt: warns, waits, and returns null so that the caller retries. After the
  * last attempt, returns an error message instead.
  */
-export async function awaitRescan(file: Buffer, attempt: number, voice: Voice): Promise<string | null> {
+export async function awaitRescan(file: Buffer, attempt: number, reporter: Reporter): Promise<string | null> {
   const source = textOfPath(byteString(file));
   const delayMs = rescanDelayMs(attempt);
-  if (delayMs === null) return sourceSentence({ source, code: "source_changed", detail: source });
-  voice.report({ type: "rescan", source, file: "/", attempt: attempt + 1, attempts: SCANS_MAX });
+  if (delayMs === null) return formatSourceError({ source, code: "source_changed", detail: source });
+  reporter.report({ type: "rescan", source, file: "/", attempt: attempt + 1, attempts: SCANS_MAX });
   await setTimeout(delayMs);
   return null;
 }

@@ -1,37 +1,43 @@
 /** Help text and output formatting shared by `ciruela ls`, `cat` and `get`. */
-import type { Reading } from "../../../kernel/client/reader.ts";
-import type { Entry } from "../../../kernel/index/packed.ts";
-import { STATUSES, SYSEXIT } from "../exit.ts";
+import type { ReadResult } from "../../../kernel/client/reader.ts";
+import type { IndexEntry } from "../../../kernel/index/packed.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../exit.ts";
 import { type JsonObject, jsonObject } from "../output/objects.ts";
-import { originObject, originSentence } from "../output/origin.ts";
+import { originToJson, formatOrigin } from "../output/origin.ts";
 import { printable, textOfPath } from "../output/text.ts";
-import type { Voice } from "../output/voice.ts";
-import { type Trust, trustedKeysSentence } from "./trust.ts";
+import type { Reporter } from "../output/voice.ts";
+import { type TrustPolicy, formatTrustedKeysWarning } from "./trust.ts";
 
-export const VERIFIED =
+export const VERIFICATION_REMARK =
   "The client verifies the index and every block against their hashes. Use --trusted-keys to also require a signature from a key that you trust.";
-export const READING_STATUSES = {
-  ...STATUSES,
+export const READ_STATUSES = {
+  ...DEFAULT_STATUSES,
   [SYSEXIT.ok]: "everything was read",
   [SYSEXIT.data]: "a server sent invalid data, or the version is not signed by a key in `--trusted-keys`",
   [SYSEXIT.noInput]: "no server has the path, or the file does not exist",
   [SYSEXIT.again]: "the deadline passed, or the version was replaced while it was being read; try again",
 };
 
-type Good = Extract<Reading, { ok: true }>;
+type SuccessfulRead = Extract<ReadResult, { ok: true }>;
 
-export function tellOrigin(voice: Voice, path: string, { index, origin }: Good, trust: Trust): void {
-  const message = origin.signers.length === 0 ? trustedKeysSentence(trust) : null;
-  if (message !== null) voice.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));
-  voice.note(
-    originSentence(path, index.image, origin),
-    jsonObject("image", { path, image: index.image, ...originObject(origin) }),
+export function printOrigin(
+  reporter: Reporter,
+  path: string,
+  { index, origin }: SuccessfulRead,
+  trust: TrustPolicy,
+): void {
+  const message = origin.signers.length === 0 ? formatTrustedKeysWarning(trust) : null;
+  if (message !== null)
+    reporter.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));
+  reporter.note(
+    formatOrigin(path, index.image, origin),
+    jsonObject("image", { path, image: index.image, ...originToJson(origin) }),
   );
 }
 
 const SIZE_COLUMNS = 12;
 
-export function lineOf(entry: Entry): string {
+export function formatEntryLine(entry: IndexEntry): string {
   const name = printable(textOfPath(entry.path));
   if (entry.kind === "directory") return `d ${"".padStart(SIZE_COLUMNS)} ${name}`;
   if (entry.kind === "link")
@@ -39,7 +45,7 @@ export function lineOf(entry: Entry): string {
   return `${entry.executable ? "x" : "f"} ${String(entry.size).padStart(SIZE_COLUMNS)} ${name}`;
 }
 
-export function objectOf(entry: Entry): JsonObject {
+export function entryToJson(entry: IndexEntry): JsonObject {
   const { kind } = entry;
   const path = textOfPath(entry.path);
   if (kind === "directory") return jsonObject("entry", { kind, path });

@@ -2,57 +2,65 @@
  * Detects servers that run ciruela 0.6.12. An image with a file path that is not valid UTF-8 crashes them, so such an
  * upload is rejected before it is sent to any server.
  */
-import { surveyed } from "../../../kernel/client/survey.ts";
+import { surveyResults } from "../../../kernel/client/survey.ts";
 import type { Address, VPath } from "../../../kernel/ids.ts";
 import { escapeBytes } from "../../../kernel/index/escape.ts";
-import { fileWithoutText } from "../../../kernel/index/text-names.ts";
+import { findNonUtf8File } from "../../../kernel/index/text-names.ts";
 import type { Storage } from "../../port.ts";
 import { printable } from "../output/text.ts";
 import { SOURCE_REASONS } from "../output/reasons.ts";
 import type { ClusterOptions } from "../words/options.ts";
 
-const LOOK_MS = 10_000;
+const SURVEY_TIMEOUT_MS = 10_000;
 const NAMES_MAX = 3;
 
 /** The error code for an upload with a file path that is not valid UTF-8. Current servers use the same code. */
-export const NOT_TEXT = "index_not_text" satisfies keyof typeof SOURCE_REASONS;
+export const NON_UTF8_NAME_CODE = "index_not_text" satisfies keyof typeof SOURCE_REASONS;
 
-type Options = Pick<ClusterOptions, "clusters" | "port" | "deadlineMs">;
+type LegacySurveyOptions = Pick<ClusterOptions, "clusters" | "port" | "deadlineMs">;
 
-export type OldServers = {
+export type LegacyServerSurvey = {
   /** The number of servers that responded and are, or may be, configured for the path. */
   readonly answered: number;
   readonly old: readonly Address[];
 };
 
-export async function oldServersAt(
+export async function findLegacyServers(
   path: VPath,
-  { port, deadlineMs }: Omit<Options, "clusters">,
+  { port, deadlineMs }: Omit<LegacySurveyOptions, "clusters">,
   entryPoints: readonly string[],
-): Promise<OldServers> {
-  const config = { path, entryPoints, deadlineMs: Math.min(LOOK_MS, deadlineMs), holdings: false };
-  const state = await (await import("./drive.ts")).driveSurvey(config, port);
-  const all = surveyed(state).filter(({ answered, isConfigured }) => answered && isConfigured !== false);
-  const isOld = (address: Address): boolean => state.servers.get(address)?.page?.isOurs === false;
-  return { answered: all.length, old: all.map(({ address }) => address).filter(isOld) };
+): Promise<LegacyServerSurvey> {
+  const config = { path, entryPoints, deadlineMs: Math.min(SURVEY_TIMEOUT_MS, deadlineMs), holdings: false };
+  const state = await (await import("./drive.ts")).runSurveyMachine(config, port);
+  const all = surveyResults(state).filter(({ answered, isConfigured }) => answered && isConfigured !== false);
+  const isLegacy = (address: Address): boolean => state.servers.get(address)?.page?.isOurs === false;
+  return { answered: all.length, old: all.map(({ address }) => address).filter(isLegacy) };
 }
 
 /**
  * Wraps the storage so that indexing a source with non-UTF-8 file names fails, unless a survey finds no 0.6.12 server.
  */
-export function withoutOddNames(disk: Storage, paths: readonly VPath[], options: Options): Storage {
+export function withNonUtf8NameGuard(
+  disk: Storage,
+  paths: readonly VPath[],
+  options: LegacySurveyOptions,
+): Storage {
   return {
     run(request, done) {
       if (request.kind !== "seal_index") return disk.run(request, done);
       disk.run(request, (result) => {
         const index = result.ok && result.value.kind === "sealed" ? result.value.index : null;
-        const file = index === null ? null : fileWithoutText(index);
+        const file = index === null ? null : findNonUtf8File(index);
         if (file === null) return done(result);
-        void obstacleTo(paths, options).then((why) =>
+        void checkNonUtf8Support(paths, options).then((obstacle) =>
           done(
-            why === null
+            obstacle === null
               ? result
-              : { ok: false, code: NOT_TEXT, detail: `${escapeBytes(file)}; ${why}; nothing was sent` },
+              : {
+                  ok: false,
+                  code: NON_UTF8_NAME_CODE,
+                  detail: `${escapeBytes(file)}; ${obstacle}; nothing was sent`,
+                },
           ),
         );
       });
@@ -64,10 +72,13 @@ export function withoutOddNames(disk: Storage, paths: readonly VPath[], options:
  * Returns the reason why non-UTF-8 names cannot be uploaded, or null if every cluster responds and has no 0.6.12
  * server.
  */
-async function obstacleTo(paths: readonly VPath[], options: Options): Promise<string | null> {
+async function checkNonUtf8Support(
+  paths: readonly VPath[],
+  options: LegacySurveyOptions,
+): Promise<string | null> {
   for (const { entryPoints } of options.clusters)
     for (const path of new Set(paths)) {
-      const { old, answered } = await oldServersAt(path, options, entryPoints);
+      const { old, answered } = await findLegacyServers(path, options, entryPoints);
       if (answered === 0) return `no server responded at ${entryPoints.map(printable).join(", ")}`;
       const names = old.slice(0, NAMES_MAX).join(", ");
       const more = old.length > NAMES_MAX ? ` and ${old.length - NAMES_MAX} more` : "";

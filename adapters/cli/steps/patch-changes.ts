@@ -1,12 +1,12 @@
 /** Parses the changes for `ciruela patch`, from command-line options and from the lines of a `--changes` file. */
-import { accepted, refused, type Result } from "../../../kernel/result.ts";
+import { okResult, errorResult, type Result } from "../../../kernel/result.ts";
 import { bytesOf, type ByteString, isMarkdownFence, linesOf, MARKDOWN_FENCE } from "../../../kernel/text.ts";
-import { foreignEncoding } from "../../config/text-file.ts";
+import { nonTextProblem } from "../../config/text-file.ts";
 import { quoted, textOfPath } from "../output/text.ts";
-import { parseFileBytes } from "../words/arguments.ts";
+import { parseImageFilePath } from "../words/arguments.ts";
 
 /** One change, as the user specified it. */
-export type Change = (
+export type PatchChange = (
   | { readonly kind: "put"; readonly local: ByteString; readonly path: ByteString }
   | { readonly kind: "rename" | "copy"; readonly from: ByteString; readonly to: ByteString }
   | { readonly kind: "remove"; readonly path: ByteString }
@@ -16,7 +16,7 @@ export type Change = (
   readonly line?: number;
 };
 
-export const DIRECTIVES = {
+export const PATCH_DIRECTIVES = {
   put: ["LOCAL:PATH", "upload the local file or directory LOCAL to PATH"],
   remove: ["PATH", "remove a file, or a directory with its contents"],
   rename: ["FROM:TO", "rename a file or directory"],
@@ -31,45 +31,49 @@ export const DIRECTIVES = {
  * @param name the option name, without its dashes
  * @param dashes the prefix for the name in error messages, which is empty for a line of a file
  */
-export function parseChange(name: string, text: ByteString, dashes: "--" | ""): Result<Change, "usage"> {
+export function parsePatchChange(
+  name: string,
+  text: ByteString,
+  dashes: "--" | "",
+): Result<PatchChange, "usage"> {
   switch (name) {
     case "put": {
       const at = text.lastIndexOf(":/");
-      const path = at < 1 ? null : parseFileBytes(part(text, at + 1));
+      const path = at < 1 ? null : parseImageFilePath(sliceBytes(text, at + 1));
       return path === null
-        ? wrong(`expected a form such as ${dashes}put ./file:/path/of/file`)
-        : accepted({ kind: name, local: part(text, 0, at), path });
+        ? usageError(`expected a form such as ${dashes}put ./file:/path/of/file`)
+        : okResult({ kind: name, local: sliceBytes(text, 0, at), path });
     }
     case "rename":
     case "copy": {
       const at = text.lastIndexOf(":/");
-      const from = parseFileBytes(part(text, 0, Math.max(0, at)));
-      const to = parseFileBytes(part(text, at + 1));
+      const from = parseImageFilePath(sliceBytes(text, 0, Math.max(0, at)));
+      const to = parseImageFilePath(sliceBytes(text, at + 1));
       return at < 0 || from === null || to === null
-        ? wrong(`expected a form such as ${dashes}${name} /old:/new`)
-        : accepted({ kind: name, from, to });
+        ? usageError(`expected a form such as ${dashes}${name} /old:/new`)
+        : okResult({ kind: name, from, to });
     }
     case "remove":
     case "set-exec":
     case "clear-exec": {
-      const path = parseFileBytes(text);
-      if (path === null) return wrong(`expected a form such as ${dashes}${name} /path/of/file`);
-      return accepted(
+      const path = parseImageFilePath(text);
+      if (path === null) return usageError(`expected a form such as ${dashes}${name} /path/of/file`);
+      return okResult(
         name === "remove"
           ? { kind: name, path }
           : { kind: "set_exec", path, executable: name === "set-exec" },
       );
     }
     default:
-      return wrong(`unknown change: use one of ${Object.keys(DIRECTIVES).join(", ")}`);
+      return usageError(`unknown change: use one of ${Object.keys(PATCH_DIRECTIVES).join(", ")}`);
   }
 }
 
-function wrong(detail: string): Result<never, "usage"> {
-  return refused("usage", detail);
+function usageError(detail: string): Result<never, "usage"> {
+  return errorResult("usage", detail);
 }
 
-function part(text: ByteString, from: number, to?: number): ByteString {
+function sliceBytes(text: ByteString, from: number, to?: number): ByteString {
   return text.slice(from, to) as ByteString;
 }
 
@@ -77,29 +81,30 @@ function part(text: ByteString, from: number, to?: number): ByteString {
  * Parses a changes file with lines of the form `NAME ARGUMENT`, skipping blank lines and comments. Paths need not be
  * valid UTF-8.
  */
-export function parseChanges(text: ByteString): Result<readonly Change[], "usage"> {
-  const foreign = foreignEncoding("", bytesOf(text));
-  if (foreign !== null) return wrong(`${foreign.what}: ${foreign.remedy}`);
-  const changes: Change[] = [];
-  for (const [at, whole] of linesOf(text).entries()) {
-    const line = whole.replace(BLANKS_IN_FRONT, "") as ByteString;
+export function parseChangesFile(text: ByteString): Result<readonly PatchChange[], "usage"> {
+  const foreign = nonTextProblem("", bytesOf(text));
+  if (foreign !== null) return usageError(`${foreign.what}: ${foreign.remedy}`);
+  const changes: PatchChange[] = [];
+  for (const [at, rawLine] of linesOf(text).entries()) {
+    const line = rawLine.replace(LEADING_WHITESPACE, "") as ByteString;
     if (line.trim() === "" || line.startsWith("#")) continue;
-    if (isMarkdownFence(line)) return wrong(`line ${at + 1}: ${MARKDOWN_FENCE.what}: ${MARKDOWN_FENCE.remedy}`);
-    const [word = ""] = WORD.exec(line) ?? [];
-    const argument = line.slice(word.length).replace(BLANKS_IN_FRONT, "") as ByteString;
-    const change = parseChange(word.toLowerCase(), argument, "");
+    if (isMarkdownFence(line))
+      return usageError(`line ${at + 1}: ${MARKDOWN_FENCE.what}: ${MARKDOWN_FENCE.remedy}`);
+    const [word = ""] = FIRST_WORD.exec(line) ?? [];
+    const argument = line.slice(word.length).replace(LEADING_WHITESPACE, "") as ByteString;
+    const change = parsePatchChange(word.toLowerCase(), argument, "");
     if (!change.ok) {
-      const note = /[ \t\xa0]#/.test(line) ? "; comments must be on their own line" : "";
-      return wrong(`line ${at + 1}: ${quoted(textOfPath(line))}: ${change.detail}${note}`);
+      const hint = /[ \t\xa0]#/.test(line) ? "; comments must be on their own line" : "";
+      return usageError(`line ${at + 1}: ${quoted(textOfPath(line))}: ${change.detail}${hint}`);
     }
     changes.push({ ...change.value, line: at + 1 });
   }
-  return accepted(changes);
+  return okResult(changes);
 }
 
 /**
  * Matches leading spaces, tabs, no-break spaces and byte-order marks as UTF-8 bytes. Concatenated files can have a BOM
  * on any line.
  */
-const BLANKS_IN_FRONT = /^(?:[ \t]|\xc2\xa0|\xef\xbb\xbf)+/;
-const WORD = /^[^ \t\xc2]*/;
+const LEADING_WHITESPACE = /^(?:[ \t]|\xc2\xa0|\xef\xbb\xbf)+/;
+const FIRST_WORD = /^[^ \t\xc2]*/;

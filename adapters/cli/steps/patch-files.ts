@@ -4,22 +4,28 @@
  */
 import { chmodSync, mkdirSync, readlinkSync, symlinkSync, writeFileSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
-import type { Edit, Edited } from "../../../kernel/index/edit.ts";
+import type { TreeEdit, EditResult } from "../../../kernel/index/edit.ts";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
 import { KIND_EXECUTABLE } from "../../../kernel/index/packed.ts";
-import type { Requested } from "../../../kernel/index/requested.ts";
+import type { LegacyFileRequest } from "../../../kernel/index/requested.ts";
 import { kindOf, pathOf } from "../../../kernel/index/view.ts";
-import { type Result, accepted, refused } from "../../../kernel/result.ts";
+import { type Result, okResult, errorResult } from "../../../kernel/result.ts";
 import { type ByteString, byteString, bytesOf } from "../../../kernel/text.ts";
-import { streamOf } from "../../byte-stream.ts";
+import { openReadStream } from "../../byte-stream.ts";
 import { errnoOf } from "../../os-error.ts";
-import { isClosed, isTemporary } from "./closed.ts";
+import { isPrivateEntry, isTemporaryDirectory } from "./closed.ts";
 import { copyContent } from "./copy-content.ts";
-import { awaitSettling, hasChanged, isGone, type LocalEntry, observeLocal } from "./local-snapshot.ts";
-import type { Change } from "./patch-changes.ts";
-import { isOfWriting, temporarySentence } from "./temporary.ts";
+import {
+  awaitSettling,
+  hasLocalEntryChanged,
+  isMissingEntryError,
+  type LocalEntry,
+  observeLocalEntry,
+} from "./local-snapshot.ts";
+import type { PatchChange } from "./patch-changes.ts";
+import { isWriteError, formatTemporaryFileError } from "./temporary.ts";
 import { quoted, textOfPath } from "../output/text.ts";
-import type { Copy } from "./version-blocks.ts";
+import type { BlockCopier } from "./version-blocks.ts";
 
 const SLASH = Buffer.from("/");
 
@@ -27,7 +33,7 @@ const SLASH = Buffer.from("/");
  * A local file, a symbolic link, or the buffered contents of a pipe, which can be read only once. Paths are bytes,
  * because names inside a directory may not be valid UTF-8.
  */
-type Local =
+type LocalSource =
   | { readonly kind: "file" | "link"; readonly file: Buffer }
   | { readonly kind: "piped"; readonly file: Buffer; readonly bytes: Uint8Array };
 
@@ -35,9 +41,9 @@ type Local =
  * A patch expanded into individual index edits, with the local source of each `put` and the change that produced each
  * edit.
  */
-export type Expanded = {
-  readonly edits: readonly Edit[];
-  readonly locals: ReadonlyMap<number, Local>;
+export type ExpandedPatch = {
+  readonly edits: readonly TreeEdit[];
+  readonly locals: ReadonlyMap<number, LocalSource>;
   readonly changeOf: readonly number[];
   /** Pipes, sockets and devices found inside a local directory, which are not uploaded. */
   readonly skipped: readonly string[];
@@ -51,9 +57,9 @@ export type Expanded = {
   readonly vanished: Buffer | null;
 };
 
-type Found = {
-  readonly edits: Edit[];
-  readonly locals: Map<number, Local>;
+type ExpansionState = {
+  readonly edits: TreeEdit[];
+  readonly locals: Map<number, LocalSource>;
   readonly skipped: string[];
   readonly closed: string[];
   readonly entries: Map<number, LocalEntry>;
@@ -65,11 +71,11 @@ type Found = {
  * Expands changes into index edits. When rescanning, pass the `previous` expansion so that its pipe contents are
  * reused.
  */
-export async function expand(
-  changes: readonly Change[],
-  previous?: Expanded,
-): Promise<Result<Expanded, "source">> {
-  const found: Found = {
+export async function expandPatch(
+  changes: readonly PatchChange[],
+  previous?: ExpandedPatch,
+): Promise<Result<ExpandedPatch, "source">> {
+  const expansion: ExpansionState = {
     edits: [],
     locals: new Map(),
     skipped: [],
@@ -78,15 +84,15 @@ export async function expand(
     pipes: new Map(previous?.pipes),
     vanished: null,
   };
-  const { edits } = found;
+  const { edits } = expansion;
   const changeOf: number[] = [];
   for (const [at, change] of changes.entries()) {
     if (change.kind !== "put") edits.push(change);
     else {
       try {
-        await putNamed(Buffer.from(bytesOf(change.local)), change.path, at, found);
+        await expandNamedPath(Buffer.from(bytesOf(change.local)), change.path, at, expansion);
       } catch (error) {
-        return refused(
+        return errorResult(
           "source",
           `${quoted(textOfPath(change.local))} cannot be read (${errnoOf(error)}): check that it exists and is readable`,
         );
@@ -94,19 +100,29 @@ export async function expand(
     }
     while (changeOf.length < edits.length) changeOf.push(at);
   }
-  return accepted({ ...found, changeOf });
+  return okResult({ ...expansion, changeOf });
 }
 
 /**
  * Expands a path that the user specified. A symbolic link is followed, and a pipe such as `<(command)` is read into
  * memory.
  */
-async function putNamed(file: Buffer, path: ByteString, change: number, found: Found): Promise<void> {
-  const { edits, locals, pipes } = found;
-  const entry = pipes.has(change) ? null : observeLocal(file, true);
+async function expandNamedPath(
+  file: Buffer,
+  path: ByteString,
+  change: number,
+  expansion: ExpansionState,
+): Promise<void> {
+  const { edits, locals, pipes } = expansion;
+  const entry = pipes.has(change) ? null : observeLocalEntry(file, true);
   if (entry !== null && (entry.stats.isDirectory() || entry.stats.isFile()))
-    return putLocal(entry, path, found, entry.stats.isDirectory() && isTemporary(file.toString()));
-  const bytes = pipes.get(change) ?? (await buffer(streamOf(file)));
+    return expandEntry(
+      entry,
+      path,
+      expansion,
+      entry.stats.isDirectory() && isTemporaryDirectory(file.toString()),
+    );
+  const bytes = pipes.get(change) ?? (await buffer(openReadStream(file)));
   pipes.set(change, bytes);
   locals.set(edits.length, { kind: "piped", file, bytes });
   edits.push({ kind: "put", path, executable: false });
@@ -116,21 +132,31 @@ async function putNamed(file: Buffer, path: ByteString, change: number, found: F
  * Adds edits for a local entry, recursing into directories. Pipes, sockets and devices are skipped and reported, as in
  * an upload.
  */
-function putLocal(entry: LocalEntry, path: ByteString, found: Found, mayBeClosed = false): void {
-  const { edits, locals, skipped, closed, entries } = found;
+function expandEntry(
+  entry: LocalEntry,
+  path: ByteString,
+  expansion: ExpansionState,
+  suppressPrivateWarning = false,
+): void {
+  const { edits, locals, skipped, closed, entries } = expansion;
   const { file, stats } = entry;
-  const isNamed = !mayBeClosed && isClosed(stats);
-  if (isNamed) closed.push(textOfPath(byteString(file)));
+  const isReportedPrivate = !suppressPrivateWarning && isPrivateEntry(stats);
+  if (isReportedPrivate) closed.push(textOfPath(byteString(file)));
   if (stats.isDirectory()) {
     entries.set(edits.length, entry);
     edits.push({ kind: "make_directory", path });
     for (const name of entry.names) {
       const inner = Buffer.concat([file, SLASH, name]);
       try {
-        putLocal(observeLocal(inner, false), `${path}/${byteString(name)}` as ByteString, found, isNamed);
+        expandEntry(
+          observeLocalEntry(inner, false),
+          `${path}/${byteString(name)}` as ByteString,
+          expansion,
+          isReportedPrivate,
+        );
       } catch (error) {
-        if (!isGone(error)) throw error;
-        found.vanished ??= inner;
+        if (!isMissingEntryError(error)) throw error;
+        expansion.vanished ??= inner;
       }
     }
   } else if (stats.isFile() || stats.isSymbolicLink()) {
@@ -144,32 +170,32 @@ function putLocal(entry: LocalEntry, path: ByteString, found: Found, mayBeClosed
  * Copies the local files into a directory, so that later changes do not affect the upload. Returns the path of an entry
  * that has changed since it was expanded, which makes the copies unusable, or null.
  */
-export async function stagePuts(
-  { puts }: Edited,
-  { locals, entries, vanished }: Expanded,
-  folder: string,
+export async function stagePatchFiles(
+  { puts }: EditResult,
+  { locals, entries, vanished }: ExpandedPatch,
+  directory: string,
   attempt = 1,
 ): Promise<Result<Buffer | null, "source" | "local_disk">> {
-  if (vanished !== null) return accepted(vanished);
+  if (vanished !== null) return okResult(vanished);
   const copies = new Map<number, Buffer>();
   for (const { edit, path, executable } of puts) {
     const local = locals.get(edit);
     if (local === undefined) continue; // Every put edit has a local source.
-    const target = Buffer.concat([Buffer.from(folder), bytesOf(path)]);
+    const target = Buffer.concat([Buffer.from(directory), bytesOf(path)]);
     copies.set(edit, target);
     try {
       await copyLocal(local, target, executable);
     } catch (error) {
-      if (isOfWriting(error)) return refused("local_disk", temporarySentence(error));
-      const changed = firstChanged(entries, new Map());
-      return changed.ok && changed.value !== null ? changed : notCopied(local.file, error);
+      if (isWriteError(error)) return errorResult("local_disk", formatTemporaryFileError(error));
+      const changed = findChangedEntry(entries, new Map());
+      return changed.ok && changed.value !== null ? changed : copyError(local.file, error);
     }
   }
   await awaitSettling(attempt);
-  return firstChanged(entries, copies);
+  return findChangedEntry(entries, copies);
 }
 
-async function copyLocal(local: Local, target: Buffer, executable: boolean): Promise<void> {
+async function copyLocal(local: LocalSource, target: Buffer, executable: boolean): Promise<void> {
   mkdirSync(parentOf(target), { recursive: true });
   if (local.kind === "link") return symlinkSync(readlinkSync(local.file, { encoding: "buffer" }), target);
   if (local.kind === "piped") writeFileSync(target, local.bytes);
@@ -177,36 +203,36 @@ async function copyLocal(local: Local, target: Buffer, executable: boolean): Pro
   chmodSync(target, executable ? 0o755 : 0o644);
 }
 
-function firstChanged(
-  entries: Expanded["entries"],
+function findChangedEntry(
+  entries: ExpandedPatch["entries"],
   copies: ReadonlyMap<number, Buffer>,
 ): Result<Buffer | null, "source"> {
   for (const [edit, entry] of entries) {
     try {
-      if (hasChanged(entry, copies.get(edit))) return accepted(entry.file);
+      if (hasLocalEntryChanged(entry, copies.get(edit))) return okResult(entry.file);
     } catch (error) {
-      return notCopied(entry.file, error);
+      return copyError(entry.file, error);
     }
   }
-  return accepted(null);
+  return okResult(null);
 }
 
-function notCopied(file: Buffer, error: unknown): Result<never, "source"> {
-  return refused(
+function copyError(file: Buffer, error: unknown): Result<never, "source"> {
+  return errorResult(
     "source",
     `${quoted(textOfPath(byteString(file)))} cannot be copied (${errnoOf(error)}): check that it exists and is readable`,
   );
 }
 
 /** Stages the files that legacy servers request from the client even though the previous version contains them. */
-export async function stageRequested(
+export async function stageRequestedFiles(
   tree: IndexBody,
-  files: readonly Requested[],
-  folder: string,
-  copy: Copy,
+  files: readonly LegacyFileRequest[],
+  directory: string,
+  copy: BlockCopier,
 ): Promise<void> {
   for (const { entry, blocks } of files) {
-    const target = Buffer.concat([Buffer.from(folder), bytesOf(pathOf(tree, entry))]);
+    const target = Buffer.concat([Buffer.from(directory), bytesOf(pathOf(tree, entry))]);
     mkdirSync(parentOf(target), { recursive: true });
     await copy(
       target,

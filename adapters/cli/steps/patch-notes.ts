@@ -8,18 +8,18 @@ import type { IndexBody } from "../../../kernel/index/builder.ts";
 import { findDirectory, findFile } from "../../../kernel/index/view.ts";
 import { type ByteString, bytesOf, textOfByteString } from "../../../kernel/text.ts";
 import { quoted, textOfPath } from "../output/text.ts";
-import type { Change } from "./patch-changes.ts";
+import type { PatchChange } from "./patch-changes.ts";
 
-const NOTE = /[\s\u200b\u2060]#/;
-const BLANK_AT_END = /[\s\u200b\u2060]$/;
+const INLINE_COMMENT_PATTERN = /[\s\u200b\u2060]#/;
+const TRAILING_WHITESPACE_PATTERN = /[\s\u200b\u2060]$/;
 
 /** Returns an error message for the first local source that has a suspicious name and does not exist, or null. */
-export function noteInSources(changes: readonly Change[]): string | null {
+export function findSuspiciousSource(changes: readonly PatchChange[]): string | null {
   for (const change of changes) {
     if (change.kind !== "put" || change.line === undefined) continue;
-    const doubt = doubtOf(change.local, true);
-    if (doubt !== null && !existsSync(Buffer.from(bytesOf(change.local))))
-      return `line ${change.line}: ${quoted(textOfPath(change.local))} ${doubt}`;
+    const suspicion = describeSuspiciousName(change.local, true);
+    if (suspicion !== null && !existsSync(Buffer.from(bytesOf(change.local))))
+      return `line ${change.line}: ${quoted(textOfPath(change.local))} ${suspicion}`;
   }
   return null;
 }
@@ -28,35 +28,36 @@ export function noteInSources(changes: readonly Change[]): string | null {
  * Returns an error message for the first suspicious name that a change would create, or null. A name is allowed if it
  * appears in the source path, the image or an earlier change.
  */
-export function noteInTargets(changes: readonly Change[], index: IndexBody): string | null {
-  const made = new Set<string>();
+export function findSuspiciousTarget(changes: readonly PatchChange[], index: IndexBody): string | null {
+  const createdPaths = new Set<string>();
   for (const change of changes) {
     if (change.kind === "remove" || change.kind === "set_exec") continue;
     const [source, target] = change.kind === "put" ? [change.local, change.path] : [change.from, change.to];
-    const ofSource = new Set(source.split("/"));
+    const sourceComponents = new Set(source.split("/"));
     let path = "";
     for (const name of target.split("/").slice(1)) {
       path += `/${name}`;
-      const doubt = doubtOf(name as ByteString, path.length === target.length);
-      if (doubt === null) continue;
-      const isName = change.line === undefined || ofSource.has(name) || made.has(path);
-      if (!isName && findFile(index, path as ByteString) < 0 && findDirectory(index, path) < 0)
-        return `line ${change.line}: ${quoted(textOfPath(target))} ${doubt}; to create a file with this name, use --${change.kind} on the command line`;
-      made.add(path);
+      const suspicion = describeSuspiciousName(name as ByteString, path.length === target.length);
+      if (suspicion === null) continue;
+      const isIntended = change.line === undefined || sourceComponents.has(name) || createdPaths.has(path);
+      if (!isIntended && findFile(index, path as ByteString) < 0 && findDirectory(index, path) < 0)
+        return `line ${change.line}: ${quoted(textOfPath(target))} ${suspicion}; to create a file with this name, use --${change.kind} on the command line`;
+      createdPaths.add(path);
     }
   }
   return null;
 }
 
 /** Returns a hint to append to a "no such entry" error if the path looks mistyped. The hint is usually empty. */
-export function noteAdvice(change: Change | undefined): string {
+export function suspiciousNameHint(change: PatchChange | undefined): string {
   if (change?.line === undefined || change.kind === "put") return "";
-  const doubt = doubtOf("from" in change ? change.from : change.path, true);
-  return doubt === null ? "" : `; the path in line ${change.line} ${doubt}`;
+  const suspicion = describeSuspiciousName("from" in change ? change.from : change.path, true);
+  return suspicion === null ? "" : `; the path in line ${change.line} ${suspicion}`;
 }
 
-function doubtOf(name: ByteString, isLast: boolean): string | null {
+function describeSuspiciousName(name: ByteString, isLast: boolean): string | null {
   const text = textOfByteString(name) ?? name; // In legacy code pages, byte 0xA0 is also a no-break space.
-  if (NOTE.test(text)) return "appears to contain a comment: comments must be on their own line";
-  return isLast && BLANK_AT_END.test(text) ? "has trailing whitespace: remove it" : null;
+  if (INLINE_COMMENT_PATTERN.test(text))
+    return "appears to contain a comment: comments must be on their own line";
+  return isLast && TRAILING_WHITESPACE_PATTERN.test(text) ? "has trailing whitespace: remove it" : null;
 }

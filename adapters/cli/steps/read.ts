@@ -3,34 +3,34 @@ import { randomBytes } from "node:crypto";
 import { setTimeout } from "node:timers/promises";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
 import {
-  ANSWER_MS,
+  READ_RESPONSE_TIMEOUT_MS,
   createReader,
-  type Reading,
-  type ReadingCode,
-  readingOf,
+  type ReadResult,
+  type ReadErrorCode,
+  readResultOf,
   step,
-  type Wanted,
+  type ReadTarget,
   wakeAt,
 } from "../../../kernel/client/reader.ts";
-import type { Report } from "../../../kernel/report.ts";
-import { type SurveyConfig, surveyed } from "../../../kernel/client/survey.ts";
+import type { UploaderReport } from "../../../kernel/report.ts";
+import { type SurveyConfig, surveyResults } from "../../../kernel/client/survey.ts";
 import { now } from "../../clock.ts";
-import { accessOfRun } from "../access.ts";
-import { newerElsewhere } from "./newer-elsewhere.ts";
-import { type Seen, withDenials } from "./denials.ts";
-import { PAGE_MS, type PagesOptions } from "../../net/pages.ts";
-import { EXIT_OF_READING } from "../exit.ts";
-import { awaitedSentence } from "../output/origin.ts";
-import type { Voice } from "../output/voice.ts";
+import { currentClusterAccess } from "../access.ts";
+import { findServerWithNewerVersion } from "./newer-elsewhere.ts";
+import { type SurveyedServerAccess, annotateAccessDenials } from "./denials.ts";
+import { PAGE_TIMEOUT_MS, type PageClientOptions } from "../../net/pages.ts";
+import { EXIT_BY_READ_ERROR } from "../exit.ts";
+import { formatWaitingForNewerVersion } from "../output/origin.ts";
+import type { Reporter } from "../output/voice.ts";
 import type { ClusterOptions, ReadOptions } from "../words/options.ts";
-import { sentenceOf } from "../output/reasons.ts";
-import { wordsOfReading } from "../output/unreachable.ts";
+import { formatReasonText } from "../output/reasons.ts";
+import { readErrorTextOf } from "../output/unreachable.ts";
 import { printable } from "../output/text.ts";
-import { presentSigner } from "./signer.ts";
-import { scopeOf, type Trust, withWrongLine } from "./trust.ts";
+import { describeCurrentSigner } from "./signer.ts";
+import { trustScopeOf, type TrustPolicy, withTrustedKeysWarning } from "./trust.ts";
 
 /** Specifies which servers to read from. If `asksOthers` is false, only the given hosts are contacted. */
-export type From = Pick<ReadOptions, "port" | "features" | "entryPoints" | "deadlineMs"> & {
+export type ReadSource = Pick<ReadOptions, "port" | "features" | "entryPoints" | "deadlineMs"> & {
   readonly asksOthers?: boolean;
   /** The retained version whose index should be read. The default is the current version. */
   readonly version?: ImageId;
@@ -39,66 +39,75 @@ export type From = Pick<ReadOptions, "port" | "features" | "entryPoints" | "dead
 };
 
 /** Reads an image's index, one of its files, or the whole tree from a cluster, and verifies the result. */
-export async function read(
+export async function readImage(
   path: VPath,
-  wanted: Wanted,
-  options: From,
-  trust: Trust,
+  wanted: ReadTarget,
+  options: ReadSource,
+  trust: TrustPolicy,
   stop?: AbortSignal,
-  report: (report: Report) => void = () => {},
-): Promise<Reading> {
-  const { drive } = await import("./drive.ts");
-  const { remembering } = await import("./last-indexes.ts");
+  report: (report: UploaderReport) => void = () => {},
+): Promise<ReadResult> {
+  const { runClientMachine } = await import("./drive.ts");
+  const { openIndexCache } = await import("./last-indexes.ts");
   const { entryPoints, deadlineMs, port, features, asksOthers = true, version = null } = options;
   const startedAt = performance.now();
   const seed = randomBytes(16).toString("hex");
   const from = { entryPoints, deadlineMs, asksOthers, features };
-  const { last, storage } = await remembering(path, options.keepsIndex === true);
+  const { last, storage } = await openIndexCache(path, options.keepsIndex === true);
   const config = { path, version, wanted, ...trust, ...from, ...last };
   const state = createReader(config, seed, now());
-  await drive(
+  await runClientMachine(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
     { port, features, storage, keys: [], report, ...(stop === undefined ? {} : { stop }) },
   );
-  const reading = readingOf(state) ?? { ok: false, code: "unreachable", detail: "" };
-  if (reading.ok || stop?.aborted === true) return reading;
-  if (reading.code === "not_signed" && asksOthers) return withSigner(reading, path, options, trust);
-  const reason = await reasonOf(reading, startedAt);
-  return reason ?? read(path, wanted, options, trust, stop, report);
+  const result = readResultOf(state) ?? { ok: false, code: "unreachable", detail: "" };
+  if (result.ok || stop?.aborted === true) return result;
+  if (result.code === "not_signed" && asksOthers) return withSignerDetail(result, path, options, trust);
+  const reason = await refineReadFailure(result, startedAt);
+  return reason ?? readImage(path, wanted, options, trust, stop, report);
 }
 
-type Failed = Extract<Reading, { ok: false }>;
+type FailedRead = Extract<ReadResult, { ok: false }>;
 
 /**
  * Adds the actual signer to a `not_signed` error, so that the user can see which key is missing from `--trusted-keys`.
  */
-export async function withSigner(reading: Failed, path: VPath, options: From, trust: Trust): Promise<Failed> {
-  const detail = (await presentSigner(scopeOf(options, path), trust)) ?? reading.detail;
-  return { ...reading, detail: withWrongLine(detail, trust) };
+export async function withSignerDetail(
+  result: FailedRead,
+  path: VPath,
+  options: ReadSource,
+  trust: TrustPolicy,
+): Promise<FailedRead> {
+  const detail = (await describeCurrentSigner(trustScopeOf(options, path), trust)) ?? result.detail;
+  return { ...result, detail: withTrustedKeysWarning(detail, trust) };
 }
 
 /**
  * Refines the reason for a failed read. Returns null if a prompt used up the time, in which case the read should be
  * retried.
  */
-export async function reasonOf(reading: Failed, startedAt: number): Promise<Failed | null> {
-  const access = accessOfRun();
+export async function refineReadFailure(result: FailedRead, startedAt: number): Promise<FailedRead | null> {
+  const access = currentClusterAccess();
   if ((await access?.wasBlockedByPrompt(startedAt)) === true) return null;
-  const isRefused = reading.code === "unreachable" && access?.isKeyRefused() === true;
-  return isRefused ? { ...reading, code: "may_not_read" } : reading;
+  const isRefused = result.code === "unreachable" && access?.isKeyRefused() === true;
+  return isRefused ? { ...result, code: "may_not_read" } : result;
 }
 
-const READ_MS = 60_000;
+const READ_TIMEOUT_MS = 60_000;
 /** How long to wait for a newer version before telling the user why the command is waiting. */
-const SOON_MS = 3_000;
-const AGAIN_MS = 500;
-const AGAIN_MS_MAX = 5_000; // Maximum delay between reads. The delay grows because an index can be several megabytes.
+const WAIT_NOTICE_DELAY_MS = 3_000;
+const RETRY_DELAY_MS = 500;
+const RETRY_DELAY_MAX_MS = 5_000; // Maximum delay between reads. The delay grows because an index can be several megabytes.
 
 /** The base version for a change, with the hosts that have that version and should therefore receive the upload. */
-export type ForChange = Reading & { readonly entryPoints: readonly string[] };
+export type BaseVersionRead = ReadResult & { readonly entryPoints: readonly string[] };
 
 /** Derives read options from an upload command's options, for the given cluster or else the first one. */
-export function fromOf(options: ClusterOptions, readMs: number, cluster = options.clusters[0]): From {
+export function readSourceOf(
+  options: ClusterOptions,
+  readMs: number,
+  cluster = options.clusters[0],
+): ReadSource {
   const { port, features, deadlineMs } = options;
   return {
     port,
@@ -109,7 +118,7 @@ export function fromOf(options: ClusterOptions, readMs: number, cluster = option
 }
 
 /** Returns a copy of the command in which the first cluster's hosts are replaced by `entryPoints`. */
-export function atServers<Command extends Pick<ClusterOptions, "clusters">>(
+export function withEntryPoints<Command extends Pick<ClusterOptions, "clusters">>(
   command: Command,
   entryPoints: readonly string[],
 ): Command {
@@ -127,78 +136,89 @@ export function atServers<Command extends Pick<ClusterOptions, "clusters">>(
  * @param readMs the timeout for a single read
  * @param waitMs how long to wait for a newer version before returning the current one
  */
-export async function readForChange(
+export async function readBaseVersion(
   command: ClusterOptions & { readonly path: VPath },
-  wanted: Wanted,
-  trust: Trust,
-  voice: Voice,
-  { readMs = READ_MS, waitMs = command.deadlineMs } = {},
-): Promise<ForChange> {
+  wanted: ReadTarget,
+  trust: TrustPolicy,
+  reporter: Reporter,
+  { readMs = READ_TIMEOUT_MS, waitMs = command.deadlineMs } = {},
+): Promise<BaseVersionRead> {
   const { path } = command;
-  const options = fromOf(command, readMs);
+  const options = readSourceOf(command, readMs);
   const startedAt = performance.now();
-  let isTold = false;
+  let hasNotified = false;
   let from = options;
-  for (let againMs = AGAIN_MS; ; againMs = Math.min(againMs * 1.5, AGAIN_MS_MAX)) {
-    const reading = await read(path, wanted, { ...from, keepsIndex: true }, trust);
+  for (let retryDelayMs = RETRY_DELAY_MS; ; retryDelayMs = Math.min(retryDelayMs * 1.5, RETRY_DELAY_MAX_MS)) {
+    const result = await readImage(path, wanted, { ...from, keepsIndex: true }, trust);
     const { entryPoints } = from;
-    if (!reading.ok) return { ...reading, entryPoints };
-    const { index, origin } = reading;
-    const newer = from === options ? await newerElsewhere(path, index.image, origin, options.port) : null;
+    if (!result.ok) return { ...result, entryPoints };
+    const { index, origin } = result;
+    const newer =
+      from === options ? await findServerWithNewerVersion(path, index.image, origin, options.port) : null;
     if (newer !== null) {
       from = { ...options, entryPoints: [newer] };
       continue;
     }
     const { arriving } = origin;
     const waitedMs = performance.now() - startedAt;
-    if (arriving?.hasSource !== true || waitedMs >= waitMs) return { ...reading, entryPoints };
-    if (!isTold && waitedMs >= SOON_MS) {
-      isTold = true;
-      voice.note(awaitedSentence(path, arriving.image));
+    if (arriving?.hasSource !== true || waitedMs >= waitMs) return { ...result, entryPoints };
+    if (!hasNotified && waitedMs >= WAIT_NOTICE_DELAY_MS) {
+      hasNotified = true;
+      reporter.note(formatWaitingForNewerVersion(path, arriving.image));
     }
-    await setTimeout(againMs);
+    await setTimeout(retryDelayMs);
   }
 }
 
-type Asking = Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs"> & Pick<SurveyConfig, "prefersDirect">;
+type SurveyOptions = Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs"> &
+  Pick<SurveyConfig, "prefersDirect">;
 
 /** Surveys the cluster. While no server responds and some requests time out, retries with a doubled request timeout. */
-export async function patientSurvey(path: VPath | null, options: Asking): Promise<readonly Seen[]> {
+export async function surveyWithRetry(
+  path: VPath | null,
+  options: SurveyOptions,
+): Promise<readonly SurveyedServerAccess[]> {
   const startedAt = performance.now();
-  const waitMs = Math.min(ANSWER_MS, options.deadlineMs);
-  for (let pageMs = PAGE_MS, spentMs = 0; ; pageMs = Math.min(2 * pageMs, waitMs - spentMs)) {
-    let isSilent = false;
-    const left = { ...options, deadlineMs: options.deadlineMs - spentMs };
-    const found = await survey(path, left, { pageMs, onTimeout: () => (isSilent = true) });
+  const waitMs = Math.min(READ_RESPONSE_TIMEOUT_MS, options.deadlineMs);
+  for (let pageMs = PAGE_TIMEOUT_MS, spentMs = 0; ; pageMs = Math.min(2 * pageMs, waitMs - spentMs)) {
+    let hasTimedOut = false;
+    const remainingOptions = { ...options, deadlineMs: options.deadlineMs - spentMs };
+    const servers = await surveyCluster(path, remainingOptions, {
+      pageMs,
+      onTimeout: () => (hasTimedOut = true),
+    });
     spentMs = Math.ceil(performance.now() - startedAt);
-    const isTold = found.some(({ answered, denial }) => answered || denial !== null);
-    if (isTold || !isSilent || spentMs >= waitMs) return found;
+    const hasResponse = servers.some(({ answered, denial }) => answered || denial !== null);
+    if (hasResponse || !hasTimedOut || spentMs >= waitMs) return servers;
   }
 }
 
 /** Queries the status of every server that can be discovered from the given hosts. */
-export async function survey(
+export async function surveyCluster(
   path: VPath | null,
-  options: Asking,
-  pages: Pick<PagesOptions, "pageMs" | "onTimeout"> = {},
-): Promise<readonly Seen[]> {
-  const { driveSurvey } = await import("./drive.ts");
+  options: SurveyOptions,
+  pages: Pick<PageClientOptions, "pageMs" | "onTimeout"> = {},
+): Promise<readonly SurveyedServerAccess[]> {
+  const { runSurveyMachine } = await import("./drive.ts");
   const { entryPoints, deadlineMs, port, prefersDirect = false } = options;
   const startedAt = performance.now();
-  const closed = new Set<string>();
-  const forbidden = (address: Address, page: string): void => void closed.add(`${address} ${page}`);
+  const forbiddenPages = new Set<string>();
+  const onForbidden = (address: Address, page: string): void => void forbiddenPages.add(`${address} ${page}`);
   // Request the version history too, because that response also shows whether the user may read the path.
   const config = { path, entryPoints, deadlineMs, history: true, prefersDirect };
-  const found = surveyed(await driveSurvey(config, port, { ...pages, onForbidden: forbidden }));
-  const isWhole = found.length > 0 && found.every(({ answered }) => answered);
-  if (!isWhole && (await accessOfRun()?.wasBlockedByPrompt(startedAt)) === true) return survey(path, options, pages);
-  return withDenials(found, path, port, (address, page) => closed.has(`${address} ${page}`));
+  const servers = surveyResults(await runSurveyMachine(config, port, { ...pages, onForbidden }));
+  const didAllRespond = servers.length > 0 && servers.every(({ answered }) => answered);
+  if (!didAllRespond && (await currentClusterAccess()?.wasBlockedByPrompt(startedAt)) === true)
+    return surveyCluster(path, options, pages);
+  return annotateAccessDenials(servers, path, port, (address, page) =>
+    forbiddenPages.has(`${address} ${page}`),
+  );
 }
 
-export const MAY_NOT_READ = { ok: false, code: "may_not_read", detail: "" } as const;
+export const READ_ACCESS_DENIED = { ok: false, code: "may_not_read", detail: "" } as const;
 
 /** Read error codes whose message also includes the details of the failure. */
-const DETAILED: readonly ReadingCode[] = [
+const CODES_WITH_DETAILS: readonly ReadErrorCode[] = [
   "unreachable",
   "deadline",
   "index_invalid",
@@ -210,20 +230,20 @@ const DETAILED: readonly ReadingCode[] = [
 ];
 
 /** Formats a read error. `where` is the virtual path, optionally followed by a file within it. */
-export function readingSentence(where: string, { code, detail }: Extract<Reading, { ok: false }>): string {
-  return `${where}: ${code}: ${sentenceOf(wordsOfReading(code, detail))}${DETAILED.includes(code) ? ` (${printable(detail)})` : ""}`;
+export function formatReadError(where: string, { code, detail }: Extract<ReadResult, { ok: false }>): string {
+  return `${where}: ${code}: ${formatReasonText(readErrorTextOf(code, detail))}${CODES_WITH_DETAILS.includes(code) ? ` (${printable(detail)})` : ""}`;
 }
 
 /** Reports why an image could not be read, and returns the exit status. */
-export function failed(voice: Voice, where: string, reading: Failed): number {
-  return voice.fail(reading.code, readingSentence(where, reading), EXIT_OF_READING[reading.code]);
+export function failRead(reporter: Reporter, where: string, result: FailedRead): number {
+  return reporter.fail(result.code, formatReadError(where, result), EXIT_BY_READ_ERROR[result.code]);
 }
 
 /**
  * Returns an error message if the current image does not match `--old-image`. Returns null if it matches or the option
  * is absent.
  */
-export function otherImageSentence(
+export function checkOldImage(
   { path, oldImage = null }: { readonly path: VPath; readonly oldImage?: string | null },
   image: ImageId,
 ): string | null {

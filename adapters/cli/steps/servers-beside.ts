@@ -4,33 +4,36 @@
  */
 import { isIP } from "node:net";
 import { setTimeout } from "node:timers/promises";
-import type { Origin } from "../../../kernel/client/reader.ts";
+import type { IndexOrigin } from "../../../kernel/client/reader.ts";
 import type { Address } from "../../../kernel/ids.ts";
-import { isPage, type Page, textIn } from "../../../kernel/page.ts";
+import { isJsonObject, type JsonPage, stringFieldOf } from "../../../kernel/page.ts";
 import { splitAddress } from "../../net/address.ts";
-import { createServerPages } from "./server-pages.ts";
+import { createStatusClient } from "./server-pages.ts";
 
-const OTHERS_MAX = 4;
-const WAIT_MS = 1_000;
+const FALLBACK_SERVERS_MAX = 4;
+const PEERS_TIMEOUT_MS = 1_000;
 
-export async function serversBeside({ address, hosts }: Origin): Promise<readonly Address[]> {
+export async function findFallbackServers({ address, hosts }: IndexOrigin): Promise<readonly Address[]> {
   if (address === null) return [];
-  const { get } = createServerPages(splitAddress(address).port);
-  const peers = await Promise.race([get(address, "/peers/"), setTimeout(WAIT_MS, null, { ref: false })]);
-  return serversIn(peers, (machine) => hosts.has(machine as never));
+  const { get } = createStatusClient(splitAddress(address).port);
+  const peers = await Promise.race([
+    get(address, "/peers/"),
+    setTimeout(PEERS_TIMEOUT_MS, null, { ref: false }),
+  ]);
+  return selectPeerAddresses(peers, (machine) => hosts.has(machine as never));
 }
 
 /** Returns a few peer addresses that match the filter, given a server's `/peers/` response. */
-export function serversIn(
-  peers: Page | null,
-  isWanted: (machine: string, address: Address) => boolean,
+export function selectPeerAddresses(
+  peers: JsonPage | null,
+  matches: (machine: string, address: Address) => boolean,
 ): readonly Address[] {
   return Object.entries(peers ?? {})
     .flatMap(([machine, peer]) => {
-      const address = isPage(peer) ? textIn(peer, "addr") : null;
-      return isAddress(address) && isWanted(machine, address) ? [address] : [];
+      const address = isJsonObject(peer) ? stringFieldOf(peer, "addr") : null;
+      return isAddress(address) && matches(machine, address) ? [address] : [];
     })
-    .slice(0, OTHERS_MAX);
+    .slice(0, FALLBACK_SERVERS_MAX);
 }
 
 function isAddress(text: string | null): text is Address {

@@ -10,24 +10,24 @@ import { homedir } from "node:os";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import type { VPath } from "../../../kernel/ids.ts";
 import type { FileName, RootName } from "../../../kernel/storage/call.ts";
-import { type Shelf, SHELF_SUFFIX } from "../../../kernel/storage/known-digests.ts";
+import { type ScanCacheLocation, SCAN_CACHE_SUFFIX } from "../../../kernel/storage/known-digests.ts";
 
 /** Returns ciruela's cache directory, or null if the user has no cache directory. */
-export function cacheFolder(): string | null {
+export function clientCacheDirectory(): string | null {
   try {
-    const { XDG_CACHE_HOME: given = "" } = process.env;
+    const { XDG_CACHE_HOME: cacheHome = "" } = process.env;
     // The XDG Base Directory Specification requires that a relative path be ignored.
-    const caches = isAbsolute(given) ? given : join(homedir(), ".cache");
-    return isAbsolute(caches) ? join(caches, "ciruela") : null;
+    const cacheRoot = isAbsolute(cacheHome) ? cacheHome : join(homedir(), ".cache");
+    return isAbsolute(cacheRoot) ? join(cacheRoot, "ciruela") : null;
   } catch {
     return null; // HOME is unset and the user has no passwd entry.
   }
 }
 
 /** Returns the cache file for a source directory, or null if the user has no cache directory. */
-export function shelfOf(source: RootName): Shelf | null {
+export function scanCacheFileOf(source: RootName): ScanCacheLocation | null {
   try {
-    return shelfNamed(resolve(source));
+    return cacheFileFor(resolve(source));
   } catch {
     return null; // The working directory was removed.
   }
@@ -37,20 +37,22 @@ export function shelfOf(source: RootName): Shelf | null {
  * Returns the cache file for the last index of a virtual path. All clusters share it, since another cluster's index
  * only makes the delta larger.
  */
-export function shelfOfPath(path: VPath): Shelf | null {
-  return shelfNamed(`index of ${path}`);
+export function indexCacheFileOf(path: VPath): ScanCacheLocation | null {
+  return cacheFileFor(`index of ${path}`);
 }
 
-function shelfNamed(what: string): Shelf | null {
-  const folder = cacheFolder();
-  const name = createHash("sha256").update(what).digest("hex").slice(0, NAME_DIGITS);
-  return folder === null ? null : { folder: folder as RootName, file: `${name}${SHELF_SUFFIX}` as FileName };
+function cacheFileFor(key: string): ScanCacheLocation | null {
+  const directory = clientCacheDirectory();
+  const name = createHash("sha256").update(key).digest("hex").slice(0, FILE_NAME_HEX_DIGITS);
+  return directory === null
+    ? null
+    : { folder: directory as RootName, file: `${name}${SCAN_CACHE_SUFFIX}` as FileName };
 }
-const NAME_DIGITS = 32;
+const FILE_NAME_HEX_DIGITS = 32;
 
 /** Creates the cache directory and its parent, but never a missing home directory. */
-export function makeFolder({ folder }: Shelf): void {
-  for (const each of [dirname(folder), folder]) {
+export function createCacheDirectory({ folder: directory }: ScanCacheLocation): void {
+  for (const each of [dirname(directory), directory]) {
     try {
       mkdirSync(each, { mode: 0o700 });
     } catch {
@@ -60,9 +62,9 @@ export function makeFolder({ folder }: Shelf): void {
 }
 
 /** Updates a cache file's modification time when it is used, because the oldest files are evicted first. */
-export function renewShelf({ folder, file }: Shelf): void {
+export function touchCacheFile({ folder: directory, file }: ScanCacheLocation): void {
   try {
-    lutimesSync(join(folder, file), new Date(), new Date());
+    lutimesSync(join(directory, file), new Date(), new Date());
   } catch {
     // The cache file does not exist yet.
   }
@@ -72,9 +74,9 @@ export function renewShelf({ folder, file }: Shelf): void {
  * Deletes a cache file after a source file changed without a change in its timestamps, since other cached hashes may be
  * stale too.
  */
-export function clearShelf({ folder, file }: Shelf): void {
+export function deleteCacheFile({ folder: directory, file }: ScanCacheLocation): void {
   try {
-    rmSync(join(folder, file), { force: true });
+    rmSync(join(directory, file), { force: true });
   } catch {
     // If the cache file cannot be deleted, uploads keep failing until the user passes `--no-cache`.
   }

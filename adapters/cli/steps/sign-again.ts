@@ -8,78 +8,100 @@ import type { RootName } from "../../../kernel/storage/call.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { EXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
-import type { Reason } from "../output/reasons.ts";
-import { describeDryRun, type Operation } from "../output/terminal/operation.ts";
-import type { Voice } from "../output/voice.ts";
+import type { ClientErrorCode } from "../output/reasons.ts";
+import { describeDryRun, type ReleaseOperation } from "../output/terminal/operation.ts";
+import type { Reporter } from "../output/voice.ts";
 import type { ClusterOptions } from "../words/options.ts";
-import { refusalOf } from "./build-on.ts";
-import { endReleases } from "./end-release.ts";
-import { fromOf } from "./read.ts";
-import { NO_SIGNER } from "./signer.ts";
-import { scopeOf, type Trust, trustOf } from "./trust.ts";
-import { upload } from "./upload.ts";
-import { silenceRefusal, type Versions, versionsAt, versionsSentence } from "./versions.ts";
+import { checkBaseSigner } from "./build-on.ts";
+import { finaliseCanaryRollouts } from "./end-release.ts";
+import { readSourceOf } from "./read.ts";
+import { UNKNOWN_SIGNER } from "./signer.ts";
+import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "./trust.ts";
+import { runUpload } from "./upload.ts";
+import {
+  incompleteHistoryError,
+  type VersionHistory,
+  fetchVersionHistory,
+  formatHistoryError,
+} from "./versions.ts";
 
-const READ_MS = 60_000;
+const READ_TIMEOUT_MS = 60_000;
 
-export type AgainCommand = ClusterOptions & { readonly path: VPath };
-export type Situation = Versions & { readonly trust: Trust };
+export type ResignCommand = ClusterOptions & { readonly path: VPath };
+export type ReleaseState = VersionHistory & { readonly trust: TrustPolicy };
 
 /** Fetches the versions of the path from all servers, and loads the trusted keys. Returns an exit status on failure. */
-export async function situationOf(
-  command: AgainCommand,
+export async function fetchReleaseState(
+  command: ResignCommand,
   keys: readonly SigningKey[],
-  voice: Voice,
-): Promise<Situation | number> {
+  reporter: Reporter,
+): Promise<ReleaseState | number> {
   const { path } = command;
-  const fail = failing(voice, path);
-  const trust = await trustOf(command, path, keys);
+  const fail = createPathFailer(reporter, path);
+  const trust = await loadTrustPolicy(command, path, keys);
   if (!trust.ok) return fail("keys", trust.detail, EXIT.usage);
-  const found = await versionsAt(path, fromOf(command, READ_MS), trust.value, voice);
-  return found.ok ? { ...found.value, trust: trust.value } : fail(found.code, versionsSentence(path, found));
+  const found = await fetchVersionHistory(
+    path,
+    readSourceOf(command, READ_TIMEOUT_MS),
+    trust.value,
+    reporter,
+  );
+  return found.ok
+    ? { ...found.value, trust: trust.value }
+    : fail(found.code, formatHistoryError(path, found));
 }
 
 /**
  * Checks the signer of the image to be re-signed. Returns null if the command may proceed, possibly after a warning, or
  * else an exit status.
  */
-export function refusedIn(
-  command: AgainCommand,
-  { versions, trust }: Situation,
+export function checkTargetSigner(
+  command: ResignCommand,
+  { versions, trust }: ReleaseState,
   image: ImageId,
-  voice: Voice,
+  reporter: Reporter,
 ): number | null {
-  const signer = versions.find((each) => each.image === image) ?? NO_SIGNER;
-  const why = refusalOf({ scope: scopeOf(command, command.path), image, signer, trust }, voice);
-  return why === null ? null : failing(voice, command.path)("not_signed", why);
+  const signer = versions.find((each) => each.image === image) ?? UNKNOWN_SIGNER;
+  const signerError = checkBaseSigner(
+    { scope: trustScopeOf(command, command.path), image, signer, trust },
+    reporter,
+  );
+  return signerError === null ? null : createPathFailer(reporter, command.path)("not_signed", signerError);
 }
 
 /** Uploads a new signature for an image that the servers already have, and returns the exit status. */
-export async function signAgain(
-  command: AgainCommand,
+export async function resignVersion(
+  command: ResignCommand,
   image: ImageId,
-  more: Partial<UploadJob>,
-  voice: Voice,
+  overrides: Partial<UploadJob>,
+  reporter: Reporter,
   keys: readonly SigningKey[],
 ): Promise<number> {
   const source = "" as RootName; // No local files are read.
-  const job = { source, known: image, path: command.path, mode: "replace", oldImage: null, ...more } as const;
-  const ended = await upload([job], command, voice.progressMs, keys, (report) =>
-    voice.report(report.type === "finished" ? { ...report, isSignedAgain: true } : report),
+  const job = {
+    source,
+    known: image,
+    path: command.path,
+    mode: "replace",
+    oldImage: null,
+    ...overrides,
+  } as const;
+  const result = await runUpload([job], command, reporter.progressMs, keys, (report) =>
+    reporter.report(report.type === "finished" ? { ...report, isSignedAgain: true } : report),
   );
-  await endReleases(ended, command, keys, voice);
-  return ended.succeeded ? EXIT.ok : EXIT.upload;
+  await finaliseCanaryRollouts(result, command, keys, reporter);
+  return result.succeeded ? EXIT.ok : EXIT.upload;
 }
 
 /**
  * Describes the operation about to run, as a message for the plain format and as structured data for the concise
  * format.
  */
-export type Plan = { readonly message: string; readonly operation: Operation };
+export type ResignPlan = { readonly message: string; readonly operation: ReleaseOperation };
 
-export function announce(voice: Voice, { message: sentence, operation }: Plan): void {
-  if (voice.terminal === undefined) voice.note(sentence);
-  else voice.terminal.begin(operation);
+export function announcePlan(reporter: Reporter, { message, operation }: ResignPlan): void {
+  if (reporter.terminal === undefined) reporter.note(message);
+  else reporter.terminal.begin(operation);
 }
 
 /**
@@ -87,29 +109,34 @@ export function announce(voice: Voice, { message: sentence, operation }: Plan): 
  *
  * @param summary a summary of the files that would change
  */
-export function tellDryRun(
-  voice: Voice,
-  { message: sentence, operation }: Plan,
+export function printDryRun(
+  reporter: Reporter,
+  { message, operation }: ResignPlan,
   change: { readonly path: VPath; readonly image: ImageId; readonly old_image: ImageId },
   summary: string | null = null,
 ): number {
-  const line = `${sentence}${summary === null ? "" : `: ${summary}`}; nothing was changed`;
-  if (voice.terminal === undefined) voice.note(line, jsonObject("dry_run of rollback", change));
-  else voice.terminal.conclude([describeDryRun(operation, summary, Date.now())]);
+  const line = `${message}${summary === null ? "" : `: ${summary}`}; nothing was changed`;
+  if (reporter.terminal === undefined) reporter.note(line, jsonObject("dry_run of rollback", change));
+  else reporter.terminal.conclude([describeDryRun(operation, summary, Date.now())]);
   return EXIT.ok;
 }
 
 /** Reports that no target version exists, or that unresponsive servers may have one. Returns the exit status. */
-export function failWithoutVersion(voice: Voice, path: VPath, found: Versions, message: string): number {
-  const silence = silenceRefusal(found);
-  const fail = failing(voice, path);
-  return silence === null
+export function failWithoutVersion(
+  reporter: Reporter,
+  path: VPath,
+  found: VersionHistory,
+  message: string,
+): number {
+  const incompleteError = incompleteHistoryError(found);
+  const fail = createPathFailer(reporter, path);
+  return incompleteError === null
     ? fail("no_such_version", message)
-    : fail(silence.code, versionsSentence(path, silence));
+    : fail(incompleteError.code, formatHistoryError(path, incompleteError));
 }
 
 /** Returns a function that reports an error for this path and returns the exit status. */
-export function failing(voice: Voice, path: VPath) {
-  return (code: Reason, message: string, status: number = EXIT.upload): number =>
-    voice.fail(code, message, status, { path });
+export function createPathFailer(reporter: Reporter, path: VPath) {
+  return (code: ClientErrorCode, message: string, status: number = EXIT.upload): number =>
+    reporter.fail(code, message, status, { path });
 }

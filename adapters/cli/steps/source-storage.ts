@@ -4,133 +4,141 @@
  * Directory scans and block reads run on the main thread, which avoids message passing. Hashing also runs there, one
  * request at a time, until a backlog justifies starting worker threads.
  */
-import type { RootName, DrivenProgram } from "../../../kernel/storage/call.ts";
-import { programOf } from "../../../kernel/storage/program.ts";
+import type { RootName, FlattenedRoutine } from "../../../kernel/storage/call.ts";
+import { routineFor } from "../../../kernel/storage/program.ts";
 import type { DiskRequest, DiskResult } from "../../../kernel/storage/request.ts";
-import { driven, resume } from "../../../kernel/storage/run.ts";
+import { flattenRoutine, resumeRoutine } from "../../../kernel/storage/run.ts";
 import { createFileSystem } from "../../disk/file-system.ts";
 import type { Storage } from "../../port.ts";
-import { clearShelf, makeFolder, renewShelf, shelfOf } from "./shelves.ts";
-import { beginsNowhere } from "./working-directory.ts";
+import { deleteCacheFile, createCacheDirectory, touchCacheFile, scanCacheFileOf } from "./shelves.ts";
+import { isInRemovedWorkingDirectory } from "./working-directory.ts";
 
 /**
  * Worker threads start only after hashing has run for this long and several 8 MiB requests are still queued, because
  * each thread costs 150 ms of CPU time and 20 MB. A source of 200,000 small files, or of a few GiB, finishes sooner.
  */
-const ALONE_MS = 8_000;
-const WAITING_MIN = 6;
-const AHEAD = 2; // Requests in flight per worker thread, so that the next one is ready when one finishes.
+const WORKER_START_DELAY_MS = 8_000;
+const WORKER_START_BACKLOG_MIN = 6;
+const REQUESTS_PER_WORKER = 2; // Requests in flight per worker thread, so that the next one is ready when one finishes.
 const CONTEXT = { db: "" as RootName }; // A client has no database directory.
 
-type Asked = { readonly request: DiskRequest; readonly done: (result: DiskResult) => void };
-type Running = { readonly routine: DrivenProgram<DiskResult>; readonly done: Asked["done"] };
+type QueuedRequest = { readonly request: DiskRequest; readonly done: (result: DiskResult) => void };
+type RunningRoutine = {
+  readonly routine: FlattenedRoutine<DiskResult>;
+  readonly done: QueuedRequest["done"];
+};
 
 /**
  * Creates the storage for reading local source directories.
  *
  * @param threads the number of hashing threads including the main one; 0 and 1 both mean no workers
- * @param keeps if true, block hashes are cached for the next upload of the same directory
+ * @param usesCache if true, block hashes are cached for the next upload of the same directory
  */
-export async function createSourceStorage(threads: number, keeps = false): Promise<Storage> {
+export async function createSourceStorage(threads: number, usesCache = false): Promise<Storage> {
   const fs = await createFileSystem();
-  const helpers = Math.max(0, threads - 1);
-  let running: Running[] = [];
-  let ticking = false;
-  const long: Asked[] = [];
-  let longHere = false;
-  let longElsewhere = 0;
-  let elsewhere: Storage | null = null;
-  let opening = false;
-  let began = 0;
+  const workerCount = Math.max(0, threads - 1);
+  let running: RunningRoutine[] = [];
+  let isScheduled = false;
+  const hashQueue: QueuedRequest[] = [];
+  let isHashingOnMainThread = false;
+  let workerRequestCount = 0;
+  let workers: Storage | null = null;
+  let hasStartedWorkers = false;
+  let hashingStartedAt = 0;
 
-  function turn(): void {
-    ticking = false;
+  function resumeRoutines(): void {
+    isScheduled = false;
     const all = running;
     running = [];
-    const left: Running[] = [];
+    const paused: RunningRoutine[] = [];
     for (const each of all) {
-      const step = resume(fs, each.routine);
-      if (step.kind === "paused") left.push(each);
+      const step = resumeRoutine(fs, each.routine);
+      if (step.kind === "paused") paused.push(each);
       else if (step.kind === "ended") each.done(step.value);
       else each.done({ ok: false, code: step.failure.code, detail: step.failure.message });
     }
-    running = [...left, ...running];
-    if (running.length > 0) tick();
+    running = [...paused, ...running];
+    if (running.length > 0) scheduleResume();
   }
 
   /** Schedules the next round of storage work with `setImmediate`, so that network I/O can run in between. */
-  function tick(): void {
-    if (!ticking) setImmediate(turn);
-    ticking = true;
+  function scheduleResume(): void {
+    if (!isScheduled) setImmediate(resumeRoutines);
+    isScheduled = true;
   }
 
-  function runHere({ request, done }: Asked): void {
-    running.push({ routine: driven(programOf(request, CONTEXT)), done });
-    tick();
+  function runOnMainThread({ request, done }: QueuedRequest): void {
+    running.push({ routine: flattenRoutine(routineFor(request, CONTEXT)), done });
+    scheduleResume();
   }
 
   /** Dispatches queued hashing requests to any free thread, and starts the workers if there is a backlog. */
-  function deal(): void {
-    if (helpers > 0 && !opening && long.length >= WAITING_MIN && performance.now() - began > ALONE_MS)
-      open().catch(() => {}); // If no worker starts, the main thread hashes everything.
-    while (long.length > 0) {
-      const threadIsFree = elsewhere !== null && longElsewhere < helpers * AHEAD;
-      if (longHere && !threadIsFree) return;
-      const asked = long.shift();
-      if (asked === undefined) return;
-      if (elsewhere !== null && threadIsFree) {
-        longElsewhere += 1;
-        elsewhere.run(asked.request, (result) => {
-          longElsewhere -= 1;
-          asked.done(result);
-          deal();
+  function dispatchHashRequests(): void {
+    if (
+      workerCount > 0 &&
+      !hasStartedWorkers &&
+      hashQueue.length >= WORKER_START_BACKLOG_MIN &&
+      performance.now() - hashingStartedAt > WORKER_START_DELAY_MS
+    )
+      startWorkers().catch(() => {}); // If no worker starts, the main thread hashes everything.
+    while (hashQueue.length > 0) {
+      const threadIsFree = workers !== null && workerRequestCount < workerCount * REQUESTS_PER_WORKER;
+      if (isHashingOnMainThread && !threadIsFree) return;
+      const queued = hashQueue.shift();
+      if (queued === undefined) return;
+      if (workers !== null && threadIsFree) {
+        workerRequestCount += 1;
+        workers.run(queued.request, (result) => {
+          workerRequestCount -= 1;
+          queued.done(result);
+          dispatchHashRequests();
         });
       } else {
-        longHere = true;
-        runHere({
-          request: asked.request,
+        isHashingOnMainThread = true;
+        runOnMainThread({
+          request: queued.request,
           done(result) {
-            longHere = false;
-            asked.done(result);
-            deal();
+            isHashingOnMainThread = false;
+            queued.done(result);
+            dispatchHashRequests();
           },
         });
       }
     }
   }
 
-  async function open(): Promise<void> {
-    opening = true;
-    const { openStorageThreads } = await import("../../disk/storage-threads.ts");
-    elsewhere = await openStorageThreads({
+  async function startWorkers(): Promise<void> {
+    hasStartedWorkers = true;
+    const { openStorageThreadPool } = await import("../../disk/storage-threads.ts");
+    workers = await openStorageThreadPool({
       // A pool of several threads reserves its first thread for short requests, so add one.
-      threads: helpers === 1 ? 1 : helpers + 1,
+      threads: workerCount === 1 ? 1 : workerCount + 1,
       context: CONTEXT,
       died(error) {
         throw error; // The dead worker's requests would never complete.
       },
     });
-    deal();
+    dispatchHashRequests();
   }
 
   /**
    * Attaches the scan cache to a request, and deletes the cache if a source file turns out not to match its cached
    * hashes.
    */
-  function withShelf(asked: Asked): Asked {
-    const { request, done } = asked;
-    if (request.kind === "keep_digests") makeFolder(request.known.shelf);
-    if (request.kind !== "walk" && request.kind !== "read_source") return asked;
-    const shelf = shelfOf(request.root);
-    if (shelf === null) return asked;
+  function withScanCache(queued: QueuedRequest): QueuedRequest {
+    const { request, done } = queued;
+    if (request.kind === "keep_digests") createCacheDirectory(request.known.shelf);
+    if (request.kind !== "walk" && request.kind !== "read_source") return queued;
+    const cacheFile = scanCacheFileOf(request.root);
+    if (cacheFile === null) return queued;
     if (request.kind === "walk") {
-      renewShelf(shelf);
-      return { request: { ...request, shelf }, done };
+      touchCacheFile(cacheFile);
+      return { request: { ...request, shelf: cacheFile }, done };
     }
     return {
       request,
       done(result) {
-        if (!result.ok && result.code === "source_changed") clearShelf(shelf);
+        if (!result.ok && result.code === "source_changed") deleteCacheFile(cacheFile);
         done(result);
       },
     };
@@ -139,15 +147,15 @@ export async function createSourceStorage(threads: number, keeps = false): Promi
   return {
     run(request, done) {
       // A removed working directory would be scanned as an empty tree and then deployed, so fail instead.
-      if (request.kind === "walk" && beginsNowhere(request.root)) {
+      if (request.kind === "walk" && isInRemovedWorkingDirectory(request.root)) {
         setImmediate(done, { ok: false, code: "missing", detail: "root: the working directory was removed" });
         return;
       }
       if (request.kind !== "digest_files")
-        return runHere(keeps ? withShelf({ request, done }) : { request, done });
-      if (began === 0) began = performance.now();
-      long.push({ request, done });
-      deal();
+        return runOnMainThread(usesCache ? withScanCache({ request, done }) : { request, done });
+      if (hashingStartedAt === 0) hashingStartedAt = performance.now();
+      hashQueue.push({ request, done });
+      dispatchHashRequests();
     },
   };
 }

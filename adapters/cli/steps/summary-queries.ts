@@ -1,14 +1,14 @@
 /** Queries that the concise terminal format makes after an upload. They affect its summary, and never the exit status. */
 import { setTimeout } from "node:timers/promises";
-import { shownBy } from "../../../kernel/client/releases.ts";
-import { hostnameIn } from "../../../kernel/client/survey.ts";
+import { servedImageOf } from "../../../kernel/client/releases.ts";
+import { asHostname } from "../../../kernel/client/survey.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import { isPage, machineIn, textIn } from "../../../kernel/page.ts";
+import { isJsonObject, machineIdFieldOf, stringFieldOf } from "../../../kernel/page.ts";
 import type { ServerName } from "../../../kernel/report.ts";
 import type { ClusterOptions } from "../words/options.ts";
-import type { Seen } from "./denials.ts";
-import { survey } from "./read.ts";
-import { createServerPages } from "./server-pages.ts";
+import type { SurveyedServerAccess } from "./denials.ts";
+import { surveyCluster } from "./read.ts";
+import { createStatusClient } from "./server-pages.ts";
 
 const SURVEY_DEADLINE_MS = 10_000;
 /**
@@ -29,13 +29,14 @@ export async function surveyAfterFailure(
   { port, clusters }: Pick<ClusterOptions, "port" | "clusters">,
   { cluster, path, image }: FailedUpload,
   awaitsRevert: boolean,
-): Promise<readonly Seen[]> {
+): Promise<readonly SurveyedServerAccess[]> {
   const entryPoints = clusters.find(({ name }) => name === cluster)?.entryPoints ?? [];
   const revertDeadline = performance.now() + REVERT_TIMEOUT_MS;
   for (;;) {
-    const servers = await survey(path, { port, entryPoints, deadlineMs: SURVEY_DEADLINE_MS });
+    const servers = await surveyCluster(path, { port, entryPoints, deadlineMs: SURVEY_DEADLINE_MS });
     const hasPrevious = servers.some(({ versions }) => versions?.some((version) => version.image !== image));
-    const isReverting = awaitsRevert && hasPrevious && servers.some((server) => shownBy(server) === image);
+    const isReverting =
+      awaitsRevert && hasPrevious && servers.some((server) => servedImageOf(server) === image);
     if (!isReverting || performance.now() >= revertDeadline) return servers;
     await setTimeout(REVERT_POLL_INTERVAL_MS);
   }
@@ -49,13 +50,13 @@ export async function lookUpHostnames(
   { holders, missing }: Readonly<Record<"holders" | "missing", readonly ServerName[]>>,
   port: number,
 ): Promise<readonly ServerName[]> {
-  const pages = createServerPages(port, { pageMs: HOSTNAME_TIMEOUT_MS });
+  const pages = createStatusClient(port, { pageMs: HOSTNAME_TIMEOUT_MS });
   const fetchOwnName = async ({ machine, address, hostname }: ServerName): Promise<readonly ServerName[]> => {
     if (address === null || hostname?.includes(".") === false) return [];
     const page = await pages.get(address, "/status/");
     // Check the machine ID, because through a tunnel or a load balancer the address may lead to another server.
-    if (page === null || machineIn(page) !== machine) return [];
-    return [{ machine, address, hostname: textIn(page, "hostname") }];
+    if (page === null || machineIdFieldOf(page) !== machine) return [];
+    return [{ machine, address, hostname: stringFieldOf(page, "hostname") }];
   };
   const fetchListedNames = async (): Promise<readonly ServerName[]> => {
     const unnamed = missing.filter(({ hostname }) => hostname === null);
@@ -63,7 +64,7 @@ export async function lookUpHostnames(
     const peers = unnamed.length === 0 || witness === null ? null : await pages.get(witness, "/peers/");
     return unnamed.flatMap(({ machine, address }) => {
       const peer = peers?.[machine ?? ""];
-      const hostname = isPage(peer) ? hostnameIn(textIn(peer, "name")) : null;
+      const hostname = isJsonObject(peer) ? asHostname(stringFieldOf(peer, "name")) : null;
       return hostname === null ? [] : { machine, address, hostname };
     });
   };

@@ -3,22 +3,27 @@
  * keys plus those in the `trusted_keys` file.
  */
 import { buffer } from "node:stream/consumers";
-import type { Signers } from "../../../kernel/client/reader.ts";
+import type { TrustedSigners as Signers } from "../../../kernel/client/reader.ts";
 import type { VPath } from "../../../kernel/ids.ts";
-import { type Result, accepted, refused } from "../../../kernel/result.ts";
+import { type Result, okResult, errorResult } from "../../../kernel/result.ts";
 import type { PublicKey } from "../../../kernel/signature/public-key.ts";
-import { streamOf } from "../../byte-stream.ts";
-import { printProblem } from "../../config/problem.ts";
+import { openReadStream } from "../../byte-stream.ts";
+import { formatConfigProblem } from "../../config/problem.ts";
 import { isPipe } from "../../keys/piped.ts";
-import { findPrivateKeys, type Means, type SigningKey } from "../../keys/private.ts";
+import { findPrivateKeys, type KeyUnlockers, type SigningKey } from "../../keys/private.ts";
 import { parsePublicKeys } from "../../keys/public.ts";
 import { errnoOf } from "../../os-error.ts";
 import { knownClustersFile, readKnownClusters } from "../../trust/known-clusters.ts";
-import { readTrustedKeys, type Scope, type Trusted, trustedKeysFile } from "../../trust/trusted-keys.ts";
+import {
+  readTrustedKeys,
+  type TrustScope,
+  type TrustedSigners,
+  trustedKeysFile,
+} from "../../trust/trusted-keys.ts";
 import { quoted } from "../output/text.ts";
 import type { ClusterOptions } from "../words/options.ts";
 
-export type Trust = Signers & {
+export type TrustPolicy = Signers & {
   /** True with `--trusted-keys`, in which case a version that none of these keys has signed is rejected. */
   readonly mustBeSigned: boolean;
   /**
@@ -28,14 +33,14 @@ export type Trust = Signers & {
   readonly problems?: readonly string[];
 };
 
-export const NO_TRUST: Trust = { keys: [], mustBeSigned: false };
+export const NO_TRUST: TrustPolicy = { keys: [], mustBeSigned: false };
 
-type Cluster = Pick<ClusterOptions, "clusters"> | Pick<Scope, "entryPoints">;
-export type TrustOptions = Cluster &
+type ClusterHosts = Pick<ClusterOptions, "clusters"> | Pick<TrustScope, "entryPoints">;
+export type TrustOptions = ClusterHosts &
   Pick<ClusterOptions, "trustedKeys" | "identityFiles" | "identityVariables" | "port">;
 
 /** Returns the hosts and path that trust applies to. With several clusters, the version is read from the first one. */
-export function scopeOf(options: Cluster & Pick<Scope, "port">, path: VPath): Scope {
+export function trustScopeOf(options: ClusterHosts & Pick<TrustScope, "port">, path: VPath): TrustScope {
   const entryPoints =
     "entryPoints" in options ? options.entryPoints : (options.clusters[0]?.entryPoints ?? []);
   return { entryPoints, port: options.port, path };
@@ -46,113 +51,116 @@ export function scopeOf(options: Cluster & Pick<Scope, "port">, path: VPath): Sc
  *
  * @param signing the command's signing keys; if omitted, any readable keys in the default locations are used
  */
-export async function trustOf(
+export async function loadTrustPolicy(
   options: TrustOptions,
   path: VPath | null,
   signing?: readonly SigningKey[],
-): Promise<Result<Trust, "keys">> {
-  const own = signing === undefined ? ownKeys(options) : accepted(signing);
+): Promise<Result<TrustPolicy, "keys">> {
+  const own = signing === undefined ? loadOwnKeys(options) : okResult(signing);
   if (!own.ok) return own;
-  if (options.trustedKeys !== null) return namedKeys(options.trustedKeys);
-  const mine = own.value.map(({ publicKey }) => publicKey);
-  if (path === null) return accepted({ keys: mine, mustBeSigned: false });
+  if (options.trustedKeys !== null) return loadTrustedKeysOption(options.trustedKeys);
+  const ownPublicKeys = own.value.map(({ publicKey }) => publicKey);
+  if (path === null) return okResult({ keys: ownPublicKeys, mustBeSigned: false });
   const known = () => readKnownClusters(knownClustersFile(process.env));
-  const kept = readTrustedKeys(trustedKeysFile(process.env), scopeOf(options, path), known);
-  const signers = signersOf({ ...kept, keys: [...mine, ...kept.keys] });
-  return accepted({ ...signers, mustBeSigned: false, problems: kept.problems.map(printProblem) });
+  const stored = readTrustedKeys(trustedKeysFile(process.env), trustScopeOf(options, path), known);
+  const signers = signersOf({ ...stored, keys: [...ownPublicKeys, ...stored.keys] });
+  return okResult({ ...signers, mustBeSigned: false, problems: stored.problems.map(formatConfigProblem) });
 }
 
 /**
  * Returns a warning about invalid lines in the trusted key file, since one of them may have been meant to trust the
  * signer.
  */
-export function trustedKeysSentence({ problems: [first, ...more] = [] }: Trust): string | null {
-  const rest = more.length === 0 ? "" : ` (and ${more.length} more)`;
-  return first === undefined ? null : `warning: ${first}${rest}`;
+export function formatTrustedKeysWarning({ problems: [first, ...more] = [] }: TrustPolicy): string | null {
+  const suffix = more.length === 0 ? "" : ` (and ${more.length} more)`;
+  return first === undefined ? null : `warning: ${first}${suffix}`;
 }
 
 /** Appends any warning about invalid trusted key lines to an error message. */
-export function withWrongLine(detail: string, trust: Trust): string {
-  const wrong = trustedKeysSentence(trust);
-  return wrong === null ? detail : `${detail}; ${wrong}`;
+export function withTrustedKeysWarning(detail: string, trust: TrustPolicy): string {
+  const warning = formatTrustedKeysWarning(trust);
+  return warning === null ? detail : `${detail}; ${warning}`;
 }
 
 /**
  * Returns the keys whose signature timestamps we trust for a path. All clusters' keys are merged, because one signature
  * covers them all.
  */
-export async function timeSignersOf(
+export async function loadTimestampSigners(
   options: ClusterOptions,
   path: VPath,
   signing: readonly SigningKey[],
 ): Promise<Signers> {
   const keys = signing.map(({ publicKey }) => publicKey);
-  const ending: Ending[] = [];
+  const expiring: ExpiringKey[] = [];
   for (const cluster of options.clusters) {
-    const trust = await trustOf({ ...options, clusters: [cluster] }, path, signing);
+    const trust = await loadTrustPolicy({ ...options, clusters: [cluster] }, path, signing);
     const { keys: all, ends } = trust.ok ? trust.value : NO_TRUST;
     for (const key of all) {
       const until = ends?.get(key);
       if (until === undefined) keys.push(key);
-      else ending.push({ key, until });
+      else expiring.push({ key, until });
     }
   }
-  return signersOf({ keys, ending });
+  return signersOf({ keys, ending: expiring });
 }
 
-type Ending = Trusted["ending"][number];
+type ExpiringKey = TrustedSigners["ending"][number];
 
-function signersOf({ keys, ending }: Pick<Trusted, "keys" | "ending">): Signers {
-  const lasting = new Set<PublicKey>(keys);
-  const ends = new Map(ending.flatMap(({ key, until }) => (lasting.has(key) ? [] : [[key, until] as const])));
-  return { keys: [...lasting, ...ends.keys()], ends };
+function signersOf({ keys, ending: expiring }: Pick<TrustedSigners, "keys" | "ending">): Signers {
+  const permanent = new Set<PublicKey>(keys);
+  const ends = new Map(
+    expiring.flatMap(({ key, until }) => (permanent.has(key) ? [] : [[key, until] as const])),
+  );
+  return { keys: [...permanent, ...ends.keys()], ends };
 }
 
-function nothingIsSigned(): never {
+function rejectSigning(): never {
   throw new Error("a reader signs nothing");
 }
 
 /** Key loading options for read-only commands, which need only public keys and therefore never sign or prompt. */
-const PUBLIC_HALVES: Means = {
-  findInAgent: (publicKey) => ({ publicKey, sign: nothingIsSigned }),
+const PUBLIC_KEYS_ONLY: KeyUnlockers = {
+  findInAgent: (publicKey) => ({ publicKey, sign: rejectSigning }),
   promptPassphrase: () => null,
 };
 
-function ownKeys({
+function loadOwnKeys({
   identityFiles: files,
   identityVariables: variables,
 }: TrustOptions): Result<readonly SigningKey[], "keys"> {
-  const { keys, problems } = findPrivateKeys({ files, variables }, process.env, PUBLIC_HALVES);
+  const { keys, problems } = findPrivateKeys({ files, variables }, process.env, PUBLIC_KEYS_ONLY);
   const isGiven = files.length > 0 || variables.length > 0;
-  return isGiven && problems.length > 0 ? refused("keys", problems.join("; ")) : accepted(keys);
+  return isGiven && problems.length > 0 ? errorResult("keys", problems.join("; ")) : okResult(keys);
 }
 
 /**
  * Caches key files that are pipes, because a pipe can be read only once and a command may load its keys several times.
  */
-const piped = new Map<string, Buffer>();
+const pipeCache = new Map<string, Buffer>();
 
-async function namedKeys(file: string): Promise<Result<Trust, "keys">> {
+async function loadTrustedKeysOption(file: string): Promise<Result<TrustPolicy, "keys">> {
   let bytes: Buffer;
   try {
-    const isOnce = file === "/dev/stdin" || isPipe(file);
-    bytes = piped.get(file) ?? (await buffer(streamOf(file)));
-    if (isOnce) piped.set(file, bytes);
+    const isSingleUse = file === "/dev/stdin" || isPipe(file);
+    bytes = pipeCache.get(file) ?? (await buffer(openReadStream(file)));
+    if (isSingleUse) pipeCache.set(file, bytes);
   } catch (error) {
-    return refused("keys", `--trusted-keys ${quoted(file)} cannot be read (${errnoOf(error)})`);
+    return errorResult("keys", `--trusted-keys ${quoted(file)} cannot be read (${errnoOf(error)})`);
   }
   const found = parsePublicKeys(file, bytes);
   const [problem] = found.problems;
   if (problem !== undefined && /^[ \t]*[^#\s]\S*[ \t]+\//m.test(bytes.toString("latin1")))
-    return refused(
+    return errorResult(
       "keys",
-      printProblem({
+      formatConfigProblem({
         ...problem,
         remedy: "remove the hosts and the path: unlike trusted_keys, this file contains only public keys",
       }),
     );
-  if (problem !== undefined) return refused("keys", printProblem(problem));
+  if (problem !== undefined) return errorResult("keys", formatConfigProblem(problem));
   const signers = signersOf(found);
-  if (signers.keys.length === 0) return refused("keys", `--trusted-keys ${quoted(file)} contains no keys`);
-  return accepted({ ...signers, mustBeSigned: true, problems: found.warnings.map(printProblem) });
+  if (signers.keys.length === 0)
+    return errorResult("keys", `--trusted-keys ${quoted(file)} contains no keys`);
+  return okResult({ ...signers, mustBeSigned: true, problems: found.warnings.map(formatConfigProblem) });
 }

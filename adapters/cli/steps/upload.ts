@@ -1,12 +1,12 @@
 /** Runs the kernel's uploader in this process, with real storage and network connections. */
 import { randomBytes } from "node:crypto";
 import { availableParallelism } from "node:os";
-import type { Report } from "../../../kernel/report.ts";
+import type { UploaderReport } from "../../../kernel/report.ts";
 import {
   createUploader,
   SOURCE_EMPTY,
   step,
-  succeeded,
+  didUploadsSucceed,
   UPLOADER_DEFAULTS,
   type UploaderConfig,
   type UploaderState,
@@ -17,15 +17,15 @@ import { now } from "../../clock.ts";
 import type { Storage } from "../../port.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { EXIT } from "../exit.ts";
-import type { Voice } from "../output/voice.ts";
-import { withoutTemporary } from "./closed.ts";
+import type { Reporter } from "../output/voice.ts";
+import { omitTemporaryRoot } from "./closed.ts";
 import type { ClusterOptions } from "../words/options.ts";
-import { NOT_TEXT, withoutOddNames } from "./old-servers.ts";
-import { timeSignersOf } from "./trust.ts";
+import { NON_UTF8_NAME_CODE, withNonUtf8NameGuard } from "./old-servers.ts";
+import { loadTimestampSigners } from "./trust.ts";
 
-const LOOK_MS = 2_000; // Time limit for status queries during an upload, equal to the timeout of one HTTP request.
+const STATUS_TIMEOUT_MS = 2_000; // Time limit for status queries during an upload, equal to the timeout of one HTTP request.
 
-export type Ended = {
+export type UploadRunResult = {
   readonly succeeded: boolean;
   /** True if a source could not be read, either during the scan or later, when servers requested its blocks. */
   readonly sourceFailed: boolean;
@@ -34,7 +34,7 @@ export type Ended = {
 };
 
 /** Maps an upload result to the exit status of `ciruela sync`, `ciruela edit` and `ciruela put-file`. */
-export function exitOf({ succeeded, sourceFailed }: Ended): number {
+export function uploadExitStatusOf({ succeeded, sourceFailed }: UploadRunResult): number {
   if (sourceFailed) return EXIT.destination;
   return succeeded ? EXIT.ok : EXIT.upload;
 }
@@ -47,45 +47,46 @@ export async function uploadSources(
   jobs: readonly UploadJob[],
   options: ClusterOptions & { readonly allowEmpty: boolean },
   keys: readonly SigningKey[],
-  voice: Voice,
-): Promise<Ended> {
-  const agreed = new Set<string>();
+  reporter: Reporter,
+): Promise<UploadRunResult> {
+  const confirmedEmptySources = new Set<string>();
   for (;;) {
-    let empty = null as string | null;
-    const careful = jobs.map((job) =>
-      job.mode !== "replace" || options.allowEmpty || agreed.has(job.source)
+    let emptySource = null as string | null;
+    const guardedJobs = jobs.map((job) =>
+      job.mode !== "replace" || options.allowEmpty || confirmedEmptySources.has(job.source)
         ? job
         : { ...job, mustHaveFiles: true },
     );
-    const ended = await upload(careful, options, voice.progressMs, keys, (report) => {
-      if (report.type === "error" && report.code === SOURCE_EMPTY) empty = report.source;
-      else voice.report(report);
+    const result = await runUpload(guardedJobs, options, reporter.progressMs, keys, (report) => {
+      if (report.type === "error" && report.code === SOURCE_EMPTY) emptySource = report.source;
+      else reporter.report(report);
     });
-    if (empty === null) return ended;
-    const { refusedLoss } = await import("./empty-source.ts");
-    const loss = await refusedLoss(empty, jobs, options, voice);
+    if (emptySource === null) return result;
+    const { checkEmptySource } = await import("./empty-source.ts");
+    const loss = await checkEmptySource(emptySource, jobs, options, reporter);
     if (loss !== null) return { succeeded: false, sourceFailed: loss.isKnown };
-    agreed.add(empty);
+    confirmedEmptySources.add(emptySource);
   }
 }
 
-export async function upload(
+export async function runUpload(
   uploads: readonly UploadJob[],
   options: ClusterOptions,
   progressMs: number,
   keys: readonly SigningKey[],
-  report: (report: Report) => void,
-  more: {
+  report: (report: UploaderReport) => void,
+  overrides: {
     readonly connections?: number;
     readonly stop?: AbortSignal;
     /** Wraps the disk storage, for sources whose contents do not come from the local disk alone. */
     readonly storage?: (disk: Storage) => Storage;
   } = {},
-): Promise<Ended> {
-  const { drive } = await import("./drive.ts");
+): Promise<UploadRunResult> {
+  const { runClientMachine } = await import("./drive.ts");
   const { createSourceStorage } = await import("./source-storage.ts");
   const jobs: UploadJob[] = [];
-  for (const job of uploads) jobs.push({ ...job, trusted: await timeSignersOf(options, job.path, keys) });
+  for (const job of uploads)
+    jobs.push({ ...job, trusted: await loadTimestampSigners(options, job.path, keys) });
   const config: UploaderConfig = {
     ...UPLOADER_DEFAULTS,
     uploads: jobs,
@@ -97,8 +98,8 @@ export async function upload(
     confirm: options.confirm,
     progressMs,
     features: options.features,
-    lookMs: Math.min(LOOK_MS, options.deadlineMs),
-    ...(more.connections === undefined ? {} : { connections: more.connections }),
+    lookMs: Math.min(STATUS_TIMEOUT_MS, options.deadlineMs),
+    ...(overrides.connections === undefined ? {} : { connections: overrides.connections }),
   };
   const state = createUploader(config, randomBytes(16).toString("hex"), now());
   const disk = await createSourceStorage(
@@ -107,32 +108,32 @@ export async function upload(
   );
   const paths = uploads.map(({ path }) => path);
   let sourceFailed = false;
-  await drive(
+  await runClientMachine(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
     {
       port: options.port,
       features: config.features,
-      storage: withoutOddNames(more.storage?.(disk) ?? disk, paths, options),
+      storage: withNonUtf8NameGuard(overrides.storage?.(disk) ?? disk, paths, options),
       keys,
-      ...(more.stop === undefined ? {} : { stop: more.stop }),
-      report(what) {
+      ...(overrides.stop === undefined ? {} : { stop: overrides.stop }),
+      report(event) {
         // A non-UTF-8 name is a server limitation, not a failure to read the source.
-        if (what.type === "error" && what.code !== NOT_TEXT) sourceFailed = true;
-        report(what.type === "scanned" ? withoutTemporary(what) : what);
+        if (event.type === "error" && event.code !== NON_UTF8_NAME_CODE) sourceFailed = true;
+        report(event.type === "scanned" ? omitTemporaryRoot(event) : event);
       },
     },
   );
-  await rememberChanges(state);
-  return { succeeded: succeeded(state), sourceFailed, transfers: state.transfers };
+  await cacheChangedIndexes(state);
+  return { succeeded: didUploadsSucceed(state), sourceFailed, transfers: state.transfers };
 }
 
 /** Caches the new index after an upload that modified a downloaded index. */
-async function rememberChanges({ transfers }: UploaderState): Promise<void> {
+async function cacheChangedIndexes({ transfers }: UploaderState): Promise<void> {
   const changed = new Map(
     transfers.flatMap(({ job, source }) => (source.base === null ? [] : [[job.path, source] as const])),
   );
   for (const [path, { index, text }] of changed) {
-    const { rememberUploaded } = await import("./last-indexes.ts");
-    if (index !== null && text !== null) await rememberUploaded(path, { index, text });
+    const { cacheUploadedIndex } = await import("./last-indexes.ts");
+    if (index !== null && text !== null) await cacheUploadedIndex(path, { index, text });
   }
 }

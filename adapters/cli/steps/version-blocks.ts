@@ -8,12 +8,12 @@ import { open } from "node:fs/promises";
 import type { VPath } from "../../../kernel/ids.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import type { ClusterOptions } from "../words/options.ts";
-import { oldServersAt } from "./old-servers.ts";
+import { findLegacyServers } from "./old-servers.ts";
 import { NO_TRUST } from "./trust.ts";
 
-const BLOCKS_AT_ONCE = 64;
+const CONCURRENT_BLOCKS_MAX = 64;
 
-export type Before = {
+export type PreviousVersion = {
   readonly path: VPath;
   readonly index: PackedIndex;
   /** The serialised form of the index. */
@@ -21,15 +21,15 @@ export type Before = {
   readonly entryPoints: readonly string[];
 };
 /** Writes the given blocks of the previous version, in order, to a new file. */
-export type Copy = (file: string | Buffer, blocks: readonly number[]) => Promise<void>;
+export type BlockCopier = (file: string | Buffer, blocks: readonly number[]) => Promise<void>;
 
-type Options = Pick<ClusterOptions, "port" | "features" | "deadlineMs">;
+type PrefetchOptions = Pick<ClusterOptions, "port" | "features" | "deadlineMs">;
 
-export async function areAllOld(
-  { path, entryPoints }: Pick<Before, "path" | "entryPoints">,
-  options: Options,
+export async function areAllServersLegacy(
+  { path, entryPoints }: Pick<PreviousVersion, "path" | "entryPoints">,
+  options: PrefetchOptions,
 ): Promise<boolean> {
-  const { answered, old } = await oldServersAt(path, options, entryPoints);
+  const { answered, old } = await findLegacyServers(path, options, entryPoints);
   return answered > 0 && old.length === answered;
 }
 
@@ -38,9 +38,9 @@ export async function areAllOld(
  * rejects on a local file error.
  */
 export async function copyFromVersion(
-  { path, index, text, entryPoints }: Before,
-  { port, features, deadlineMs }: Options,
-  use: (copy: Copy) => Promise<void>,
+  { path, index, text, entryPoints }: PreviousVersion,
+  { port, features, deadlineMs }: PrefetchOptions,
+  use: (copy: BlockCopier) => Promise<void>,
 ): Promise<boolean> {
   const { openVersion } = await import("../../mount/open-version.ts");
   const { ErrnoError } = await import("../../disk/libc.ts");
@@ -50,16 +50,17 @@ export async function copyFromVersion(
   const version = opened.value;
   try {
     await use(async (file, blocks) => {
-      const into = await open(file, "w");
+      const output = await open(file, "w");
       try {
-        for (let at = 0; at < blocks.length; at += BLOCKS_AT_ONCE) {
-          const some = blocks.slice(at, at + BLOCKS_AT_ONCE);
-          const all = await Promise.all(some.map(async (block) => version.read(block, 1, block + 1)));
+        for (let at = 0; at < blocks.length; at += CONCURRENT_BLOCKS_MAX) {
+          const batch = blocks.slice(at, at + CONCURRENT_BLOCKS_MAX);
+          const all = await Promise.all(batch.map(async (block) => version.read(block, 1, block + 1)));
           for (const [nth, [bytes]] of all.entries())
-            if (bytes !== undefined) await into.write(bytes, 0, bytes.length, (at + nth) * index.blockBytes);
+            if (bytes !== undefined)
+              await output.write(bytes, 0, bytes.length, (at + nth) * index.blockBytes);
         }
       } finally {
-        await into.close();
+        await output.close();
       }
     });
     return true;

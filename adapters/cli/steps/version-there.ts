@@ -5,9 +5,9 @@
  *   `/downloading/`    requested second: the version that is served during that download
  */
 import { type ImageId, nameOf, parseImageId, type VPath } from "../../../kernel/ids.ts";
-import { isPage, type Page, textIn } from "../../../kernel/page.ts";
+import { isJsonObject, type JsonPage, stringFieldOf } from "../../../kernel/page.ts";
 
-export type There = {
+export type ServedVersion = {
   readonly image: ImageId;
   /** The signature time in milliseconds since the Unix epoch, or 0 if the server lists no signature. */
   readonly signed: number;
@@ -17,29 +17,33 @@ export type There = {
  * Returns the served version, or null if there is none. Returns undefined if the server does not report it, as with
  * 0.6.12 during a download.
  */
-export function versionThere(path: VPath, listing: Page, downloading: Page): There | null | undefined {
-  const arriving = memberOf(downloading, path);
-  if (!isPage(arriving)) return versionIn(memberOf(listing, nameOf(path)));
-  const { committed } = arriving;
-  return committed === undefined ? undefined : versionIn(committed);
+export function servedVersionOf(
+  path: VPath,
+  listing: JsonPage,
+  downloading: JsonPage,
+): ServedVersion | null | undefined {
+  const download = fieldOf(downloading, path);
+  if (!isJsonObject(download)) return parseVersionEntry(fieldOf(listing, nameOf(path)));
+  const { committed } = download;
+  return committed === undefined ? undefined : parseVersionEntry(committed);
 }
 
 /** Returns true if `version` supersedes `before` under the servers' ordering: by signature time, then by image ID. */
-export function isLater(version: There, before: There): boolean {
+export function isNewerServedVersion(version: ServedVersion, before: ServedVersion): boolean {
   if (version.image === before.image) return false;
   return version.signed === before.signed ? version.image > before.image : version.signed > before.signed;
 }
 
-function versionIn(entry: unknown): There | null {
-  const image = isPage(entry) ? parseImageId(textIn(entry, "image") ?? "") : null;
-  if (!isPage(entry) || image === null) return null;
+function parseVersionEntry(entry: unknown): ServedVersion | null {
+  const image = isJsonObject(entry) ? parseImageId(stringFieldOf(entry, "image") ?? "") : null;
+  if (!isJsonObject(entry) || image === null) return null;
   const { signatures } = entry;
   const times = (Array.isArray(signatures) ? signatures : []).map((each: unknown) =>
-    isPage(each) ? Date.parse(textIn(each, "timestamp") ?? "") : Number.NaN,
+    isJsonObject(each) ? Date.parse(stringFieldOf(each, "timestamp") ?? "") : Number.NaN,
   );
   return { image, signed: Math.max(0, ...times.filter((time) => !Number.isNaN(time))) };
 }
 
-function memberOf(page: Page, name: string): unknown {
+function fieldOf(page: JsonPage, name: string): unknown {
   return Object.hasOwn(page, name) ? page[name] : null;
 }

@@ -1,27 +1,31 @@
 /** Collects the version history of a path from the `/history/PATH/` endpoint of every server in a cluster. */
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
-import { type Refused, type Result, accepted, refused } from "../../../kernel/result.ts";
-import { type ListedSigning, sourcesAmong } from "../../../kernel/client/survey.ts";
-import { isHistoryIncomplete, type Releases, releasesAt } from "../../../kernel/client/releases.ts";
+import { type ErrorResult, type Result, okResult, errorResult } from "../../../kernel/result.ts";
+import { type ListedSigning, readableAddressesOf } from "../../../kernel/client/survey.ts";
+import {
+  isHistoryIncomplete,
+  type ClusterReleases,
+  mergeReleaseHistories,
+} from "../../../kernel/client/releases.ts";
 import { printPublicKey } from "../../keys/public.ts";
 import type { ReadOptions } from "../words/options.ts";
-import { STATUSES, SYSEXIT } from "../exit.ts";
-import { COMMAND_REASONS, sentenceOf } from "../output/reasons.ts";
-import { noteRelayed } from "../output/relayed.ts";
-import { namesOf } from "../output/servers.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../exit.ts";
+import { COMMAND_REASONS, formatReasonText } from "../output/reasons.ts";
+import { noteRelayedResponses } from "../output/relayed.ts";
+import { formatServerNames } from "../output/servers.ts";
 import { printable, quoted } from "../output/text.ts";
-import { isOfUser, wordsOfReading } from "../output/unreachable.ts";
-import type { Voice } from "../output/voice.ts";
-import { mayNotRead, type Seen } from "./denials.ts";
-import { patientSurvey, read } from "./read.ts";
-import { type Signer, signerOf, signerSentence } from "./signer.ts";
-import { NO_TRUST, type Trust, withWrongLine } from "./trust.ts";
+import { isCausedByUserKey, readErrorTextOf } from "../output/unreachable.ts";
+import type { Reporter } from "../output/voice.ts";
+import { isReadAccessDenied, type SurveyedServerAccess } from "./denials.ts";
+import { surveyWithRetry, readImage } from "./read.ts";
+import { type VersionSigner, identifySigner, describeSigner } from "./signer.ts";
+import { NO_TRUST, type TrustPolicy, withTrustedKeysWarning } from "./trust.ts";
 
 /** A signature's key and its time, in milliseconds since the Unix epoch. */
-export type Signed = Signer & { readonly timestamp: number };
+export type SignatureInfo = VersionSigner & { readonly timestamp: number };
 
 /** A version in a path's history, with its most recent signature. */
-export type ShownVersion = Signed & {
+export type HistoryVersion = SignatureInfo & {
   readonly image: ImageId;
   readonly isPresent: boolean;
   /** True if a failed canary or a user cancelled this version. It then does not count as any version's predecessor. */
@@ -29,7 +33,7 @@ export type ShownVersion = Signed & {
   /** True if the `after` hook failed for this version on every server that has it. */
   readonly afterFailed: boolean;
   /** The original signature, if the version has been re-signed since. */
-  readonly first: Signed | null;
+  readonly first: SignatureInfo | null;
   /** The addresses of the servers that have this version. */
   readonly holders: readonly Address[];
   /**
@@ -40,46 +44,46 @@ export type ShownVersion = Signed & {
   readonly shownBy: number;
 };
 
-export type Versions = Omit<Releases, "versions"> & {
+export type VersionHistory = Omit<ClusterReleases, "versions"> & {
   /** The versions of the path, newest first. */
-  readonly versions: readonly ShownVersion[];
+  readonly versions: readonly HistoryVersion[];
   /** The number of servers that responded and are, or may be, configured for the path. */
   readonly servers: number;
   /** The number of servers that report their retained versions, which 0.6.12 servers do not. */
   readonly historyServerCount: number;
-  readonly silent: readonly Seen[];
+  readonly silent: readonly SurveyedServerAccess[];
 };
 
-type Code = "unreachable" | "may_not_read" | "no_history" | "servers_silent" | "not_signed";
+type HistoryErrorCode = "unreachable" | "may_not_read" | "no_history" | "servers_silent" | "not_signed";
 
 /**
  * Fetches a path's history from all servers. Versions with untrusted signers are included, because trust does not
  * affect which one is current.
  */
-export async function versionsAt(
+export async function fetchVersionHistory(
   path: VPath,
   options: Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">,
-  trust: Trust,
-  voice: Voice,
-): Promise<Result<Versions, Code>> {
-  const all = await patientSurvey(path, options);
-  if (mayNotRead(all)) return refused("may_not_read", path);
+  trust: TrustPolicy,
+  reporter: Reporter,
+): Promise<Result<VersionHistory, HistoryErrorCode>> {
+  const all = await surveyWithRetry(path, options);
+  if (isReadAccessDenied(all)) return errorResult("may_not_read", path);
   const servers = all.filter(({ answered }) => answered);
   const silent = all.filter(({ answered, isConfigured }) => !answered && isConfigured !== false);
   if (servers.length === 0)
-    return refused("unreachable", `no response from ${options.entryPoints.join(" ")}`);
-  noteRelayed(servers, voice);
-  const found = releasesAt(servers);
-  const counted = servers.filter(({ isConfigured }) => isConfigured !== false);
-  const telling = counted.filter((each) => each.versions !== null).length;
+    return errorResult("unreachable", `no response from ${options.entryPoints.join(" ")}`);
+  noteRelayedResponses(servers, reporter);
+  const found = mergeReleaseHistories(servers);
+  const configured = servers.filter(({ isConfigured }) => isConfigured !== false);
+  const historyServerCount = configured.filter((each) => each.versions !== null).length;
   if (found.versions.length === 0 && found.arriving === null)
-    return silenceRefusal({ historyServerCount: telling, silent }) ?? refused("no_history", path);
-  const versions: ShownVersion[] = [];
+    return incompleteHistoryError({ historyServerCount, silent }) ?? errorResult("no_history", path);
+  const versions: HistoryVersion[] = [];
   for (const { image, isPresent, isTakenBack, afterFailed, holders, shownBy, ...last } of found.versions) {
     const { first } = last;
-    const signed = await signedBy(last, trust);
-    const came = first === null ? null : await signedBy(first, trust);
-    const sources = sourcesAmong(servers.filter(({ address }) => holders.includes(address)));
+    const signed = await resolveSignature(last, trust);
+    const firstSignature = first === null ? null : await resolveSignature(first, trust);
+    const sources = readableAddressesOf(servers.filter(({ address }) => holders.includes(address)));
     versions.push({
       image,
       isPresent,
@@ -88,68 +92,70 @@ export async function versionsAt(
       holders,
       sources,
       shownBy,
-      first: came,
+      first: firstSignature,
       ...signed,
     });
   }
   const [newest] = versions;
-  if (newest !== undefined && acceptedIn(versions, trust).length === 0)
-    return refused("not_signed", lackOf(newest, trust));
-  return accepted({ ...found, versions, servers: counted.length, historyServerCount: telling, silent });
+  if (newest !== undefined && filterTrustedVersions(versions, trust).length === 0)
+    return errorResult("not_signed", explainUntrustedVersion(newest, trust));
+  return okResult({ ...found, versions, servers: configured.length, historyServerCount, silent });
 }
 
 /**
  * Returns the error to report instead of "no such version" if too many servers are unreachable to be sure, or else
  * null.
  */
-export function silenceRefusal({
-  historyServerCount: telling,
+export function incompleteHistoryError({
+  historyServerCount,
   silent,
-}: Pick<Versions, "historyServerCount" | "silent">): Refused<"servers_silent"> | null {
+}: Pick<VersionHistory, "historyServerCount" | "silent">): ErrorResult<"servers_silent"> | null {
   // Exclude servers that rejected the user's keys, because retrying will not help with them.
-  const waitingFor = silent.filter(({ denial }) => !isOfUser(denial));
-  if (!isHistoryIncomplete(telling, waitingFor.length)) return null;
-  return refused("servers_silent", `no response from ${namesOf(waitingFor)}`);
+  const waitingFor = silent.filter(({ denial }) => !isCausedByUserKey(denial));
+  if (!isHistoryIncomplete(historyServerCount, waitingFor.length)) return null;
+  return errorResult("servers_silent", `no response from ${formatServerNames(waitingFor)}`);
 }
 
 /** Returns the versions that `--trusted-keys` allows, or all versions if that option is absent. */
-export function acceptedIn(
-  versions: readonly ShownVersion[],
-  { mustBeSigned }: Trust,
-): readonly ShownVersion[] {
+export function filterTrustedVersions(
+  versions: readonly HistoryVersion[],
+  { mustBeSigned }: TrustPolicy,
+): readonly HistoryVersion[] {
   return versions.filter(({ trust }) => !mustBeSigned || trust === "trusted");
 }
 
 /** Explains why `--trusted-keys` excludes a version. */
-export function lackOf(version: ShownVersion, trust: Trust): string {
-  return withWrongLine(signerSentence(version.image, version), trust);
+export function explainUntrustedVersion(version: HistoryVersion, trust: TrustPolicy): string {
+  return withTrustedKeysWarning(describeSigner(version.image, version), trust);
 }
 
 /** Finds the one version whose image ID starts with `text`. */
-export function chosenIn(
-  all: Versions,
+export function findVersionByPrefix(
+  all: VersionHistory,
   text: string,
-): Result<ShownVersion, "no_such_version" | "servers_silent" | "ambiguous"> {
+): Result<HistoryVersion, "no_such_version" | "servers_silent" | "ambiguous"> {
   const found = all.versions.filter(({ image }) => image.startsWith(text));
   const [one, other] = found;
   if (one === undefined)
-    return silenceRefusal(all) ?? refused("no_such_version", `no server has version ${quoted(text)}`);
-  if (other !== undefined) return refused("ambiguous", `${quoted(text)} matches more than one image ID`);
-  return accepted(one);
+    return (
+      incompleteHistoryError(all) ?? errorResult("no_such_version", `no server has version ${quoted(text)}`)
+    );
+  if (other !== undefined) return errorResult("ambiguous", `${quoted(text)} matches more than one image ID`);
+  return okResult(one);
 }
 
-async function signedBy(signing: ListedSigning, trust: Trust): Promise<Signed> {
-  return { timestamp: signing.timestamp, ...(await signerOf(signing, trust)) };
+async function resolveSignature(signing: ListedSigning, trust: TrustPolicy): Promise<SignatureInfo> {
+  return { timestamp: signing.timestamp, ...(await identifySigner(signing, trust)) };
 }
 
 /** Formats a signature's time and key, such as `2026-12-21T18:00:00.000Z by deploy@build`. */
-export function signingSentence({ timestamp, key, comment }: Signed): string {
+export function formatSignature({ timestamp, key, comment }: SignatureInfo): string {
   const by = key === null ? "an unknown key" : (comment ?? printPublicKey(key));
   return `${new Date(timestamp).toISOString()} by ${by}`;
 }
 
-export function signedSentence(version: Signed): string {
-  return `signed ${signingSentence(version)}`;
+export function formatSignedBy(version: SignatureInfo): string {
+  return `signed ${formatSignature(version)}`;
 }
 
 /**
@@ -158,22 +164,21 @@ export function signedSentence(version: Signed): string {
  */
 const RELAY_READS_MAX = 4;
 
-export async function readVersion(
+export async function readVersionIndex(
   {
     path,
     port,
     features,
     deadlineMs,
   }: Pick<ReadOptions, "port" | "features" | "deadlineMs"> & { readonly path: VPath },
-  { image, holders, sources }: Pick<ShownVersion, "image" | "holders" | "sources">,
-): ReturnType<typeof read> {
+  { image, holders, sources }: Pick<HistoryVersion, "image" | "holders" | "sources">,
+): ReturnType<typeof readImage> {
   const from = { port, features, deadlineMs, entryPoints: sources, asksOthers: false, version: image };
   const isDirect = sources.some((address) => holders.includes(address));
   for (let reads = 1; ; reads++) {
     // The signature was verified when the history was fetched.
-    const reading = await read(path, { kind: "index" }, from, NO_TRUST);
-    if (reading.ok || isDirect || (reading.code !== "gone" && reading.code !== "nothing_there"))
-      return reading;
+    const result = await readImage(path, { kind: "index" }, from, NO_TRUST);
+    if (result.ok || isDirect || (result.code !== "gone" && result.code !== "nothing_there")) return result;
     if (reads < RELAY_READS_MAX) continue;
     const detail = `this version is kept only on ${holders.join(", ")}, and indexes cannot be relayed through ${sources.join(", ")}`;
     return { ok: false, code: "unreachable", detail };
@@ -182,7 +187,7 @@ export async function readVersion(
 
 /** Exit status descriptions for `ciruela history` and `ciruela diff`. */
 export const VERSION_STATUSES = {
-  ...STATUSES,
+  ...DEFAULT_STATUSES,
   [SYSEXIT.ok]: "the versions were read",
   [SYSEXIT.data]: "a server sent invalid data, or a version is not signed by a key in `--trusted-keys`",
   [SYSEXIT.noInput]: "no server has the requested version",
@@ -190,7 +195,7 @@ export const VERSION_STATUSES = {
     "the deadline passed, servers that may have the version are unreachable, or a version was deleted while it was being read; try again",
 };
 
-const EXIT_OF = {
+const EXIT_BY_HISTORY_ERROR = {
   unreachable: SYSEXIT.unreachable,
   may_not_read: SYSEXIT.refused,
   no_history: SYSEXIT.noInput,
@@ -200,18 +205,18 @@ const EXIT_OF = {
   ambiguous: SYSEXIT.usage,
 } as const;
 
-type Refusal = { readonly code: keyof typeof EXIT_OF; readonly detail: string };
+type HistoryError = { readonly code: keyof typeof EXIT_BY_HISTORY_ERROR; readonly detail: string };
 
-export function versionsSentence(path: string, { code, detail }: Refusal): string {
-  const words =
+export function formatHistoryError(path: string, { code, detail }: HistoryError): string {
+  const reasonText =
     code === "unreachable" || code === "not_signed" || code === "may_not_read"
-      ? wordsOfReading(code)
+      ? readErrorTextOf(code)
       : COMMAND_REASONS[code];
   const more = detail === path ? "" : ` (${printable(detail)})`;
-  return `${printable(path)}: ${code}: ${sentenceOf(words)}${more}`;
+  return `${printable(path)}: ${code}: ${formatReasonText(reasonText)}${more}`;
 }
 
 /** Reports a failure to look up a version, and returns the exit status. */
-export function failedVersions(voice: Voice, path: string, refusal: Refusal): number {
-  return voice.fail(refusal.code, versionsSentence(path, refusal), EXIT_OF[refusal.code]);
+export function failVersionLookup(reporter: Reporter, path: string, refusal: HistoryError): number {
+  return reporter.fail(refusal.code, formatHistoryError(path, refusal), EXIT_BY_HISTORY_ERROR[refusal.code]);
 }

@@ -7,52 +7,59 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import {
-  type Contest,
-  createContest,
-  hasChange,
-  isContested,
-  isOvertaken,
-  looked,
-  type Settled,
+  type ReplaceAttempt,
+  createReplaceAttempt,
+  containsChange,
+  areAllConflicts,
+  hasSeenNewerVersion,
+  evaluateReplacePoll,
+  type ReplaceConvergence,
 } from "../../../kernel/client/settle.ts";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
 import { overlay } from "../../../kernel/index/overlay.ts";
 import type { ClusterOptions } from "../words/options.ts";
-import { indexOfDirectory } from "./local-index.ts";
-import { fromOf, read, survey } from "./read.ts";
-import type { Trust } from "./trust.ts";
-import type { Ended } from "./upload.ts";
+import { scanDirectoryIndex } from "./local-index.ts";
+import { readSourceOf, readImage, surveyCluster } from "./read.ts";
+import type { TrustPolicy } from "./trust.ts";
+import type { UploadRunResult } from "./upload.ts";
 
-const WATCH_MS = 1_000; // Interval between surveys of the cluster.
-const LOOK_MS = 60_000;
-const SETTLE_MS = 30_000; // How long to wait for the servers to converge after the upload ends.
+const POLL_INTERVAL_MS = 1_000; // Interval between surveys of the cluster.
+const SURVEY_TIMEOUT_MS = 60_000;
+const CONVERGENCE_TIMEOUT_MS = 30_000; // How long to wait for the servers to converge after the upload ends.
 
-type Command = ClusterOptions & { readonly path: VPath };
+type ReplaceCommand = ClusterOptions & { readonly path: VPath };
 
-export type Race = {
+export type ReplaceRace = {
   /** The state of the race between competing replaces. The caller must feed it every report of the upload. */
-  readonly contest: Contest;
-  readonly decided: Promise<Settled>;
+  readonly contest: ReplaceAttempt;
+  readonly decided: Promise<ReplaceConvergence>;
   /**
    * Call this when the upload has ended. It waits for the servers to converge only if another change conflicted with
    * ours.
    */
-  after(ended: Ended): Promise<Settled>;
+  after(result: UploadRunResult): Promise<ReplaceConvergence>;
   stop(): void;
 };
 
-export function watchRace({ path, port, clusters, deadlineMs, confirm }: Command, before: ImageId): Race {
+export function watchReplaceRace(
+  { path, port, clusters, deadlineMs, confirm }: ReplaceCommand,
+  before: ImageId,
+): ReplaceRace {
   const entryPoints = clusters[0]?.entryPoints ?? [];
   const done = new AbortController();
-  const contest = createContest(before);
+  const contest = createReplaceAttempt(before);
   let hasEnded = false;
 
-  async function watch(): Promise<Settled> {
+  async function watch(): Promise<ReplaceConvergence> {
     while (!done.signal.aborted) {
-      await pause(WATCH_MS, done.signal);
+      await sleepUnlessAborted(POLL_INTERVAL_MS, done.signal);
       if (contest.ours === null || done.signal.aborted) continue;
-      const look = { isOvertaken: isOvertaken(contest), hasEnded, mustSay: confirm !== null };
-      const found = looked(contest, await survey(path, { port, entryPoints, deadlineMs: LOOK_MS }), look);
+      const pollContext = { isOvertaken: hasSeenNewerVersion(contest), hasEnded, mustSay: confirm !== null };
+      const found = evaluateReplacePoll(
+        contest,
+        await surveyCluster(path, { port, entryPoints, deadlineMs: SURVEY_TIMEOUT_MS }),
+        pollContext,
+      );
       if (found.kind !== "open") return found;
     }
     return { kind: "open" };
@@ -64,10 +71,10 @@ export function watchRace({ path, port, clusters, deadlineMs, confirm }: Command
     decided,
     async after({ succeeded, sourceFailed }) {
       hasEnded = true;
-      if (succeeded || sourceFailed || contest.isTooEarly || !isContested(contest.refusals))
+      if (succeeded || sourceFailed || contest.isTooEarly || !areAllConflicts(contest.refusals))
         return { kind: "open" };
-      const late = setTimeout(() => done.abort(), Math.min(SETTLE_MS, deadlineMs));
-      return await decided.finally(() => clearTimeout(late));
+      const timer = setTimeout(() => done.abort(), Math.min(CONVERGENCE_TIMEOUT_MS, deadlineMs));
+      return await decided.finally(() => clearTimeout(timer));
     },
     stop: () => done.abort(),
   };
@@ -77,35 +84,35 @@ export function watchRace({ path, port, clusters, deadlineMs, confirm }: Command
  * Sleeps until the time has passed or the signal aborts. It removes its abort listener, since a slow upload sleeps many
  * times.
  */
-export async function pause(ms: number, done: AbortSignal): Promise<void> {
+export async function sleepUnlessAborted(ms: number, done: AbortSignal): Promise<void> {
   await sleep(ms, undefined, { signal: done }).catch(() => {});
 }
 
 /** A change to the tree `before`. The new tree is `base`, overlaid with the files in the staging directory. */
-export type Change = {
+export type StagedChange = {
   readonly before: IndexBody;
   readonly base: IndexBody;
   readonly directory: string;
-  readonly trust: Trust;
+  readonly trust: TrustPolicy;
 };
 
 /**
  * Checks whether the winning version already contains our change, which can happen even if no poll saw our version on
  * all servers.
  */
-export async function withOurs(
-  command: Command,
-  seen: Settled,
-  { before, base, directory: folder, trust }: Change,
-): Promise<Settled> {
-  if (seen.kind !== "superseded" || seen.isIn === true) return seen;
-  const newest = await read(
+export async function checkWinnerContainsChange(
+  command: ReplaceCommand,
+  raceResult: ReplaceConvergence,
+  { before, base, directory, trust }: StagedChange,
+): Promise<ReplaceConvergence> {
+  if (raceResult.kind !== "superseded" || raceResult.isIn === true) return raceResult;
+  const newest = await readImage(
     command.path,
     { kind: "index" },
-    { ...fromOf(command, LOOK_MS), keepsIndex: true },
+    { ...readSourceOf(command, SURVEY_TIMEOUT_MS), keepsIndex: true },
     trust,
   );
-  const staged = await indexOfDirectory(folder);
-  const isIn = newest.ok && staged.ok && hasChange(before, overlay(base, staged.value), newest.index);
-  return isIn ? { ...seen, isIn } : seen;
+  const staged = await scanDirectoryIndex(directory);
+  const isIn = newest.ok && staged.ok && containsChange(before, overlay(base, staged.value), newest.index);
+  return isIn ? { ...raceResult, isIn } : raceResult;
 }

@@ -6,7 +6,7 @@ import { isAbsolute } from "node:path";
 import { errnoOf } from "../../os-error.ts";
 
 /** Returns true if the path is relative and the working directory has been removed. */
-export function beginsNowhere(path: string): boolean {
+export function isInRemovedWorkingDirectory(path: string): boolean {
   if (isAbsolute(path)) return false;
   try {
     process.cwd();

@@ -9,21 +9,21 @@ export type CanaryStep =
   | { readonly kind: "name"; readonly name: string };
 
 const STEPS_MAX = 16;
-const EXAMPLE = "Expected steps such as 1,10%,all, or server names such as web1,all.";
+const SYNTAX_HINT = "Expected steps such as 1,10%,all, or server names such as web1,all.";
 
-export function canarySteps(text: string): readonly CanaryStep[] {
+export function parseCanarySteps(text: string): readonly CanaryStep[] {
   const words = text.split(",").map((word) => word.trim());
   if (words.at(-1) === "all") words.pop();
-  const steps = words.map(stepOf);
-  if (steps.length === 0 || steps.length > STEPS_MAX) throw new InvalidArgumentError(EXAMPLE);
+  const steps = words.map(parseStep);
+  if (steps.length === 0 || steps.length > STEPS_MAX) throw new InvalidArgumentError(SYNTAX_HINT);
   return steps;
 }
 
-function stepOf(word: string): CanaryStep {
+function parseStep(word: string): CanaryStep {
   const [, digits, percent] = /^([0-9]{1,9})(%?)$/.exec(word) ?? [];
   const number = Number(digits);
   if (percent === "%" && number >= 1 && number <= 100) return { kind: "share", percent: number };
   if (percent === "" && number >= 1) return { kind: "count", servers: number };
   if (percent === undefined && /^[^\s%/]+$/.test(word) && word !== "all") return { kind: "name", name: word };
-  throw new InvalidArgumentError(EXAMPLE);
+  throw new InvalidArgumentError(SYNTAX_HINT);
 }

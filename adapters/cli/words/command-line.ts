@@ -1,19 +1,19 @@
 /** Parses the command line into a validated command, without performing any I/O. */
 import { Argument, Command, CommanderError } from "commander";
 import { type Features, featuresWithout } from "../../../kernel/features/feature.ts";
-import { type Result, accepted, refused } from "../../../kernel/result.ts";
+import { type Result, okResult, errorResult } from "../../../kernel/result.ts";
 import { disableFeatureOption } from "../../feature-option.ts";
-import { COMMANDS, commandIn, loadCommand } from "../command-list.ts";
+import { COMMANDS, findCommandName, loadCommand } from "../command-list.ts";
 import type { ClientCommand } from "../command.ts";
-import type { Trouble } from "../exit.ts";
+import type { ErrorClass } from "../exit.ts";
 import { quoted } from "../output/text.ts";
 import { addHelp, PROGRAM_HELP } from "./help.ts";
-import { addOptions, GLOBAL_OPTIONS, type Globals, valuesOf } from "./options.ts";
+import { addOptions, GLOBAL_OPTIONS, type GlobalOptions, readOptionValues } from "./options.ts";
 
 type Write = (text: string) => void;
 
 /** A parsed command. `kind` is the command name, and the other fields are the values passed to the command. */
-export type Typed = Globals & {
+export type CommandInvocation = GlobalOptions & {
   readonly kind: string;
   readonly json?: boolean;
   readonly progressMs?: number | null;
@@ -22,49 +22,50 @@ export type Typed = Globals & {
  * A parsed command, or text to print before exiting with status 0. Help goes to stdout, and the "no command" hint to
  * stderr, as in 0.6.12.
  */
-export type CommandLine = Typed | { readonly kind: "text" | "hint"; readonly text: string };
+export type CommandLine = CommandInvocation | { readonly kind: "text" | "hint"; readonly text: string };
 
 export async function parseCommandLine(
-  given: readonly string[],
+  rawArgs: readonly string[],
   version: string,
-): Promise<Result<CommandLine, Trouble>> {
-  const words = expandHelpCommand(given);
+): Promise<Result<CommandLine, ErrorClass>> {
+  const args = expandHelpCommand(rawArgs);
   // Hide everything from the first `--` from commander, which would drop the separators. The rest is hosts or a command
   // to run.
-  const end = words.includes("--") ? words.indexOf("--") : words.length;
+  const end = args.includes("--") ? args.indexOf("--") : args.length;
   const hint = `Ciruela ${version}: no command given; run \`ciruela --help\` to list the commands\n`;
-  let found: Result<CommandLine, Trouble> = accepted({ kind: "hint", text: hint });
-  let shown = "";
-  const program = describeProgram(version, (text) => (shown += text));
-  program.hook("preSubcommand", async (_, typed) => {
-    const command = await loadCommand(typed.name());
-    describeCommand(typed, command).action(() => {
-      found = decide(program, typed, command, words.slice(end));
+  let result: Result<CommandLine, ErrorClass> = okResult({ kind: "hint", text: hint });
+  let helpText = "";
+  const program = describeProgram(version, (text) => (helpText += text));
+  program.hook("preSubcommand", async (_, subcommand) => {
+    const command = await loadCommand(subcommand.name());
+    describeCommand(subcommand, command).action(() => {
+      result = parseSubcommand(program, subcommand, command, args.slice(end));
     });
   });
   try {
-    await program.parseAsync(words.slice(0, end), { from: "user" });
+    await program.parseAsync(args.slice(0, end), { from: "user" });
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
     if (error.code === "commander.helpDisplayed" || error.code === "commander.version")
-      return accepted({ kind: "text", text: shown });
-    if (error.code !== "commander.help") return refused("usage", await mistakeOf(error, program, words));
+      return okResult({ kind: "text", text: helpText });
+    if (error.code !== "commander.help")
+      return errorResult("usage", await formatParseError(error, program, args));
   }
-  return found;
+  return result;
 }
 
 /**
  * Rewrites `ciruela help [COMMAND]` as `ciruela [COMMAND] --help`. An unknown COMMAND is left for the parser to report.
  */
-function expandHelpCommand(words: readonly string[]): readonly string[] {
-  const [first, topic = "help"] = words;
-  if (first !== "help") return words;
+function expandHelpCommand(args: readonly string[]): readonly string[] {
+  const [first, topic = "help"] = args;
+  if (first !== "help") return args;
   if (topic === "help" || topic.startsWith("-")) return ["--help"];
   return Object.hasOwn(COMMANDS, topic) ? [topic, "--help"] : [topic];
 }
 
 /** Loads every command, for completions and manual pages. Returns a function that builds the full commander program. */
-export async function loadClient(): Promise<(version: string, write: Write) => Command> {
+export async function loadAllCommands(): Promise<(version: string, write: Write) => Command> {
   const commands = await Promise.all(Object.keys(COMMANDS).map(loadCommand));
   return (version, write) => {
     const program = describeProgram(version, write);
@@ -85,51 +86,65 @@ function describeProgram(version: string, write: Write): Command {
     .helpCommand(false)
     .configureOutput({ writeOut: write, writeErr: () => {} })
     .exitOverride();
-  for (const [name, [about]] of Object.entries(COMMANDS)) program.command(name).description(about);
+  for (const [name, [description]] of Object.entries(COMMANDS))
+    program.command(name).description(description);
   return addOptions(addHelp(program, PROGRAM_HELP), GLOBAL_OPTIONS).addOption(disableFeatureOption());
 }
 
-function describeCommand(typed: Command, command: ClientCommand): Command {
+function describeCommand(subcommand: Command, command: ClientCommand): Command {
   const hosts =
     "a server to connect to, as HOST, HOST:PORT, [IPv6] or [IPv6]:PORT; the client discovers the rest of its cluster";
-  return addOptions(addHelp(typed, command), command.options, command.common)
+  return addOptions(addHelp(subcommand, command), command.options, command.common)
     .usage(command.usage ?? "[options] [--] HOST...")
     .addArgument(command.argument ?? new Argument("[HOST...]", hosts));
 }
 
-function decide(
+function parseSubcommand(
   program: Command,
-  typed: Command,
+  subcommand: Command,
   command: ClientCommand,
-  behind: readonly string[],
-): Result<Typed, Trouble> {
-  const kind = typed.name();
-  const values = valuesOf(typed, command.options);
-  const parsed = command.parse(values, [...typed.args, ...behind]);
+  trailingArgs: readonly string[],
+): Result<CommandInvocation, ErrorClass> {
+  const kind = subcommand.name();
+  const values = readOptionValues(subcommand, command.options);
+  const parsed = command.parse(values, [...subcommand.args, ...trailingArgs]);
   if (!parsed.ok) {
     const { code, detail } = parsed;
-    return code === "see_help" ? refused("usage", `${detail}; ${see(kind)}`) : refused(code, detail);
+    return code === "see_help"
+      ? errorResult("usage", `${detail}; ${helpHint(kind)}`)
+      : errorResult(code, detail);
   }
   const features = featuresWithout(program.getOptionValue("disableFeature") as Features);
-  return accepted({ ...values, ...parsed.value, ...valuesOf(program, GLOBAL_OPTIONS), features, kind });
+  return okResult({
+    ...values,
+    ...parsed.value,
+    ...readOptionValues(program, GLOBAL_OPTIONS),
+    features,
+    kind,
+  });
 }
 
-function see(name?: string): string {
+function helpHint(name?: string): string {
   return `see \`ciruela ${name === undefined ? "" : `${name} `}--help\``;
 }
 
 /** Formats a commander error as a single line, with a suggestion. */
-async function mistakeOf(error: CommanderError, program: Command, words: readonly string[]): Promise<string> {
+async function formatParseError(
+  error: CommanderError,
+  program: Command,
+  args: readonly string[],
+): Promise<string> {
   const [first = "", ...more] = error.message.replace(/^error: /, "").split("\n");
   const advice = more.join(" ").replace(/^\(Did you mean (.*)\?\)$/, "did you mean $1?");
-  const sentence = first.replace(/'([^']*)'/g, (_, word: string) => quoted(word));
-  const name = commandIn(words);
+  const message = first.replace(/'([^']*)'/g, (_, word: string) => quoted(word));
+  const name = findCommandName(args);
   const { options } = name === undefined ? program : describeCommand(new Command(), await loadCommand(name));
   // Prefer options that start with the typed text, because by edit distance the closest match for `--rep` is `--help`.
-  const begun = /^unknown option '(--[^'=]+)/.exec(first)?.[1];
-  const meant = options.filter(
-    ({ long, hidden }) => begun !== undefined && long?.startsWith(begun) && !hidden,
+  const typedPrefix = /^unknown option '(--[^'=]+)/.exec(first)?.[1];
+  const candidates = options.filter(
+    ({ long, hidden }) => typedPrefix !== undefined && long?.startsWith(typedPrefix) && !hidden,
   );
-  if (meant.length > 0) return `${sentence}; did you mean ${meant.map(({ long }) => long).join(" or ")}?`;
-  return `${sentence.replace(/\.$/, "")}; ${advice === "" ? see(name) : advice}`;
+  if (candidates.length > 0)
+    return `${message}; did you mean ${candidates.map(({ long }) => long).join(" or ")}?`;
+  return `${message.replace(/\.$/, "")}; ${advice === "" ? helpHint(name) : advice}`;
 }

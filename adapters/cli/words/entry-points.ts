@@ -4,41 +4,41 @@
  */
 import { isIPv4 } from "node:net";
 import { isIPv6 } from "../../net/address.ts";
-import { type Result, accepted, refused } from "../../../kernel/result.ts";
+import { type Result, okResult, errorResult } from "../../../kernel/result.ts";
 import type { ClusterJob } from "../../../kernel/client/uploader.ts";
 import { quoted } from "../output/text.ts";
 
-const NAME_MAX = 253; // Maximum length of a DNS name.
-const NAME = /^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9_])?\.?$/;
-const WHOLE = /^(?:\[([^\]]*)\]|([^:[\]]*))(?::([0-9]*))?$/;
+const HOST_NAME_LENGTH_MAX = 253; // Maximum length of a DNS name.
+const HOST_NAME_PATTERN = /^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9_])?\.?$/;
+const HOST_PORT_PATTERN = /^(?:\[([^\]]*)\]|([^:[\]]*))(?::([0-9]*))?$/;
 export const URL_SCHEME = /^[a-z]+:\/\//i;
 const EXAMPLES = "expected HOST or HOST:PORT, such as web1, 10.0.0.1:24783 or [fd00::1]:24783";
 
 /** Returns a description of the syntax error in a host argument, or null if it is valid. */
-function wrongIn(text: string): string | null {
+function validateHost(text: string): string | null {
   if (isIPv6(text) && !text.includes("%")) return null;
-  const match = WHOLE.exec(text);
+  const match = HOST_PORT_PATTERN.exec(text);
   if (match === null) return "not a valid host";
-  const [, six, name = "", port] = match;
-  if (six !== undefined && (!isIPv6(six) || six.includes("%")))
+  const [, ipv6, name = "", port] = match;
+  if (ipv6 !== undefined && (!isIPv6(ipv6) || ipv6.includes("%")))
     return "the brackets do not contain an IPv6 address";
-  if (six === undefined && !isName(name)) return "not a valid host";
+  if (ipv6 === undefined && !isValidHostName(name)) return "not a valid host";
   if (port !== undefined && (Number(port) < 1 || Number(port) > 65_535 || port.length > 5))
     return "the port is not a number from 1 to 65535";
   return null;
 }
 
 /** Returns a hint for an invalid host argument: the user's likely intent, or else the expected syntax. */
-function adviceOn(text: string): string {
+function hintFor(text: string): string {
   if (URL_SCHEME.test(text)) return `remove the URL scheme: ${EXAMPLES}`;
   if (text.includes(":/"))
     return `to deploy a directory, use \`ciruela sync --replace SRC:DEST HOST\`; other commands take the path as -d PATH`;
   return text.startsWith("/") ? "to give a path, use -d PATH" : EXAMPLES;
 }
 
-function isName(name: string): boolean {
+function isValidHostName(name: string): boolean {
   if (/^[0-9.]+$/.test(name)) return isIPv4(name);
-  return name.length <= NAME_MAX && NAME.test(name) && !name.includes("..");
+  return name.length <= HOST_NAME_LENGTH_MAX && HOST_NAME_PATTERN.test(name) && !name.includes("..");
 }
 
 /**
@@ -46,64 +46,64 @@ function isName(name: string): boolean {
  * form one cluster. Duplicate clusters are merged.
  */
 export function parseClusters(
-  words: readonly string[],
+  args: readonly string[],
   multiple: boolean,
 ): Result<readonly ClusterJob[], "host"> {
-  const hosts = words.filter((word) => word !== "--");
+  const hosts = args.filter((arg) => arg !== "--");
   for (const host of hosts) {
-    const wrong = wrongIn(host);
-    if (wrong !== null) return refused("host", `${quoted(host)}: ${wrong}; ${adviceOn(host)}`);
+    const problem = validateHost(host);
+    if (problem !== null) return errorResult("host", `${quoted(host)}: ${problem}; ${hintFor(host)}`);
   }
-  const groups = multiple ? groupsOf(words) : hosts.map((host) => [host]);
+  const groups = multiple ? splitAtSeparators(args) : hosts.map((host) => [host]);
   const clusters = new Map<string, ClusterJob>();
   for (const group of groups) {
     const entryPoints = [...new Set(group)];
     const name = entryPoints.join(" ");
     clusters.set(name, { name, entryPoints });
   }
-  return accepted([...clusters.values()]);
+  return okResult([...clusters.values()]);
 }
 
 /** Groups hosts into clusters, and fails if no host was given. */
-export function clustersOf(
-  words: readonly string[],
+export function parseRequiredClusters(
+  args: readonly string[],
   multiple: boolean,
 ): Result<readonly ClusterJob[], "host" | "see_help"> {
-  const clusters = parseClusters(words, multiple);
+  const clusters = parseClusters(args, multiple);
   return clusters.ok && clusters.value.length === 0
-    ? refused("see_help", "no server given: add a host at the end of the command")
+    ? errorResult("see_help", "no server given: add a host at the end of the command")
     : clusters;
 }
 
 /** Parses all hosts as one cluster, ignoring any `--` between them. */
-export function oneClusterOf(words: readonly string[]): ReturnType<typeof clustersOf> {
-  const hosts = words.filter((word) => word !== "--");
-  return clustersOf(hosts, true);
+export function parseSingleCluster(args: readonly string[]): ReturnType<typeof parseRequiredClusters> {
+  const hosts = args.filter((arg) => arg !== "--");
+  return parseRequiredClusters(hosts, true);
 }
 
-export function entryPointsOf(words: readonly string[]): Result<readonly string[], "host" | "see_help"> {
-  const clusters = oneClusterOf(words);
-  return clusters.ok ? accepted(clusters.value.flatMap(({ entryPoints }) => entryPoints)) : clusters;
+export function parseEntryPoints(args: readonly string[]): Result<readonly string[], "host" | "see_help"> {
+  const clusters = parseSingleCluster(args);
+  return clusters.ok ? okResult(clusters.value.flatMap(({ entryPoints }) => entryPoints)) : clusters;
 }
 
-function groupsOf(words: readonly string[]): readonly (readonly string[])[] {
+function splitAtSeparators(args: readonly string[]): readonly (readonly string[])[] {
   const groups: string[][] = [[]];
-  for (const word of words) {
-    if (word === "--") groups.push([]);
-    else groups.at(-1)?.push(word);
+  for (const arg of args) {
+    if (arg === "--") groups.push([]);
+    else groups.at(-1)?.push(arg);
   }
   return groups.filter((group) => group.length > 0);
 }
 
 /** Converts clusters back into the command-line arguments that specify them. */
-export function hostWords(clusters: readonly ClusterJob[]): readonly string[] {
+export function formatHostArguments(clusters: readonly ClusterJob[]): readonly string[] {
   const single = clusters.every(({ entryPoints }) => entryPoints.length === 1);
-  const words = clusters.flatMap(({ entryPoints }) => (single ? entryPoints : ["--", ...entryPoints]));
-  return single ? words : ["-m", ...words];
+  const args = clusters.flatMap(({ entryPoints }) => (single ? entryPoints : ["--", ...entryPoints]));
+  return single ? args : ["-m", ...args];
 }
 
 /** Returns a cluster's label as 0.6.12 prints it: the host itself, or "(N hosts)". */
-export function labelOf(clusterName: string): string {
+export function clusterLabelOf(clusterName: string): string {
   const hosts = clusterName.split(" ").length;
   return hosts === 1 ? clusterName : `(${hosts} hosts)`;
 }

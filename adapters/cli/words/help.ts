@@ -1,19 +1,19 @@
 /** The layout of `--help`: usage, description and examples first, then options, remarks and exit statuses. */
 import { type Command, Help as Formatter } from "commander";
-import { EXIT, type Statuses, statusRows } from "../exit.ts";
+import { EXIT, type StatusDescriptions, statusRows } from "../exit.ts";
 
-const COLUMNS = 80;
+const HELP_COLUMNS = 80;
 
-export type Help = {
+export type CommandHelp = {
   /** Long flags of the options to list first, under the heading "Common options". */
   readonly common?: readonly string[];
   readonly examples: readonly string[];
   /** Paragraphs of text to print after the options. */
   readonly remarks?: readonly string[];
-  readonly statuses: Statuses;
+  readonly statuses: StatusDescriptions;
 };
 
-export const PROGRAM_HELP: Help = {
+export const PROGRAM_HELP: CommandHelp = {
   examples: [
     "ciruela sync --replace ./build:/site/current web1   # deploy",
     "ciruela status web1                                 # see what each server has",
@@ -27,11 +27,11 @@ export const PROGRAM_HELP: Help = {
 };
 
 /** Adds examples, remarks and exit statuses to a command's `--help` output. */
-export function addHelp(command: Command, help: Help): Command {
+export function addHelp(command: Command, help: CommandHelp): Command {
   const heading = help.examples.length === 1 ? "Example:" : "Examples:";
   const examples = [heading, ...help.examples.map((each) => `  ${each}`)].join("\n");
-  const formatHelp = (shown: Command, formatter: Formatter): string => {
-    const standard = Formatter.prototype.formatHelp.call(formatter, shown, formatter);
+  const formatHelp = (target: Command, formatter: Formatter): string => {
+    const standard = Formatter.prototype.formatHelp.call(formatter, target, formatter);
     const [usage, description, ...lists] = standard.trimEnd().split("\n\n");
     const commands = lists.filter((list) => list.startsWith("Commands:"));
     const others = lists
@@ -41,25 +41,25 @@ export function addHelp(command: Command, help: Help): Command {
   };
   return command
     .configureHelp({ formatHelp, subcommandTerm: (each) => each.name() })
-    .addHelpText("after", () => helpAfter(help));
+    .addHelpText("after", () => formatHelpFooter(help));
 }
 
-function helpAfter({ remarks = [], statuses }: Help): string {
+function formatHelpFooter({ remarks = [], statuses }: CommandHelp): string {
   const rows = statusRows(statuses);
   const width = Math.max(...rows.map(([status]) => status.length));
   return [
-    ...remarks.flatMap((text) => ["", ...wrapped(text, COLUMNS)]),
+    ...remarks.flatMap((text) => ["", ...wrapText(text, HELP_COLUMNS)]),
     "",
     "Exit status:",
-    ...rows.flatMap(([status, means]) =>
-      wrapped(means, COLUMNS - width - 4).map(
+    ...rows.flatMap(([status, description]) =>
+      wrapText(description, HELP_COLUMNS - width - 4).map(
         (line, at) => `  ${(at === 0 ? status : "").padEnd(width)}  ${line}`,
       ),
     ),
   ].join("\n");
 }
 
-function wrapped(text: string, columns: number): readonly string[] {
+function wrapText(text: string, columns: number): readonly string[] {
   const lines: string[] = [];
   let line = "";
   for (const word of text.split(" ")) {

@@ -4,21 +4,21 @@
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { assert } from "../../../kernel/assert.ts";
-import type { ClusterJob, Confirm } from "../../../kernel/client/uploader.ts";
+import type { ClusterJob, ConfirmRequirement } from "../../../kernel/client/uploader.ts";
 import type { Features } from "../../../kernel/features/feature.ts";
 import { parseDuration } from "../../config/duration.ts";
 
 /** Declares one value and the flags that set it. `absent` is the value if no flag is given and there is no default. */
-export type Row<Value> = { readonly options: readonly Option[]; readonly absent?: Value };
-export type Options = Readonly<Record<string, Row<unknown>>>;
-export type Values<Own extends Options> = {
-  readonly [Name in keyof Own]: Own[Name] extends Row<infer Value> ? Value : never;
+export type OptionSpec<Value> = { readonly options: readonly Option[]; readonly absent?: Value };
+export type OptionSpecs = Readonly<Record<string, OptionSpec<unknown>>>;
+export type OptionValues<OwnOptions extends OptionSpecs> = {
+  readonly [Name in keyof OwnOptions]: OwnOptions[Name] extends OptionSpec<infer Value> ? Value : never;
 };
 type Parser<Value> = (text: string) => Value;
 
 /** Registers options on a commander command. `common` holds the long flags that `--help` lists first, in that order. */
-export function addOptions(command: Command, rows: Options, common: readonly string[] = []): Command {
-  const all = Object.entries(rows).flatMap(([name, { options }]) =>
+export function addOptions(command: Command, specs: OptionSpecs, common: readonly string[] = []): Command {
+  const all = Object.entries(specs).flatMap(([name, { options }]) =>
     options.map(
       (option): Option => Object.assign(Object.create(option) as Option, { attributeName: () => name }),
     ),
@@ -30,53 +30,68 @@ export function addOptions(command: Command, rows: Options, common: readonly str
   return command;
 }
 
-export function valuesOf<Own extends Options>(command: Command, rows: Own): Values<Own> {
-  const values = Object.entries(rows).map(([name, row]) => [
+export function readOptionValues<OwnOptions extends OptionSpecs>(
+  command: Command,
+  specs: OwnOptions,
+): OptionValues<OwnOptions> {
+  const values = Object.entries(specs).map(([name, spec]) => [
     name,
-    command.getOptionValue(name) ?? row.absent,
+    command.getOptionValue(name) ?? spec.absent,
   ]);
-  return Object.fromEntries(values) as Values<Own>;
+  return Object.fromEntries(values) as OptionValues<OwnOptions>;
 }
 
 /** Declares a boolean option. For a flag that starts with `--no-`, the value is true unless the flag is given. */
-export function flag(flags: string, about: string): Row<boolean> {
-  return { options: [new Option(flags, about)], absent: false };
+export function flag(flags: string, description: string): OptionSpec<boolean> {
+  return { options: [new Option(flags, description)], absent: false };
 }
 
 export function optional<Value = string>(
   flags: string,
-  about: string,
+  description: string,
   parse?: Parser<Value>,
-): Row<NoInfer<Value> | null> {
-  return { options: [new Option(flags, about).argParser((text) => parse?.(text) ?? text)], absent: null };
+): OptionSpec<NoInfer<Value> | null> {
+  return {
+    options: [new Option(flags, description).argParser((text) => parse?.(text) ?? text)],
+    absent: null,
+  };
 }
 
-export function required(flags: string, about: string): Row<string> {
-  return { options: [new Option(flags, about).makeOptionMandatory()] };
+export function required(flags: string, description: string): OptionSpec<string> {
+  return { options: [new Option(flags, description).makeOptionMandatory()] };
 }
 
 /** Declares an option with a default value, which is written as a user would type it. */
-export function usually<Value>(
-  usual: string,
+export function withDefault<Value>(
+  defaultText: string,
   flags: string,
-  about: string,
+  description: string,
   parse: Parser<Value>,
-): Row<Value> {
-  return { options: [new Option(flags, about).default(parse(usual), usual).argParser(parse)] };
+): OptionSpec<Value> {
+  return {
+    options: [new Option(flags, description).default(parse(defaultText), defaultText).argParser(parse)],
+  };
 }
 
-export function repeated(flags: string, about: string, without?: string): Row<readonly string[]> {
+export function repeated(
+  flags: string,
+  description: string,
+  defaultDescription?: string,
+): OptionSpec<readonly string[]> {
   const add = (value: string, before: readonly string[] = []) => [...before, value];
-  const option = new Option(flags, `${about}; can be repeated`).argParser(add);
-  return { options: [without === undefined ? option : option.default([], without)], absent: [] };
+  const option = new Option(flags, `${description}; can be repeated`).argParser(add);
+  return {
+    options: [defaultDescription === undefined ? option : option.default([], defaultDescription)],
+    absent: [],
+  };
 }
 
 /** Declares an option that `--help` does not list, kept for scripts written for 0.6.12. */
-export function hidden(flags: string, about: string): Option {
-  return new Option(flags, about).hideHelp();
+export function hidden(flags: string, description: string): Option {
+  return new Option(flags, description).hideHelp();
 }
 
-export function integer(min: number, max: number): Parser<number> {
+export function integerParser(min: number, max: number): Parser<number> {
   return (text) => {
     const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : Number.NaN;
     if (value >= min && value <= max) return value;
@@ -84,7 +99,7 @@ export function integer(min: number, max: number): Parser<number> {
   };
 }
 
-export function duration(text: string): number {
+export function parseDurationOption(text: string): number {
   const parsed = parseDuration(text);
   if (parsed.ok) return parsed.value;
   throw new InvalidArgumentError(parsed.detail);
@@ -94,13 +109,13 @@ export function duration(text: string): number {
  * Parses an image ID or a prefix of one. Four digits are enough to distinguish a path's versions, and unlikely to match
  * by accident.
  */
-export function version(text: string): string {
+export function parseImageIdPrefix(text: string): string {
   if (/^[0-9a-f]{4,64}$/i.test(text)) return text.toLowerCase();
   throw new InvalidArgumentError("Expected an image ID, or a prefix of at least 4 hexadecimal digits.");
 }
 
 /** Parses `--confirm`: the number of servers that must confirm that they have the image, or "all". */
-function confirmation(text: string): Confirm {
+function parseConfirmCount(text: string): ConfirmRequirement {
   if (text === "all") return text;
   const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : 0;
   if (value >= 1 && value <= HOSTS_MAX) return value;
@@ -108,31 +123,36 @@ function confirmation(text: string): Confirm {
 }
 
 /** Parses a fraction from 0 to 1 into thousandths, so that thresholds can be compared with integer arithmetic. */
-function fraction(text: string): number {
+function parseThousandths(text: string): number {
   const value = /^[0-9]*\.?[0-9]+$/.test(text) ? Number(text) : Number.NaN;
   if (value >= 0 && value <= 1) return Math.round(value * 1_000);
   throw new InvalidArgumentError("Expected a number from 0 to 1, such as 0.75.");
 }
 
-export const PORT = 24_783;
+export const DEFAULT_PORT = 24_783;
 const THREADS_MAX = 64;
 const HOSTS_MAX = 1_000_000;
 const REDO_MAX = 100; // Upper limit for `--redo`. Each attempt downloads the index and uploads again.
 /** Help text that lists where keys are searched without `-i` and `-k`. It must match `keys/private.ts`. */
-const USUAL_KEYS =
+const DEFAULT_KEY_LOCATIONS =
   "$CIRUELA_KEY, ~/.ssh/id_ed25519, ~/.ssh/id_ciruela, ~/.ciruela/id_ed25519; if none exists, the keys in ssh-agent";
 
 export const GLOBAL_OPTIONS = {
-  port: usually(`${PORT}`, "--port <N>", "TCP port for hosts that are given without one", integer(1, 65_535)),
-  diskThreads: usually(
+  port: withDefault(
+    `${DEFAULT_PORT}`,
+    "--port <N>",
+    "TCP port for hosts that are given without one",
+    integerParser(1, 65_535),
+  ),
+  diskThreads: withDefault(
     "4",
     "--disk-threads <N>",
     "maximum number of threads for reading large directories",
-    integer(0, THREADS_MAX),
+    integerParser(0, THREADS_MAX),
   ),
 };
 /** The values of the global options, plus the protocol features that have not been disabled. */
-export type Globals = Values<typeof GLOBAL_OPTIONS> & { readonly features: Features };
+export type GlobalOptions = OptionValues<typeof GLOBAL_OPTIONS> & { readonly features: Features };
 
 /**
  * Returns the options of every command that contacts servers.
@@ -141,7 +161,11 @@ export type Globals = Values<typeof GLOBAL_OPTIONS> & { readonly features: Featu
  */
 export function accessOptions(keyUse: string) {
   return {
-    identityFiles: repeated("-i, --identity <FILE>", `${keyUse} the private key in FILE`, USUAL_KEYS),
+    identityFiles: repeated(
+      "-i, --identity <FILE>",
+      `${keyUse} the private key in FILE`,
+      DEFAULT_KEY_LOCATIONS,
+    ),
     identityVariables: repeated(
       "-k, --key-from-env <VAR>",
       `${keyUse} the private key in the environment variable VAR`,
@@ -153,71 +177,74 @@ export function accessOptions(keyUse: string) {
     json: flag("--json", "print one JSON object per line on stdout; the last one has the type `result`"),
   };
 }
-export type AccessOptions = Values<ReturnType<typeof accessOptions>>;
+export type AccessOptions = OptionValues<ReturnType<typeof accessOptions>>;
 
 /** A command with this option uses the concise format in a terminal. */
-export const PLAIN = flag("--plain", "print the line-based output that scripts parse, even in a terminal");
+export const PLAIN_OPTION = flag(
+  "--plain",
+  "print the line-based output that scripts parse, even in a terminal",
+);
 
-export function trustedKeys(about: string): Row<string | null> {
-  return optional("--trusted-keys <FILE>", about);
+export function trustedKeysOption(description: string): OptionSpec<string | null> {
+  return optional("--trusted-keys <FILE>", description);
 }
 
-function deadline(usual: string): Row<number> {
-  return usually(
-    usual,
+function deadlineOption(defaultText: string): OptionSpec<number> {
+  return withDefault(
+    defaultText,
     "-t, --deadline <DUR>",
     "fail if the command has not finished after this time",
-    duration,
+    parseDurationOption,
   );
 }
 
-export const DIR = required("-d, --dir <PATH>", "path on the servers, such as /site/current");
+export const DIR_OPTION = required("-d, --dir <PATH>", "path on the servers, such as /site/current");
 
 /**
  * Returns the options of read-only commands. These sign nothing, but use the user's keys to recognise the user's own
  * signatures.
  */
-export function readOptions(usualDeadline: string) {
+export function readOptions(defaultDeadline: string) {
   return {
     ...accessOptions("authenticate to closed clusters and recognise your own signatures with"),
-    trustedKeys: trustedKeys("accept only versions signed by a key in FILE (authorized_keys format)"),
-    deadlineMs: deadline(usualDeadline),
+    trustedKeys: trustedKeysOption("accept only versions signed by a key in FILE (authorized_keys format)"),
+    deadlineMs: deadlineOption(defaultDeadline),
   };
 }
 /** The parsed options of a read-only command, whose hosts all belong to one cluster. */
-export type ReadOptions = Globals &
-  Values<ReturnType<typeof readOptions>> & { readonly entryPoints: readonly string[] };
+export type ReadOptions = GlobalOptions &
+  OptionValues<ReturnType<typeof readOptions>> & { readonly entryPoints: readonly string[] };
 
 /** Options that determine when enough servers have the image for an upload to succeed. */
-export const ENOUGH_OPTIONS = {
-  earlyMs: usually(
+export const SUCCESS_CRITERIA_OPTIONS = {
+  earlyMs: withDefault(
     "30s",
     "-e, --early-timeout <DUR>",
     "after this time, succeed without the remaining servers if --early-fraction and --early-hosts are both met",
-    duration,
+    parseDurationOption,
   ),
-  earlyShare: usually(
+  earlyShare: withDefault(
     "0.75",
     "--early-fraction <F>",
     "fraction of the known servers that must have the version for an early success",
-    fraction,
+    parseThousandths,
   ),
-  earlyHosts: usually(
+  earlyHosts: withDefault(
     "3",
     "--early-hosts <N>",
     "number of servers that must have the version for an early success, or all servers in a smaller cluster",
-    integer(0, HOSTS_MAX),
+    integerParser(0, HOSTS_MAX),
   ),
-  deadlineMs: deadline("30min"),
+  deadlineMs: deadlineOption("30min"),
   confirm: optional(
     "--confirm <all|N>",
     "succeed only when all servers configured for the path, or N of them, confirm that they have the version; disables early success",
-    confirmation,
+    parseConfirmCount,
   ),
   progressMs: optional(
     "--print-progress <DUR>",
     "print a progress line at this interval (default: 30s)",
-    duration,
+    parseDurationOption,
   ),
 };
 export const UPLOAD_OPTIONS = {
@@ -226,7 +253,7 @@ export const UPLOAD_OPTIONS = {
     "-m, --multiple",
     "treat the hosts as servers of one cluster instead of uploading to each separately; `--` starts another cluster",
   ),
-  ...ENOUGH_OPTIONS,
+  ...SUCCESS_CRITERIA_OPTIONS,
 };
 export const ONE_CLUSTER_OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -234,13 +261,13 @@ export const ONE_CLUSTER_OPTIONS = {
     "-m, --multiple",
     "has no effect, because this command always treats its hosts as one cluster",
   ),
-  dir: DIR,
+  dir: DIR_OPTION,
 };
 
 /** The parsed options common to all commands that upload. */
-export type ClusterOptions = Globals &
+export type ClusterOptions = GlobalOptions &
   AccessOptions &
-  Values<typeof ENOUGH_OPTIONS> & {
+  OptionValues<typeof SUCCESS_CRITERIA_OPTIONS> & {
     readonly clusters: readonly ClusterJob[];
     /** The `--trusted-keys` file. If set, the command builds only on versions signed by a key in that file. */
     readonly trustedKeys: string | null;
@@ -248,33 +275,33 @@ export type ClusterOptions = Globals &
     readonly cache?: boolean;
   };
 
-export const ALLOW_EMPTY = flag(
+export const ALLOW_EMPTY_OPTION = flag(
   "--allow-empty",
   "allow a source with no files to replace a version that has files; without this option, the client prompts on a terminal and otherwise fails",
 );
 /**
  * `--no-cache` is needed for sources written through memory maps, because such writes may not update file timestamps.
  */
-export const CACHE = flag(
+export const CACHE_OPTION = flag(
   "--no-cache",
   "read every file, even if its size and timestamps have not changed since the last upload",
 );
 /** The `--redo` option, which reapplies a change that lost the race against a concurrent deployment. */
-export const REDO = usually(
+export const REDO_OPTION = withDefault(
   "0",
   "--redo <N>",
   "if another change is deployed first, reapply yours on top of it, up to N times",
-  integer(0, REDO_MAX),
+  integerParser(0, REDO_MAX),
 );
 /** The `--old-image` option, for changes that were prepared from a version that an earlier command downloaded. */
-export const OLD_IMAGE = optional(
+export const OLD_IMAGE_OPTION = optional(
   "--old-image <VERSION>",
   "fail if the server reports a current version other than this image ID or ID prefix",
-  version,
+  parseImageIdPrefix,
 );
 /** A `--help` paragraph for every command whose upload is conditional on the current version. */
 export const CONDITIONAL_REMARK =
   "A server rejects the change if its current version is not the one that the change is based on. Each server checks only its own copy, so this is not a lock: a change made through a server that is behind or cut off can overwrite one that already succeeded. See docs/guarantees.md.";
-export const TRUSTED_BASE = trustedKeys(
+export const TRUSTED_BASE_OPTION = trustedKeysOption(
   "require the current version to be signed by a key in FILE (authorized_keys format)",
 );

@@ -8,23 +8,23 @@ import { readFileSync } from "node:fs";
 import { escapeBytes } from "../../../kernel/index/escape.ts";
 import { type ByteString, textOfByteString } from "../../../kernel/text.ts";
 
-const REPLACED = "\ufffd";
+const REPLACEMENT_CHARACTER = "\ufffd";
 
 /** Returns an error message for the first argument that is not valid UTF-8, or null if all are valid. */
-export function unreadableWord(words: readonly string[]): string | null {
-  if (!words.some((word) => word.includes(REPLACED))) return null;
-  const word = writtenWords(words.length).find((each) => textOfByteString(each) === null);
-  if (word === undefined) return null;
+export function checkArgumentEncoding(args: readonly string[]): string | null {
+  if (!args.some((arg) => arg.includes(REPLACEMENT_CHARACTER))) return null;
+  const arg = readRawArguments(args.length).find((each) => textOfByteString(each) === null);
+  if (arg === undefined) return null;
   const advice =
     "list such files in `patch --changes FILE`, or use `sync` or `get` on the whole directory, which preserves their names";
-  return `"${escapeBytes(word)}" is not valid UTF-8 and cannot be passed on the command line: ${advice}`;
+  return `"${escapeBytes(arg)}" is not valid UTF-8 and cannot be passed on the command line: ${advice}`;
 }
 
 /** Returns the raw bytes of this process's last `count` arguments, or an empty list if `/proc` is unavailable. */
-function writtenWords(count: number): readonly ByteString[] {
+function readRawArguments(count: number): readonly ByteString[] {
   try {
-    const written = readFileSync("/proc/self/cmdline", "latin1").split("\0").slice(0, -1);
-    return written.slice(-count) as ByteString[];
+    const rawArgs = readFileSync("/proc/self/cmdline", "latin1").split("\0").slice(0, -1);
+    return rawArgs.slice(-count) as ByteString[];
   } catch {
     return [];
   }

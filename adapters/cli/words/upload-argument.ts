@@ -6,45 +6,49 @@
  */
 import { type ImageId, type VPath, levelOf, parseImageId, parseVPath } from "../../../kernel/ids.ts";
 import { checkImageName } from "../../../kernel/catalog/image-name.ts";
-import { type Result, accepted, refused } from "../../../kernel/result.ts";
+import { type Result, okResult, errorResult } from "../../../kernel/result.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import type { UploadJob, UploadMode } from "../../../kernel/client/uploader.ts";
 import { quoted } from "../output/text.ts";
 import { URL_SCHEME } from "./entry-points.ts";
 
-export const FLAG_OF: Readonly<Record<UploadMode, string>> = {
+export const FLAG_BY_UPLOAD_MODE: Readonly<Record<UploadMode, string>> = {
   append: "--append",
   append_weak: "--append-weak",
   replace: "--replace",
 };
 
-const OLD_ID = /:([0-9A-Fa-f]{64})$/;
+const OLD_ID_PATTERN = /:([0-9A-Fa-f]{64})$/;
 
 export function parseUploadArgument(mode: UploadMode, text: string): Result<UploadJob, "destination"> {
-  const wrong = (what: string, right: string) =>
-    refused("destination", `${FLAG_OF[mode]} ${quoted(text)}: ${what}; for example: ${right}`);
-  const example = `${FLAG_OF[mode]} ./build:/site/current`;
-  const id = OLD_ID.exec(text);
-  if (id !== null && mode !== "replace") return wrong("only --replace accepts an image ID", example);
+  const invalid = (problem: string, suggestion: string) =>
+    errorResult(
+      "destination",
+      `${FLAG_BY_UPLOAD_MODE[mode]} ${quoted(text)}: ${problem}; for example: ${suggestion}`,
+    );
+  const example = `${FLAG_BY_UPLOAD_MODE[mode]} ./build:/site/current`;
+  const id = OLD_ID_PATTERN.exec(text);
+  if (id !== null && mode !== "replace") return invalid("only --replace accepts an image ID", example);
   const pair = id === null ? text : text.slice(0, id.index);
   const at = pair.lastIndexOf(":/");
-  if (at < 0) return wrong("the destination is missing or does not start with a slash", example);
+  if (at < 0) return invalid("the destination is missing or does not start with a slash", example);
   const source = pair.slice(0, at);
   const destination = pair.slice(at + 1);
-  if (source === "") return wrong("no source directory before the colon", example);
-  if (source.includes("\0")) return wrong("the source directory contains a NUL character", example);
+  if (source === "") return invalid("no source directory before the colon", example);
+  if (source.includes("\0")) return invalid("the source directory contains a NUL character", example);
   if (destination.includes(":")) {
     const image = `--replace ./build:/site/current:${"0123456789abcdef".repeat(4)}`;
     return mode === "replace"
-      ? wrong(
+      ? invalid(
           `${quoted(destination.slice(destination.indexOf(":") + 1))} is not an image ID (use all 64 digits, which \`ciruela status --plain\` prints)`,
           image,
         )
-      : wrong("the destination contains a colon", example);
+      : invalid("the destination contains a colon", example);
   }
   const path = parseDestination(destination);
-  if (!path.ok) return wrong(path.detail, `${FLAG_OF[mode]} ${plain(source)}:${path.code}`);
-  return accepted({
+  if (!path.ok)
+    return invalid(path.detail, `${FLAG_BY_UPLOAD_MODE[mode]} ${exampleSource(source)}:${path.code}`);
+  return okResult({
     source: source as RootName,
     path: path.value,
     mode,
@@ -53,12 +57,12 @@ export function parseUploadArgument(mode: UploadMode, text: string): Result<Uplo
 }
 
 /** Returns an error message if a path was passed to `ciruela sync` where a host is expected, or else null. */
-export function misplacedUpload(words: readonly string[]): string | null {
-  const word = words.find((each) => each.includes("/") && !URL_SCHEME.test(each));
-  if (word === undefined) return null;
-  const isUpload = parseUploadArgument("replace", word).ok && /^[\w./:-]+$/.test(word);
-  const example = `ciruela sync --replace ${isUpload ? word : "./build:/site/current"} HOST`;
-  return `${quoted(word)}: not a valid host; to deploy a directory, use --replace or --append, as in \`${example}\``;
+export function checkMisplacedUpload(args: readonly string[]): string | null {
+  const arg = args.find((each) => each.includes("/") && !URL_SCHEME.test(each));
+  if (arg === undefined) return null;
+  const isUpload = parseUploadArgument("replace", arg).ok && /^[\w./:-]+$/.test(arg);
+  const example = `ciruela sync --replace ${isUpload ? arg : "./build:/site/current"} HOST`;
+  return `${quoted(arg)}: not a valid host; to deploy a directory, use --replace or --append, as in \`${example}\``;
 }
 
 function imageOf(hex: string): ImageId | null {
@@ -68,7 +72,7 @@ function imageOf(hex: string): ImageId | null {
 /**
  * Returns the source path if it is short and safe to paste into a shell, or else a placeholder, for use in an example.
  */
-function plain(source: string): string {
+function exampleSource(source: string): string {
   return /^[A-Za-z0-9._/-]{1,80}$/.test(source) ? source : "./build";
 }
 
@@ -77,37 +81,39 @@ function plain(source: string): string {
  * failure, the result's `code` field holds a valid destination to show as an example.
  */
 export function parseDestination(text: string): Result<VPath, string> {
-  const path = parseDirectory(text);
+  const path = parseImagePath(text);
   const rule = path.ok ? checkImageName(path.value) : null;
   return rule === null || rule.ok
     ? path
-    : refused("/site/current", `the destination ${quoted(text)} cannot be used: ${rule.detail}`);
+    : errorResult("/site/current", `the destination ${quoted(text)} cannot be used: ${rule.detail}`);
 }
 
 /** Parses the path of an image to read. Reserved names are allowed, because an existing image may have one. */
-export function parseDirectory(text: string): Result<VPath, string> {
+export function parseImagePath(text: string): Result<VPath, string> {
   const quote = quoted(text);
   const parts = text.split("/").filter((part) => part !== "");
-  const tidy = parts.length >= 2 ? `/${parts.join("/")}` : "/site/current";
-  const mended = parseVPath(tidy) !== null && !tidy.includes("\\") ? quotedIfOdd(tidy) : "/site/current";
+  const normalised = parts.length >= 2 ? `/${parts.join("/")}` : "/site/current";
+  const corrected =
+    parseVPath(normalised) !== null && !normalised.includes("\\") ? examplePath(normalised) : "/site/current";
   if (parts.includes("..") || parts.includes("."))
-    return refused("/site/current", `the destination ${quote} contains a "." or ".." component`);
+    return errorResult("/site/current", `the destination ${quote} contains a "." or ".." component`);
   if (text === "/" || parts.length === 0)
-    return refused("/site/current", `the destination ${quote} is the root directory`);
+    return errorResult("/site/current", `the destination ${quote} is the root directory`);
   if (parts.length === 1) {
     const [key = ""] = parts;
-    const right = /^[A-Za-z0-9._-]+$/.test(key) ? `/${key}/current` : "/site/current";
-    return refused(right, `the destination ${quote} needs at least two components`);
+    const suggestion = /^[A-Za-z0-9._-]+$/.test(key) ? `/${key}/current` : "/site/current";
+    return errorResult(suggestion, `the destination ${quote} needs at least two components`);
   }
-  if (text.endsWith("/")) return refused(mended, `the destination ${quote} ends with a slash`);
-  if (text.includes("//")) return refused(mended, `the destination ${quote} contains an empty component`);
+  if (text.endsWith("/")) return errorResult(corrected, `the destination ${quote} ends with a slash`);
+  if (text.includes("//"))
+    return errorResult(corrected, `the destination ${quote} contains an empty component`);
   const path = parseVPath(text);
-  if (path === null) return refused("/site/current", `${quote} is not a valid destination`);
+  if (path === null) return errorResult("/site/current", `${quote} is not a valid destination`);
   if (levelOf(path) < 1)
-    return refused("/site/current", `the destination ${quote} has nothing below its base directory`);
-  return accepted(path);
+    return errorResult("/site/current", `the destination ${quote} has nothing below its base directory`);
+  return okResult(path);
 }
 
-function quotedIfOdd(path: string): string {
+function examplePath(path: string): string {
   return /^[A-Za-z0-9._/-]+$/.test(path) ? path : "/site/current";
 }

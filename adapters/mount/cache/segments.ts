@@ -21,65 +21,65 @@ import {
 import { join } from "node:path";
 import { equalBytes } from "../../../kernel/text.ts";
 import type { Blake2b } from "../../blake2b.ts";
-import { type CachePlace, createCacheTable, HASH_BYTES } from "./table.ts";
+import { type CacheLocation, createCacheTable, HASH_BYTES } from "./table.ts";
 
 /** Receives a cached block, or null if the block is missing or corrupted on disk. */
-export type Given = (bytes: Uint8Array | null) => void;
+export type CachedBlockCallback = (bytes: Uint8Array | null) => void;
 
-export type Segments = {
+export type CacheSegments = {
   /** Loads the records that have been added to any segment since the last scan. */
   rescan(): void;
   has(hashes: Uint8Array, at: number): boolean;
   /** Reads a cached block. Reads of adjacent blocks are merged into one system call. */
-  read(hashes: Uint8Array, at: number, given: Given): void;
+  read(hashes: Uint8Array, at: number, callback: CachedBlockCallback): void;
   /** Deletes the least recently used segments until `bytes` more fit within `bytesMax`. */
   evict(bytes: number, bytesMax: number): void;
   close(): void;
 };
 
 type Segment = { readonly name: string; fd: number | null; loadedBytes: number; usedAt: number };
-type Asked = {
+type PendingRead = {
   readonly hashes: Uint8Array;
   readonly at: number;
-  readonly location: CachePlace;
-  readonly callback: Given;
+  readonly location: CacheLocation;
+  readonly callback: CachedBlockCallback;
 };
 
-export const RECORD_BYTES = HASH_BYTES + 8;
+export const SEGMENT_RECORD_BYTES = HASH_BYTES + 8;
 const BLOCK_BYTES_MAX = 65_536;
 const SEGMENTS_MAX = 256; // The count needs its own limit, because even a short-lived mount starts a segment.
-const READ_BYTES = 1024 * 1024;
-const USED_MS = 60_000; // Minimum interval between updates of a segment's last-used time.
+const READ_BYTES_MAX = 1024 * 1024;
+const TOUCH_INTERVAL_MS = 60_000; // Minimum interval between updates of a segment's last-used time.
 
-export function createSegments(folder: string, blake2b: Blake2b): Segments {
+export function createCacheSegments(directory: string, blake2b: Blake2b): CacheSegments {
   const table = createCacheTable();
   const segments: (Segment | null)[] = [];
   const digest = new Uint8Array(HASH_BYTES);
-  let asked: Asked[] = [];
+  let pendingReads: PendingRead[] = [];
 
-  const fileOf = (name: string, kind: "data" | "list"): string => join(folder, `${name}.${kind}`);
+  const fileOf = (name: string, kind: "data" | "list"): string => join(directory, `${name}.${kind}`);
 
   function names(): readonly string[] {
-    const files = readdirSync(folder).filter((file) => /^[0-9a-f]{16}\.list$/.test(file));
+    const files = readdirSync(directory).filter((file) => /^[0-9a-f]{16}\.list$/.test(file));
     return files.map((file) => file.slice(0, -".list".length));
   }
 
-  function learn(number: number, segment: Segment): void {
+  function loadNewRecords(number: number, segment: Segment): void {
     if (sizeOf(segment.name, "list") <= segment.loadedBytes) return;
     const fd = openSync(fileOf(segment.name, "list"), "r");
     try {
       const records = new Uint8Array(Math.max(0, fstatSync(fd).size - segment.loadedBytes));
       const length = readSync(fd, records, 0, records.length, segment.loadedBytes);
       const view = new DataView(records.buffer);
-      for (let at = 0; at + RECORD_BYTES <= length; at += RECORD_BYTES) {
-        segment.loadedBytes += RECORD_BYTES;
-        const place = {
+      for (let at = 0; at + SEGMENT_RECORD_BYTES <= length; at += SEGMENT_RECORD_BYTES) {
+        segment.loadedBytes += SEGMENT_RECORD_BYTES;
+        const location = {
           segment: number,
           offset: view.getUint32(at + HASH_BYTES, true),
           length: view.getUint32(at + HASH_BYTES + 4, true),
         };
-        const isBlock = place.length > 0 && place.length <= BLOCK_BYTES_MAX;
-        if (isBlock && table.find(records, at) === null) table.add(records, at, place);
+        const isValidBlock = location.length > 0 && location.length <= BLOCK_BYTES_MAX;
+        if (isValidBlock && table.find(records, at) === null) table.add(records, at, location);
       }
     } finally {
       closeSync(fd);
@@ -98,50 +98,51 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
     if (segment.fd !== null) close(segment.fd, () => {});
   }
 
-  function readAsked(): void {
-    const all = asked.toSorted(
+  function flushPendingReads(): void {
+    const all = pendingReads.toSorted(
       (a, b) => a.location.segment - b.location.segment || a.location.offset - b.location.offset,
     );
-    asked = [];
-    let run: Asked[] = [];
+    pendingReads = [];
+    let batch: PendingRead[] = [];
     let bytes = 0;
     for (const each of all) {
-      const last = run.at(-1)?.location;
-      const follows = last?.segment === each.location.segment && last.offset + last.length === each.location.offset;
-      if (!follows || bytes + each.location.length > READ_BYTES) {
-        readRun(run, bytes);
-        run = [];
+      const last = batch.at(-1)?.location;
+      const follows =
+        last?.segment === each.location.segment && last.offset + last.length === each.location.offset;
+      if (!follows || bytes + each.location.length > READ_BYTES_MAX) {
+        readBatch(batch, bytes);
+        batch = [];
         bytes = 0;
       }
-      run.push(each);
+      batch.push(each);
       bytes += each.location.length;
     }
-    readRun(run, bytes);
+    readBatch(batch, bytes);
   }
 
-  function readRun(run: readonly Asked[], bytes: number): void {
-    const [first] = run;
+  function readBatch(batch: readonly PendingRead[], bytes: number): void {
+    const [first] = batch;
     if (first === undefined) return;
-    const fd = openedAt(first.location.segment);
-    if (fd === null) return giveAll(run, new Uint8Array());
+    const fd = openSegment(first.location.segment);
+    if (fd === null) return completeBatch(batch, new Uint8Array());
     const buffer = Buffer.allocUnsafeSlow(bytes);
     read(fd, buffer, 0, bytes, first.location.offset, (error, length) =>
-      giveAll(run, buffer.subarray(0, error === null ? length : 0)),
+      completeBatch(batch, buffer.subarray(0, error === null ? length : 0)),
     );
   }
 
-  function giveAll(run: readonly Asked[], bytes: Uint8Array): void {
+  function completeBatch(batch: readonly PendingRead[], bytes: Uint8Array): void {
     let from = 0;
-    for (const { hashes, at, location: place, callback: given } of run) {
-      const block = bytes.subarray(from, from + place.length);
-      from += place.length;
-      const isRight = block.length === place.length && isBlock(hashes, at, block);
-      if (!isRight) table.remove(hashes, at);
-      given(isRight ? block : null);
+    for (const { hashes, at, location, callback } of batch) {
+      const block = bytes.subarray(from, from + location.length);
+      from += location.length;
+      const isValid = block.length === location.length && isValidBlock(hashes, at, block);
+      if (!isValid) table.remove(hashes, at);
+      callback(isValid ? block : null);
     }
   }
 
-  function isBlock(hashes: Uint8Array, at: number, block: Uint8Array): boolean {
+  function isValidBlock(hashes: Uint8Array, at: number, block: Uint8Array): boolean {
     if (table.isVerified(hashes, at)) return true;
     blake2b(block, digest, 0);
     if (!equalBytes(digest, hashes.subarray(at, at + HASH_BYTES))) return false;
@@ -149,7 +150,7 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
     return true;
   }
 
-  function openedAt(number: number): number | null {
+  function openSegment(number: number): number | null {
     const segment = segments[number] ?? null;
     if (segment === null) return null;
     try {
@@ -159,7 +160,7 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
       return null;
     }
     const now = performance.now();
-    if (now - segment.usedAt >= USED_MS) {
+    if (now - segment.usedAt >= TOUCH_INTERVAL_MS) {
       segment.usedAt = now;
       utimes(fileOf(segment.name, "list"), new Date(), new Date(), () => {});
     }
@@ -173,32 +174,32 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
           const known = segments.findIndex((each) => each?.name === name);
           const segment = segments[known] ?? { name, fd: null, loadedBytes: 0, usedAt: -Infinity };
           if (known < 0) segments.push(segment);
-          learn(known < 0 ? segments.length - 1 : known, segment);
+          loadNewRecords(known < 0 ? segments.length - 1 : known, segment);
         }
       } catch {
         // Another mount is deleting segments, or the directory is gone. The servers still have every block.
       }
     },
     has: (hashes, at) => table.find(hashes, at) !== null,
-    read(hashes, at, given) {
-      const place = table.find(hashes, at);
-      if (place === null) return given(null);
-      if (asked.length === 0) queueMicrotask(readAsked);
-      asked.push({ hashes, at, location: place, callback: given });
+    read(hashes, at, callback) {
+      const location = table.find(hashes, at);
+      if (location === null) return callback(null);
+      if (pendingReads.length === 0) queueMicrotask(flushPendingReads);
+      pendingReads.push({ hashes, at, location, callback });
     },
     evict(bytes, bytesMax) {
       const all = names().map((name) => {
         const usedMs = statSync(fileOf(name, "list"), { throwIfNoEntry: false })?.mtimeMs ?? 0;
         return { name, usedMs, bytes: sizeOf(name, "list") + sizeOf(name, "data") };
       });
-      let left = all.reduce((sum, each) => sum + each.bytes, bytes);
+      let totalBytes = all.reduce((sum, each) => sum + each.bytes, bytes);
       let count = all.length;
       for (const each of all.toSorted((a, b) => a.usedMs - b.usedMs)) {
-        if (left <= bytesMax && count < SEGMENTS_MAX) return;
+        if (totalBytes <= bytesMax && count < SEGMENTS_MAX) return;
         rmSync(fileOf(each.name, "list"), { force: true });
         rmSync(fileOf(each.name, "data"), { force: true });
         forget(segments.findIndex((segment) => segment?.name === each.name));
-        left -= each.bytes;
+        totalBytes -= each.bytes;
         count -= 1;
       }
     },

@@ -4,8 +4,8 @@
  */
 export type CacheTable = {
   /** @param at  offset of the 32-byte hash in `hashes` */
-  add(hashes: Uint8Array, at: number, place: CachePlace): void;
-  find(hashes: Uint8Array, at: number): CachePlace | null;
+  add(hashes: Uint8Array, at: number, location: CacheLocation): void;
+  find(hashes: Uint8Array, at: number): CacheLocation | null;
   /** Returns true if the cached block has already been verified against its hash. */
   isVerified(hashes: Uint8Array, at: number): boolean;
   markVerified(hashes: Uint8Array, at: number): void;
@@ -14,24 +14,24 @@ export type CacheTable = {
   removeSegment(segment: number): void;
 };
 
-export type CachePlace = { readonly segment: number; readonly offset: number; readonly length: number };
+export type CacheLocation = { readonly segment: number; readonly offset: number; readonly length: number };
 
 export const HASH_BYTES = 32;
-const FIRST = 4_096;
-const GONE = 0;
+const INITIAL_CAPACITY = 4_096;
+const REMOVED = 0;
 
 export function createCacheTable(): CacheTable {
   let count = 0;
-  let hashes = new Uint8Array(FIRST * HASH_BYTES);
-  let segments = new Uint32Array(FIRST);
-  let offsets = new Uint32Array(FIRST);
-  let lengths = new Uint32Array(FIRST); // A length of 0 marks a removed record.
-  let checks = new Uint8Array(FIRST);
+  let hashes = new Uint8Array(INITIAL_CAPACITY * HASH_BYTES);
+  let segments = new Uint32Array(INITIAL_CAPACITY);
+  let offsets = new Uint32Array(INITIAL_CAPACITY);
+  let lengths = new Uint32Array(INITIAL_CAPACITY); // A length of 0 marks a removed record.
+  let verifiedFlags = new Uint8Array(INITIAL_CAPACITY);
   /**
    * Buckets with linear probing, indexed by the first bytes of the hash. Each holds a record number plus 1, or 0 if
    * empty.
    */
-  let slots = new Int32Array(FIRST * 2);
+  let slots = new Int32Array(INITIAL_CAPACITY * 2);
 
   function slotOf(from: Uint8Array, at: number): number {
     const key =
@@ -43,8 +43,8 @@ export function createCacheTable(): CacheTable {
   }
 
   function isEqual(record: number, from: Uint8Array, at: number): boolean {
-    const own = record * HASH_BYTES;
-    for (let byte = 0; byte < HASH_BYTES; byte++) if (hashes[own + byte] !== from[at + byte]) return false;
+    const start = record * HASH_BYTES;
+    for (let byte = 0; byte < HASH_BYTES; byte++) if (hashes[start + byte] !== from[at + byte]) return false;
     return true;
   }
 
@@ -52,11 +52,11 @@ export function createCacheTable(): CacheTable {
   function recordOf(from: Uint8Array, at: number): number {
     for (let slot = slotOf(from, at); ; slot = (slot + 1) & (slots.length - 1)) {
       const record = (slots[slot] ?? 0) - 1;
-      if (record < 0 || (lengths[record] !== GONE && isEqual(record, from, at))) return record;
+      if (record < 0 || (lengths[record] !== REMOVED && isEqual(record, from, at))) return record;
     }
   }
 
-  function enter(record: number): void {
+  function insertRecord(record: number): void {
     let slot = slotOf(hashes, record * HASH_BYTES);
     while (slots[slot] !== 0) slot = (slot + 1) & (slots.length - 1);
     slots[slot] = record + 1;
@@ -65,20 +65,20 @@ export function createCacheTable(): CacheTable {
   /** Rebuilds the table with space for twice the live records, dropping the removed ones. */
   function grow(): void {
     const live: number[] = [];
-    for (let record = 0; record < count; record++) if (lengths[record] !== GONE) live.push(record);
-    const size = Math.max(FIRST, 2 ** Math.ceil(Math.log2(live.length * 2 + 1)));
-    const [oldHashes, oldSegments, oldOffsets, oldLengths, oldChecks] = [
+    for (let record = 0; record < count; record++) if (lengths[record] !== REMOVED) live.push(record);
+    const size = Math.max(INITIAL_CAPACITY, 2 ** Math.ceil(Math.log2(live.length * 2 + 1)));
+    const [oldHashes, oldSegments, oldOffsets, oldLengths, oldVerifiedFlags] = [
       hashes,
       segments,
       offsets,
       lengths,
-      checks,
+      verifiedFlags,
     ];
     hashes = new Uint8Array(size * HASH_BYTES);
     segments = new Uint32Array(size);
     offsets = new Uint32Array(size);
     lengths = new Uint32Array(size);
-    checks = new Uint8Array(size);
+    verifiedFlags = new Uint8Array(size);
     slots = new Int32Array(size * 2);
     count = 0;
     for (const old of live) {
@@ -86,8 +86,8 @@ export function createCacheTable(): CacheTable {
       segments[count] = oldSegments[old] ?? 0;
       offsets[count] = oldOffsets[old] ?? 0;
       lengths[count] = oldLengths[old] ?? 0;
-      checks[count] = oldChecks[old] ?? 0;
-      enter(count++);
+      verifiedFlags[count] = oldVerifiedFlags[old] ?? 0;
+      insertRecord(count++);
     }
   }
 
@@ -98,25 +98,26 @@ export function createCacheTable(): CacheTable {
       segments[count] = segment;
       offsets[count] = offset;
       lengths[count] = length;
-      checks[count] = 0;
-      enter(count++);
+      verifiedFlags[count] = 0;
+      insertRecord(count++);
     },
     find(from, at) {
       const record = recordOf(from, at);
       if (record < 0) return null;
       return { segment: segments[record] ?? 0, offset: offsets[record] ?? 0, length: lengths[record] ?? 0 };
     },
-    isVerified: (from, at) => checks[recordOf(from, at)] === 1,
+    isVerified: (from, at) => verifiedFlags[recordOf(from, at)] === 1,
     markVerified(from, at) {
       const record = recordOf(from, at);
-      if (record >= 0) checks[record] = 1;
+      if (record >= 0) verifiedFlags[record] = 1;
     },
     remove(from, at) {
       const record = recordOf(from, at);
-      if (record >= 0) lengths[record] = GONE;
+      if (record >= 0) lengths[record] = REMOVED;
     },
     removeSegment(segment) {
-      for (let record = 0; record < count; record++) if (segments[record] === segment) lengths[record] = GONE;
+      for (let record = 0; record < count; record++)
+        if (segments[record] === segment) lengths[record] = REMOVED;
     },
   };
 }

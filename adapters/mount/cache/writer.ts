@@ -4,7 +4,7 @@ import { openSync, write, writeSync, writev, writevSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { closeQuietly, removeQuietly } from "../../os-error.ts";
-import { RECORD_BYTES } from "./segments.ts";
+import { SEGMENT_RECORD_BYTES } from "./segments.ts";
 import { HASH_BYTES } from "./table.ts";
 
 export type CacheWriter = {
@@ -15,37 +15,37 @@ export type CacheWriter = {
   close(): Promise<void>;
 };
 
-export type WriterOptions = {
+export type CacheWriterOptions = {
   readonly directory: string;
   readonly segmentBytes: number;
   /** Called before a new segment is created, to evict old ones. */
   readonly evict: () => void;
 };
 
-type Put = { readonly hash: Uint8Array; readonly bytes: Uint8Array };
+type QueuedBlock = { readonly hash: Uint8Array; readonly bytes: Uint8Array };
 type Segment = { readonly data: number; readonly list: number; dataBytes: number; listBytes: number };
 
-const PART_BYTES = 1024 * 1024;
-const PART_MS = 500; // Maximum delay between queueing a block and writing it.
-const WAITING_BYTES_MAX = 32 * 1024 * 1024; // Queue limit. If the disk cannot keep up, further blocks are not cached.
-const REST_MS = 300_000; // Backoff after a write error.
+const BATCH_BYTES = 1024 * 1024;
+const BATCH_DELAY_MS = 500; // Maximum delay between queueing a block and writing it.
+const QUEUE_BYTES_MAX = 32 * 1024 * 1024; // Queue limit. If the disk cannot keep up, further blocks are not cached.
+const ERROR_BACKOFF_MS = 300_000; // Backoff after a write error.
 
 const writeParts = promisify(writev);
 const writeRecords = promisify(write);
 
-export function createCacheWriter({ directory: folder, segmentBytes, evict: makeRoom }: WriterOptions): CacheWriter {
+export function createCacheWriter({ directory, segmentBytes, evict }: CacheWriterOptions): CacheWriter {
   let segment: Segment | null = null;
-  let waiting: Put[] = [];
-  let waitingBytes = 0;
+  let queue: QueuedBlock[] = [];
+  let queuedBytes = 0;
   let timer: NodeJS.Timeout | null = null;
   let isWriting = false;
   let writing = Promise.resolve();
-  let restsUntil = 0;
+  let backoffUntil = 0;
   let isClosed = false;
 
-  function begin(): Segment {
-    makeRoom();
-    const file = join(folder, randomBytes(8).toString("hex"));
+  function createSegment(): Segment {
+    evict();
+    const file = join(directory, randomBytes(8).toString("hex"));
     const data = openSync(`${file}.data`, "wx", 0o600);
     try {
       return { data, list: openSync(`${file}.list`, "wx", 0o600), dataBytes: 0, listBytes: 0 };
@@ -56,24 +56,24 @@ export function createCacheWriter({ directory: folder, segmentBytes, evict: make
     }
   }
 
-  function end(): void {
+  function closeSegment(): void {
     if (segment !== null) for (const fd of [segment.data, segment.list]) closeQuietly(fd);
     segment = null;
   }
 
-  function taken(): readonly Put[] {
-    const all = waiting;
-    waiting = [];
-    waitingBytes = 0;
+  function drainQueue(): readonly QueuedBlock[] {
+    const all = queue;
+    queue = [];
+    queuedBytes = 0;
     return all;
   }
 
-  function recordsOf(puts: readonly Put[], from: number): Uint8Array {
-    const records = new Uint8Array(puts.length * RECORD_BYTES);
+  function recordsOf(blocks: readonly QueuedBlock[], from: number): Uint8Array {
+    const records = new Uint8Array(blocks.length * SEGMENT_RECORD_BYTES);
     const view = new DataView(records.buffer);
     let offset = from;
-    for (const [nth, { hash, bytes }] of puts.entries()) {
-      const at = nth * RECORD_BYTES;
+    for (const [nth, { hash, bytes }] of blocks.entries()) {
+      const at = nth * SEGMENT_RECORD_BYTES;
       records.set(hash, at);
       view.setUint32(at + HASH_BYTES, offset, true);
       view.setUint32(at + HASH_BYTES + 4, bytes.length, true);
@@ -85,41 +85,41 @@ export function createCacheWriter({ directory: folder, segmentBytes, evict: make
   async function writeAll(): Promise<void> {
     isWriting = true;
     try {
-      while (waiting.length > 0) {
-        segment ??= begin();
+      while (queue.length > 0) {
+        segment ??= createSegment();
         const { data, list, dataBytes, listBytes } = segment;
-        const puts = taken();
-        const parts = puts.map(({ bytes }) => bytes);
+        const blocks = drainQueue();
+        const parts = blocks.map(({ bytes }) => bytes);
         const length = parts.reduce((sum, each) => sum + each.length, 0);
         const done = await writeParts(data, parts, dataBytes);
-        const records = recordsOf(puts, dataBytes);
+        const records = recordsOf(blocks, dataBytes);
         if (done.bytesWritten === length) await writeRecords(list, records, 0, records.length, listBytes);
         segment.dataBytes += length;
         segment.listBytes += records.length;
-        if (segment.dataBytes >= segmentBytes) end();
+        if (segment.dataBytes >= segmentBytes) closeSegment();
       }
     } catch {
-      taken();
-      end();
-      restsUntil = performance.now() + REST_MS; // The disk is probably full or read-only.
+      drainQueue();
+      closeSegment();
+      backoffUntil = performance.now() + ERROR_BACKOFF_MS; // The disk is probably full or read-only.
     }
     isWriting = false;
-    if (isClosed) end();
+    if (isClosed) closeSegment();
   }
 
   return {
     put(hash, bytes) {
-      if (isClosed || waitingBytes >= WAITING_BYTES_MAX || performance.now() < restsUntil) return;
-      waiting.push({ hash, bytes });
-      waitingBytes += bytes.length;
-      if (waitingBytes >= PART_BYTES && !isWriting) writing = writeAll();
+      if (isClosed || queuedBytes >= QUEUE_BYTES_MAX || performance.now() < backoffUntil) return;
+      queue.push({ hash, bytes });
+      queuedBytes += bytes.length;
+      if (queuedBytes >= BATCH_BYTES && !isWriting) writing = writeAll();
       timer ??= setTimeout(() => {
         timer = null;
         if (!isWriting) writing = writeAll();
-      }, PART_MS).unref();
+      }, BATCH_DELAY_MS).unref();
     },
     flush() {
-      if (!isWriting && waiting.length > 0) writing = writeAll();
+      if (!isWriting && queue.length > 0) writing = writeAll();
       return writing;
     },
     close() {
@@ -127,17 +127,17 @@ export function createCacheWriter({ directory: folder, segmentBytes, evict: make
       if (timer !== null) clearTimeout(timer);
       if (isWriting) return writing; // The write in progress drains the queue.
       try {
-        if (waiting.length > 0) {
-          segment ??= begin();
-          const puts = taken();
-          const parts = puts.map(({ bytes }) => bytes);
+        if (queue.length > 0) {
+          segment ??= createSegment();
+          const blocks = drainQueue();
+          const parts = blocks.map(({ bytes }) => bytes);
           writevSync(segment.data, parts, segment.dataBytes);
-          writeSync(segment.list, recordsOf(puts, segment.dataBytes), 0, null, segment.listBytes);
+          writeSync(segment.list, recordsOf(blocks, segment.dataBytes), 0, null, segment.listBytes);
         }
       } catch {
         // The next mount will fetch these blocks from the servers.
       }
-      end();
+      closeSegment();
       return writing;
     },
   };

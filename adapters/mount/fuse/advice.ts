@@ -1,7 +1,7 @@
 /** Explains how to fix the problem when this host does not permit FUSE mounts. */
 import { readFileSync } from "node:fs";
 
-export type Machine = {
+export type HostSecurity = {
   readonly isRoot: boolean;
   /** True if AppArmor is enabled on this host. */
   readonly hasAppArmor: boolean;
@@ -10,39 +10,39 @@ export type Machine = {
 };
 
 /** Hint for containers. It disables AppArmor because Docker's profile denies mounts regardless of capabilities. */
-export const CONTAINER =
+export const CONTAINER_HINT =
   "if this is a container, start it with `--device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined`";
 /**
  * Hint that lists the mount points allowed by AppArmor's `fusermount3` profile, which Ubuntu has shipped since 25.04.
  */
-const PLACES =
+const APPARMOR_MOUNT_POINTS_HINT =
   "AppArmor may allow mounts only below your home directory, /mnt, /media, /tmp and /run/user/UID: mount there, or allow this directory in /etc/apparmor.d/local/fusermount3";
 
-export function thisMachine(): Machine {
+export function detectHostSecurity(): HostSecurity {
   return {
     isRoot: process.geteuid?.() === 0,
-    hasAppArmor: settingOf("/sys/module/apparmor/parameters/enabled") === "Y",
-    restrictsNamespaces: settingOf("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") === "1",
+    hasAppArmor: readSetting("/sys/module/apparmor/parameters/enabled") === "Y",
+    restrictsNamespaces: readSetting("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") === "1",
   };
 }
 
 /**
  * Returns a hint for a failure of `fusermount3`, or null if we have none.
- * @param said  its error output
+ * @param stderr  its error output
  */
-export function adviceOnHelper(said: string, { isRoot, hasAppArmor }: Machine): string | null {
-  if (said.includes("not permitted")) return CONTAINER;
-  if (!said.includes("mount failed: Permission denied")) return null;
-  return hasAppArmor && !isRoot ? `${PLACES}; ${CONTAINER}` : CONTAINER;
+export function hintForHelperError(stderr: string, { isRoot, hasAppArmor }: HostSecurity): string | null {
+  if (stderr.includes("not permitted")) return CONTAINER_HINT;
+  if (!stderr.includes("mount failed: Permission denied")) return null;
+  return hasAppArmor && !isRoot ? `${APPARMOR_MOUNT_POINTS_HINT}; ${CONTAINER_HINT}` : CONTAINER_HINT;
 }
 
-export function adviceWithoutHelper({ isRoot, restrictsNamespaces }: Machine): string {
-  if (isRoot) return `this process is not permitted to mount file systems: ${CONTAINER}`;
+export function hintForMissingHelper({ isRoot, restrictsNamespaces }: HostSecurity): string {
+  if (isRoot) return `this process is not permitted to mount file systems: ${CONTAINER_HINT}`;
   const otherwise = restrictsNamespaces ? "" : ", or run the command under `unshare -Urm`";
   return `only root can mount without fusermount3: install the fuse3 package${otherwise}`;
 }
 
-function settingOf(file: string): string | null {
+function readSetting(file: string): string | null {
   try {
     return readFileSync(file, "latin1").trim();
   } catch {

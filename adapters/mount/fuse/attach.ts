@@ -8,12 +8,12 @@ import { constants } from "node:os";
 import { delimiter, dirname, join } from "node:path";
 import type { Writable } from "node:stream";
 import koffi from "koffi";
-import { type Result, accepted, refused } from "../../../kernel/result.ts";
+import { type Result, okResult, errorResult } from "../../../kernel/result.ts";
 import { closeQuietly, errnoName, errnoOf } from "../../os-error.ts";
 import { startProgram } from "../../program.ts";
-import { adviceOnHelper, adviceWithoutHelper, CONTAINER, thisMachine } from "./advice.ts";
+import { hintForHelperError, hintForMissingHelper, CONTAINER_HINT, detectHostSecurity } from "./advice.ts";
 
-export type Attached = {
+export type FuseMount = {
   /** The open descriptor of `/dev/fuse`. */
   readonly fd: number;
   /** Unmounts lazily, even if files are open. Further reads of those files fail. */
@@ -25,7 +25,7 @@ export type Attached = {
   readonly close: () => void;
 };
 
-export type AttachOptions = {
+export type FuseMountOptions = {
   /** Absolute path of the mount point. */
   readonly directory: string;
   readonly isReadOnly: boolean;
@@ -39,7 +39,7 @@ const [READ_ONLY, NO_SUID, NO_DEVICES] = [1, 2, 4];
 const DETACH = 2;
 const [UNIX, STREAM, CLOSE_ON_EXEC] = [1, 1, 0o2000000];
 const RECEIVE_CLOSE_ON_EXEC = 0x40000000;
-const DESCRIPTOR_AT = 16; // Offset of the descriptor, after the length, level and type of a control message.
+const DESCRIPTOR_OFFSET = 16; // Offset of the descriptor, after the length, level and type of a control message.
 const { EPERM, EACCES } = constants.errno;
 
 const libc = koffi.load("libc.so.6");
@@ -61,27 +61,27 @@ koffi.struct("Message", {
 const recvmsg = libc.func("long recvmsg(int fd, _Inout_ Message *message, int flags)");
 
 /** Mounts the file system, creating the mount point if it is missing. Error messages include a remedy. */
-export async function attach(
-  options: AttachOptions,
-): Promise<Result<Attached, "destination" | "local_disk">> {
-  const wrong = prepare(options.directory);
-  if (wrong !== null) return refused("destination", wrong);
+export async function mountFuse(
+  options: FuseMountOptions,
+): Promise<Result<FuseMount, "destination" | "local_disk">> {
+  const problem = prepareMountPoint(options.directory);
+  if (problem !== null) return errorResult("destination", problem);
   const device = openDevice();
   const isRoot = process.geteuid?.() === 0;
-  if (!device.ok && (isRoot || device.code !== "EACCES")) return refused("local_disk", device.detail);
+  if (!device.ok && (isRoot || device.code !== "EACCES")) return errorResult("local_disk", device.detail);
   if (isRoot && device.ok) {
     const errno = mountDevice(device.value, options);
-    if (errno === 0) return accepted(await guarded(device.value, options.directory, true));
+    if (errno === 0) return okResult(await startWatchdog(device.value, options.directory, true));
     closeQuietly(device.value);
     if (errno !== EPERM && errno !== EACCES)
-      return refused("local_disk", `the mount system call failed (${errnoName(errno)})`);
+      return errorResult("local_disk", `the mount system call failed (${errnoName(errno)})`);
   } else if (device.ok) closeQuietly(device.value);
-  return attachAsUser(options);
+  return mountWithHelper(options);
 }
 
 /** Prepares the mount point. Returns the reason why it cannot be used, or null on success. */
-function prepare(directory: string): string | null {
-  takeAwayDead(directory);
+function prepareMountPoint(directory: string): string | null {
+  unmountIfStale(directory);
   try {
     makeDirectory(directory);
     return readdirSync(directory).length === 0
@@ -94,13 +94,13 @@ function prepare(directory: string): string | null {
 }
 
 /** Unmounts a stale mount whose process and watchdog were both killed. Returns true if there was one. */
-export function takeAwayDead(directory: string): boolean {
+export function unmountIfStale(directory: string): boolean {
   try {
     statSync(directory);
     return false;
   } catch (error) {
     if (errnoOf(error) !== "ENOTCONN") return false;
-    takeAway(directory, process.geteuid?.() === 0);
+    lazyUnmount(directory, process.geteuid?.() === 0);
     return true;
   }
 }
@@ -111,12 +111,12 @@ export function takeAwayDead(directory: string): boolean {
  */
 function makeDirectory(directory: string): void {
   const missing: string[] = [];
-  for (let path = directory; !isThere(path) && dirname(path) !== path; path = dirname(path))
+  for (let path = directory; !exists(path) && dirname(path) !== path; path = dirname(path))
     missing.push(path);
   for (const path of missing.toReversed()) mkdirSync(path);
 }
 
-function isThere(path: string): boolean {
+function exists(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false }) !== undefined;
 }
 
@@ -125,21 +125,23 @@ function isThere(path: string): boolean {
  * directory is inaccessible.
  */
 function isInstalled(program: string): boolean {
-  return (process.env["PATH"] ?? "").split(delimiter).some((folder) => existsSync(join(folder, program)));
+  return (process.env["PATH"] ?? "")
+    .split(delimiter)
+    .some((directory) => existsSync(join(directory, program)));
 }
 
 function openDevice(): Result<number, string> {
   try {
-    return accepted(openSync(DEVICE, "r+"));
+    return okResult(openSync(DEVICE, "r+"));
   } catch (error) {
     const code = errnoOf(error);
-    const advice = code === "ENOENT" ? `load it with \`modprobe fuse\`; ${CONTAINER}` : CONTAINER;
-    return refused(code, `${DEVICE} cannot be opened (${code}): ${advice}`);
+    const hint = code === "ENOENT" ? `load it with \`modprobe fuse\`; ${CONTAINER_HINT}` : CONTAINER_HINT;
+    return errorResult(code, `${DEVICE} cannot be opened (${code}): ${hint}`);
   }
 }
 
 /** Calls mount(2), and returns 0 or an errno. */
-function mountDevice(fd: number, { directory, isReadOnly, isShared }: AttachOptions): number {
+function mountDevice(fd: number, { directory, isReadOnly, isShared }: FuseMountOptions): number {
   const data = [
     `fd=${fd}`,
     "rootmode=40000",
@@ -152,39 +154,42 @@ function mountDevice(fd: number, { directory, isReadOnly, isShared }: AttachOpti
   return mountC("ciruela", directory, "fuse.ciruela", flags, data.join()) === 0 ? 0 : koffi.errno();
 }
 
-async function attachAsUser({
+async function mountWithHelper({
   directory,
   isReadOnly,
   isShared,
-}: AttachOptions): Promise<Result<Attached, "local_disk">> {
+}: FuseMountOptions): Promise<Result<FuseMount, "local_disk">> {
   const pair = [0, 0];
   if (socketpair(UNIX, STREAM | CLOSE_ON_EXEC, 0, pair) !== 0)
-    return refused("local_disk", `cannot create a socket for ${HELPER} (${errnoName(koffi.errno())})`);
-  const [its = 0, own = 0] = pair;
+    return errorResult("local_disk", `cannot create a socket for ${HELPER} (${errnoName(koffi.errno())})`);
+  const [helperSocket = 0, ourSocket = 0] = pair;
   const mode = isReadOnly ? "ro" : "rw";
   const options = [mode, "nosuid,nodev,default_permissions,fsname=ciruela,subtype=ciruela"];
   if (isShared) options.push("allow_other");
   const started = await startProgram([HELPER, "-o", options.join(), "--", directory], {
-    stdio: ["ignore", "ignore", "pipe", its],
+    stdio: ["ignore", "ignore", "pipe", helperSocket],
     env: { ...process.env, _FUSE_COMMFD: "3" },
   });
-  closeQuietly(its);
-  const said = started.ok ? await endOf(started.value) : started.detail;
-  const fd = said === "" ? receiveDescriptor(own) : null;
-  closeQuietly(own);
-  if (fd !== null) return accepted(await guarded(fd, directory, false));
-  if (!started.ok && !isInstalled(HELPER)) return refused("local_disk", adviceWithoutHelper(thisMachine()));
-  const what = `${HELPER} ${started.ok ? "refused the mount: " : ""}${said.trim()}`;
-  const advice = adviceOnHelper(said, thisMachine());
-  return refused("local_disk", advice === null ? what : `${what}; ${advice}`);
+  closeQuietly(helperSocket);
+  const errorOutput = started.ok ? await waitForExit(started.value) : started.detail;
+  const fd = errorOutput === "" ? receiveDescriptor(ourSocket) : null;
+  closeQuietly(ourSocket);
+  if (fd !== null) return okResult(await startWatchdog(fd, directory, false));
+  if (!started.ok && !isInstalled(HELPER))
+    return errorResult("local_disk", hintForMissingHelper(detectHostSecurity()));
+  const message = `${HELPER} ${started.ok ? "refused the mount: " : ""}${errorOutput.trim()}`;
+  const hint = hintForHelperError(errorOutput, detectHostSecurity());
+  return errorResult("local_disk", hint === null ? message : `${message}; ${hint}`);
 }
 
 /** Waits for a child process to exit. Resolves with an empty string on success, and with its error output otherwise. */
-function endOf(child: ChildProcess): Promise<string> {
+function waitForExit(child: ChildProcess): Promise<string> {
   return new Promise((done) => {
-    let said = "";
-    child.stderr?.on("data", (text: Buffer) => (said += text.toString()));
-    child.once("close", (status) => done(status === 0 ? "" : said || `it exited with status ${status}`));
+    let errorOutput = "";
+    child.stderr?.on("data", (text: Buffer) => (errorOutput += text.toString()));
+    child.once("close", (status) =>
+      done(status === 0 ? "" : errorOutput || `it exited with status ${status}`),
+    );
   });
 }
 
@@ -200,11 +205,11 @@ function receiveDescriptor(socket: number): number | null {
     flags: 0,
   };
   return Number(recvmsg(socket, message, RECEIVE_CLOSE_ON_EXEC)) > 0
-    ? control.readInt32LE(DESCRIPTOR_AT)
+    ? control.readInt32LE(DESCRIPTOR_OFFSET)
     : null;
 }
 
-function takeAway(directory: string, isRoot: boolean): void {
+function lazyUnmount(directory: string, isRoot: boolean): void {
   if (isRoot && umount2(directory, DETACH) === 0) return;
   spawnSync(HELPER, ["-u", "-z", "--", directory], { stdio: "ignore" });
 }
@@ -213,24 +218,24 @@ function takeAway(directory: string, isRoot: boolean): void {
  * Starts a watchdog process that unmounts the directory if this process dies without a clean unmount. Otherwise the
  * stale mount would remain, and every access to it would fail.
  */
-async function guarded(fd: number, directory: string, isRoot: boolean): Promise<Attached> {
+async function startWatchdog(fd: number, directory: string, isRoot: boolean): Promise<FuseMount> {
   const command = isRoot ? "umount -l" : `${HELPER} -u -z`;
-  const words = ["/bin/sh", "-c", `read -r done || exec ${command} -- "$1"`, "sh", directory];
-  const started = await startProgram(words, {
+  const argv = ["/bin/sh", "-c", `read -r done || exec ${command} -- "$1"`, "sh", directory];
+  const started = await startProgram(argv, {
     stdio: ["pipe", "ignore", "ignore"],
     cwd: "/",
     detached: true,
   });
   // Without a shell there is no watchdog, so killing this process leaves a stale mount.
-  const guard = started.ok ? started.value : null;
-  const input = guard?.stdin as (Writable & { unref(): void }) | null | undefined;
+  const watchdog = started.ok ? started.value : null;
+  const input = watchdog?.stdin as (Writable & { unref(): void }) | null | undefined;
   input?.on("error", () => {});
-  guard?.unref();
+  watchdog?.unref();
   input?.unref();
-  let isThere = true;
+  let isMounted = true;
   const detach = (): void => {
-    if (isThere) takeAway(directory, isRoot);
-    isThere = false;
+    if (isMounted) lazyUnmount(directory, isRoot);
+    isMounted = false;
   };
   // Unmount on exit, or the exit would block on the thread that waits for the next FUSE request.
   process.once("exit", detach);
@@ -238,7 +243,7 @@ async function guarded(fd: number, directory: string, isRoot: boolean): Promise<
     fd,
     detach,
     close() {
-      isThere = false;
+      isMounted = false;
       process.off("exit", detach);
       input?.end("done\n");
       closeQuietly(fd);

@@ -13,12 +13,12 @@ import { constants } from "node:os";
 /** The effect of a blocked thread's pending signals. `quit` is a SIGINT or SIGTERM whose handler cannot run yet. */
 export type SignalIntent = "fatal" | "quit" | "continue" | "unknown";
 
-export type Interrupts = {
+export type InterruptMonitor = {
   /** Starts polling the pending signals of the thread that is blocked in this request. */
   watch(request: number, thread: number): void;
 };
 
-export type InterruptsOptions = {
+export type InterruptMonitorOptions = {
   readonly isPending: (request: number) => boolean;
   readonly cancel: (request: number) => void;
 };
@@ -30,9 +30,9 @@ const QUIT_GRACE_MS = 2_000;
 function maskOf(...names: readonly NodeJS.Signals[]): bigint {
   return names.reduce((mask, name) => mask | (1n << BigInt(constants.signals[name] - 1)), 0n);
 }
-const QUIT = maskOf("SIGINT", "SIGTERM");
+const QUIT_SIGNALS = maskOf("SIGINT", "SIGTERM");
 /** Signals whose default action does not terminate the process. */
-const NOT_FATAL = maskOf(
+const NON_FATAL_SIGNALS = maskOf(
   "SIGCHLD",
   "SIGCONT",
   "SIGURG",
@@ -43,7 +43,7 @@ const NOT_FATAL = maskOf(
   "SIGTTOU",
 );
 
-export function createInterrupts({ isPending, cancel }: InterruptsOptions): Interrupts {
+export function createInterruptMonitor({ isPending, cancel }: InterruptMonitorOptions): InterruptMonitor {
   function poll(request: number, thread: number, quitSince: number | null): void {
     if (!isPending(request)) return;
     const intent = signalIntentOf(threadStatus(thread));
@@ -61,8 +61,8 @@ export function signalIntentOf(status: string): SignalIntent {
   const field = (name: string): bigint =>
     BigInt(`0x${new RegExp(`^${name}:\\s*([0-9a-f]+)$`, "m").exec(status)?.[1] ?? "0"}`);
   const pending = (field("SigPnd") | field("ShdPnd")) & ~field("SigBlk") & ~field("SigIgn");
-  if ((pending & ~field("SigCgt") & ~NOT_FATAL) !== 0n) return "fatal";
-  return (pending & QUIT) === 0n ? "continue" : "quit";
+  if ((pending & ~field("SigCgt") & ~NON_FATAL_SIGNALS) !== 0n) return "fatal";
+  return (pending & QUIT_SIGNALS) === 0n ? "continue" : "quit";
 }
 
 /**

@@ -4,7 +4,7 @@
  */
 import type { ByteString } from "../../../kernel/text.ts";
 import { clampedTime } from "../nanoseconds.ts";
-import type { Attributes } from "../file-system.ts";
+import type { InodeAttributes } from "../file-system.ts";
 
 export const OPERATION = {
   lookup: 1,
@@ -38,13 +38,13 @@ export const OPERATION = {
 } as const;
 
 /** Sizes of the request and response headers. The payload follows at these offsets. */
-export const REQUEST_BYTES = 40;
-export const ANSWER_BYTES = 16;
+export const REQUEST_HEADER_BYTES = 40;
+export const RESPONSE_HEADER_BYTES = 16;
 const ATTRIBUTES_BYTES = 88;
 /** Sizes of the structures that `putEntry` and `putValidAttributes` write. */
 export const ENTRY_BYTES = 40 + ATTRIBUTES_BYTES;
 export const VALID_ATTRIBUTES_BYTES = 16 + ATTRIBUTES_BYTES;
-const SPACE_BYTES = 80;
+const STATFS_BYTES = 80;
 const INIT_BYTES = 64;
 
 const [MAJOR, MINOR] = [7, 31];
@@ -53,7 +53,7 @@ const PAGES_MAX = 256;
 /** Maximum payload of one read or write. */
 export const DATA_BYTES_MAX = PAGES_MAX * PAGE_BYTES;
 
-const FLAGS =
+const INIT_FLAGS =
   (1 << 0) | // ASYNC_READ: concurrent reads of one file.
   (1 << 5) | // BIG_WRITES: writes larger than a page.
   (1 << 13) | // DO_READDIRPLUS: listings include attributes.
@@ -66,23 +66,23 @@ export const FILE_TYPE_BITS = 0o170_000;
 export const REGULAR_FILE = 0o100_000;
 export const MODE_BITS = 0o7777;
 const TYPE = { directory: 0o040_000, link: 0o120_000, file: REGULAR_FILE } as const;
-const [OUTDATED_NUMBER, OUTDATED_NAME] = [2, 3];
+const [NOTIFY_INVAL_INODE, NOTIFY_INVAL_ENTRY] = [2, 3];
 const NS_PER_SECOND = 1_000_000_000n;
 const SECTOR_BYTES = 512; // The unit of `st_blocks`.
 
 /** Mount-wide values that every attribute response needs: the owner and the cache timeout. */
-export type Sight = {
+export type AttributeDefaults = {
   readonly uid: number;
   readonly gid: number;
   /** How long Linux may cache names and attributes. */
   readonly validMs: number;
 };
 
-export function number64(from: Buffer, at: number): number {
+export function readUint64(from: Buffer, at: number): number {
   return from.readUInt32LE(at) + from.readUInt32LE(at + 4) * 2 ** 32;
 }
 
-export function putNumber64(into: Buffer, at: number, value: number): void {
+export function putUint64(into: Buffer, at: number, value: number): void {
   into.writeUInt32LE(value % 2 ** 32, at);
   into.writeUInt32LE(Math.floor(value / 2 ** 32), at + 4);
 }
@@ -91,55 +91,70 @@ export function putNumber64(into: Buffer, at: number, value: number): void {
  * Writes a response header.
  * @param errno  0 for a successful response
  */
-export function putAnswer(into: Buffer, request: number, errno: number, bytes: number): void {
-  into.writeUInt32LE(ANSWER_BYTES + bytes, 0);
+export function putResponseHeader(into: Buffer, request: number, errno: number, bytes: number): void {
+  into.writeUInt32LE(RESPONSE_HEADER_BYTES + bytes, 0);
   into.writeInt32LE(-errno, 4);
-  putNumber64(into, 8, request);
+  putUint64(into, 8, request);
 }
 
-function putAttributes(into: Buffer, at: number, { ino, kind, ...own }: Attributes, sight: Sight): void {
+function putAttributes(
+  into: Buffer,
+  at: number,
+  { ino, kind, ...attributes }: InodeAttributes,
+  defaults: AttributeDefaults,
+): void {
   into.fill(0, at, at + ATTRIBUTES_BYTES);
-  putNumber64(into, at, ino);
-  putNumber64(into, at + 8, own.size);
-  putNumber64(into, at + 16, Math.ceil(own.stored / SECTOR_BYTES));
-  const rest = Number(own.modifiedNs % NS_PER_SECOND);
-  const isBefore = rest < 0; // The nanosecond field must not be negative, even before 1970.
-  const seconds = Number(own.modifiedNs / NS_PER_SECOND) - (isBefore ? 1 : 0);
+  putUint64(into, at, ino);
+  putUint64(into, at + 8, attributes.size);
+  putUint64(into, at + 16, Math.ceil(attributes.stored / SECTOR_BYTES));
+  const remainderNs = Number(attributes.modifiedNs % NS_PER_SECOND);
+  const isBeforeEpoch = remainderNs < 0; // The nanosecond field must not be negative, even before 1970.
+  const seconds = Number(attributes.modifiedNs / NS_PER_SECOND) - (isBeforeEpoch ? 1 : 0);
   for (let time = 0; time < 3; time++) {
     into.writeUInt32LE(seconds >>> 0, at + 24 + time * 8);
     into.writeInt32LE(Math.floor(seconds / 2 ** 32), at + 28 + time * 8);
-    into.writeUInt32LE(isBefore ? rest + 1e9 : rest, at + 48 + time * 4);
+    into.writeUInt32LE(isBeforeEpoch ? remainderNs + 1e9 : remainderNs, at + 48 + time * 4);
   }
-  into.writeUInt32LE(TYPE[kind] | own.mode, at + 60);
+  into.writeUInt32LE(TYPE[kind] | attributes.mode, at + 60);
   // For a directory, a link count of 1 means that subdirectories are not counted.
-  into.writeUInt32LE(own.names, at + 64);
-  into.writeUInt32LE(sight.uid, at + 68);
-  into.writeUInt32LE(sight.gid, at + 72);
+  into.writeUInt32LE(attributes.names, at + 64);
+  into.writeUInt32LE(defaults.uid, at + 68);
+  into.writeUInt32LE(defaults.gid, at + 72);
   into.writeUInt32LE(PAGE_BYTES, at + 80);
 }
 
-export function putValidAttributes(into: Buffer, at: number, own: Attributes, sight: Sight): void {
-  putValid(into, at, at + 8, sight.validMs);
-  putAttributes(into, at + 16, own, sight);
+export function putValidAttributes(
+  into: Buffer,
+  at: number,
+  attributes: InodeAttributes,
+  defaults: AttributeDefaults,
+): void {
+  putCacheTimeout(into, at, at + 8, defaults.validMs);
+  putAttributes(into, at + 16, attributes, defaults);
 }
 
 /** Writes the result of a lookup. Null attributes produce a negative entry, which Linux also caches. */
-export function putEntry(into: Buffer, at: number, own: Attributes | null, sight: Sight): void {
+export function putEntry(
+  into: Buffer,
+  at: number,
+  attributes: InodeAttributes | null,
+  defaults: AttributeDefaults,
+): void {
   into.fill(0, at, at + ENTRY_BYTES);
-  putValid(into, at + 16, at + 32, sight.validMs);
-  if (own === null) return;
-  putNumber64(into, at, own.ino);
-  putValid(into, at + 24, at + 36, sight.validMs);
-  putAttributes(into, at + 40, own, sight);
+  putCacheTimeout(into, at + 16, at + 32, defaults.validMs);
+  if (attributes === null) return;
+  putUint64(into, at, attributes.ino);
+  putCacheTimeout(into, at + 24, at + 36, defaults.validMs);
+  putAttributes(into, at + 40, attributes, defaults);
 }
 
-function putValid(into: Buffer, at: number, nanosecondsAt: number, ms: number): void {
-  putNumber64(into, at, Math.floor(ms / 1000));
+function putCacheTimeout(into: Buffer, at: number, nanosecondsAt: number, ms: number): void {
+  putUint64(into, at, Math.floor(ms / 1000));
   into.writeUInt32LE((ms % 1000) * 1e6, nanosecondsAt);
 }
 
 /** Returns the size of a directory entry in a readdir response, including padding. */
-export function nameBytes(name: ByteString): number {
+export function direntBytes(name: ByteString): number {
   return (24 + name.length + 7) & ~7;
 }
 
@@ -147,7 +162,7 @@ export function nameBytes(name: ByteString): number {
  * Writes one directory entry of a readdir response.
  * @param next  the offset at which the listing continues after this entry
  */
-export function putName(
+export function putDirent(
   into: Buffer,
   at: number,
   {
@@ -155,39 +170,47 @@ export function putName(
     ino,
     kind,
     next,
-  }: Pick<Attributes, "ino" | "kind"> & { readonly name: ByteString; readonly next: number },
+  }: Pick<InodeAttributes, "ino" | "kind"> & { readonly name: ByteString; readonly next: number },
 ): void {
-  into.fill(0, at, at + nameBytes(name));
-  putNumber64(into, at, ino);
-  putNumber64(into, at + 8, next);
+  into.fill(0, at, at + direntBytes(name));
+  putUint64(into, at, ino);
+  putUint64(into, at + 8, next);
   into.writeUInt32LE(name.length, at + 16);
   into.writeUInt32LE(TYPE[kind] >> 12, at + 20);
   into.write(name, at + 24, "latin1");
 }
 
-export type Room = { readonly totalBytes: number; readonly freeBytes: number };
+export type FileSystemUsage = { readonly totalBytes: number; readonly freeBytes: number };
 
 /** Writes a statfs response and returns its length. */
-export function putRoom(into: Buffer, at: number, { totalBytes, freeBytes }: Room, namesMax: number): number {
-  into.fill(0, at, at + SPACE_BYTES);
-  putNumber64(into, at, Math.ceil(totalBytes / PAGE_BYTES));
-  for (const free of [8, 16]) putNumber64(into, at + free, Math.floor(freeBytes / PAGE_BYTES));
+export function putStatfs(
+  into: Buffer,
+  at: number,
+  { totalBytes, freeBytes }: FileSystemUsage,
+  namesMax: number,
+): number {
+  into.fill(0, at, at + STATFS_BYTES);
+  putUint64(into, at, Math.ceil(totalBytes / PAGE_BYTES));
+  for (const free of [8, 16]) putUint64(into, at + free, Math.floor(freeBytes / PAGE_BYTES));
   into.writeUInt32LE(PAGE_BYTES, at + 40);
   into.writeUInt32LE(namesMax, at + 44);
   into.writeUInt32LE(PAGE_BYTES, at + 48);
-  return SPACE_BYTES;
+  return STATFS_BYTES;
 }
 
 /** Writes the response to INIT and returns its length, or null if this version of Linux is too old. */
 export function putInit(request: Buffer, into: Buffer, at: number): number | null {
-  const [major, minor] = [request.readUInt32LE(REQUEST_BYTES), request.readUInt32LE(REQUEST_BYTES + 4)];
+  const [major, minor] = [
+    request.readUInt32LE(REQUEST_HEADER_BYTES),
+    request.readUInt32LE(REQUEST_HEADER_BYTES + 4),
+  ];
   if (major !== MAJOR || minor < MINOR) return null;
-  const offered = request.readUInt32LE(REQUEST_BYTES + 12);
+  const offered = request.readUInt32LE(REQUEST_HEADER_BYTES + 12);
   into.fill(0, at, at + INIT_BYTES);
   into.writeUInt32LE(MAJOR, at);
   into.writeUInt32LE(MINOR, at + 4);
   into.writeUInt32LE(DATA_BYTES_MAX, at + 8); // Maximum read-ahead.
-  into.writeUInt32LE((offered & FLAGS) >>> 0, at + 12);
+  into.writeUInt32LE((offered & INIT_FLAGS) >>> 0, at + 12);
   into.writeUInt16LE(BACKGROUND_MAX, at + 16);
   into.writeUInt16LE((BACKGROUND_MAX * 3) / 4, at + 18);
   into.writeUInt32LE(DATA_BYTES_MAX, at + 20);
@@ -197,37 +220,37 @@ export function putInit(request: Buffer, into: Buffer, at: number): number | nul
 }
 
 /** Builds the notification that invalidates a cached directory entry. */
-export function outdatedName(directory: number, name: ByteString): Buffer {
-  const message = Buffer.alloc(ANSWER_BYTES + 16 + name.length + 1);
-  putNumber64(message, ANSWER_BYTES, directory);
-  message.writeUInt32LE(name.length, ANSWER_BYTES + 8);
-  message.write(name, ANSWER_BYTES + 16, "latin1");
-  return notice(message, OUTDATED_NAME);
+export function encodeEntryInvalidation(directory: number, name: ByteString): Buffer {
+  const message = Buffer.alloc(RESPONSE_HEADER_BYTES + 16 + name.length + 1);
+  putUint64(message, RESPONSE_HEADER_BYTES, directory);
+  message.writeUInt32LE(name.length, RESPONSE_HEADER_BYTES + 8);
+  message.write(name, RESPONSE_HEADER_BYTES + 16, "latin1");
+  return finishNotification(message, NOTIFY_INVAL_ENTRY);
 }
 
 /** Builds the notification that invalidates a directory's cached attributes and listing. */
-export function outdatedDirectory(directory: number): Buffer {
-  const message = Buffer.alloc(ANSWER_BYTES + 24);
-  putNumber64(message, ANSWER_BYTES, directory);
-  return notice(message, OUTDATED_NUMBER);
+export function encodeDirectoryInvalidation(directory: number): Buffer {
+  const message = Buffer.alloc(RESPONSE_HEADER_BYTES + 24);
+  putUint64(message, RESPONSE_HEADER_BYTES, directory);
+  return finishNotification(message, NOTIFY_INVAL_INODE);
 }
 
 /** Fills in a notification header, which has no request ID and carries the notification type in the error field. */
-function notice(message: Buffer, kind: number): Buffer {
+function finishNotification(message: Buffer, kind: number): Buffer {
   message.writeUInt32LE(message.length, 0);
   message.writeInt32LE(kind, 4);
   return message;
 }
 
 /** Decodes consecutive NUL-terminated names from a request. */
-export function namesIn(request: Buffer, from: number, length: number): readonly ByteString[] {
+export function decodeNames(request: Buffer, from: number, length: number): readonly ByteString[] {
   return request
     .toString("latin1", from, length)
     .split("\0")
     .slice(0, -1) as readonly string[] as readonly ByteString[];
 }
 
-const CHANGED = { mode: 1 << 0, size: 1 << 3, modified: 1 << 5, modifiedNow: 1 << 8 } as const;
+const SETATTR_FLAGS = { mode: 1 << 0, size: 1 << 3, modified: 1 << 5, modifiedNow: 1 << 8 } as const;
 
 /** The changes that a setattr request makes. Owner and access time are omitted, because images do not store them. */
 export type AttributeChange = {
@@ -236,14 +259,14 @@ export type AttributeChange = {
   readonly modifiedNs: bigint | null;
 };
 
-export function attributeChangeIn(request: Buffer, now: bigint): AttributeChange {
-  const at = REQUEST_BYTES;
+export function decodeSetattr(request: Buffer, now: bigint): AttributeChange {
+  const at = REQUEST_HEADER_BYTES;
   const valid = request.readUInt32LE(at);
-  const has = (what: keyof typeof CHANGED): boolean => (valid & CHANGED[what]) !== 0;
-  const given = request.readBigInt64LE(at + 40) * NS_PER_SECOND + BigInt(request.readUInt32LE(at + 60));
+  const has = (flag: keyof typeof SETATTR_FLAGS): boolean => (valid & SETATTR_FLAGS[flag]) !== 0;
+  const requestedNs = request.readBigInt64LE(at + 40) * NS_PER_SECOND + BigInt(request.readUInt32LE(at + 60));
   return {
-    size: has("size") ? number64(request, at + 16) : null,
+    size: has("size") ? readUint64(request, at + 16) : null,
     mode: has("mode") ? request.readUInt32LE(at + 68) & MODE_BITS : null,
-    modifiedNs: has("modifiedNow") ? now : has("modified") ? clampedTime(given) : null,
+    modifiedNs: has("modifiedNow") ? now : has("modified") ? clampedTime(requestedNs) : null,
   };
 }

@@ -1,37 +1,37 @@
 /** Finds changed entries that other users cannot read locally, but could read on the servers after an upload. */
 import type { ByteString } from "../../../kernel/text.ts";
-import { isOfVersion } from "./knowledge.ts";
-import { isClosed } from "./modes.ts";
-import type { DirectoryNode, Node, Nodes, Place } from "./nodes.ts";
+import { matchesVersion } from "./knowledge.ts";
+import { isPrivateMode } from "./modes.ts";
+import type { DirectoryNode, TreeNode, NodeTable, NodeLink } from "./nodes.ts";
 import { pathIn } from "./places.ts";
 
 /**
  * Returns the paths of private entries with new content, sorted within each directory. Entries below a returned
  * directory are omitted.
  */
-export function closedPaths(nodes: Nodes): readonly ByteString[] {
-  const closed: ByteString[] = [];
+export function findPrivatePaths(nodes: NodeTable): readonly ByteString[] {
+  const privatePaths: ByteString[] = [];
 
   /** @param isHidden  true if other users cannot enter this directory */
-  function look(directory: DirectoryNode, isHidden: boolean): void {
+  function visit(directory: DirectoryNode, isHidden: boolean): void {
     for (const [name, node] of [...directory.overrides].toSorted(([a], [b]) => (a < b ? -1 : 1))) {
       if (node === null) continue;
-      const isHere = isHidden || isClosed(node.kind, node.mode);
-      if (isHere && hasNewContent(nodes, node, { parent: directory, name }))
-        closed.push(pathIn(directory, name));
-      else if (node.kind === "directory") look(node, isHere);
+      const isInaccessible = isHidden || isPrivateMode(node.kind, node.mode);
+      if (isInaccessible && hasNewContent(nodes, node, { parent: directory, name }))
+        privatePaths.push(pathIn(directory, name));
+      else if (node.kind === "directory") visit(node, isInaccessible);
     }
   }
 
-  look(nodes.root, isClosed("directory", nodes.root.mode));
-  return closed;
+  visit(nodes.root, isPrivateMode("directory", nodes.root.mode));
+  return privatePaths;
 }
 
 /**
  * Returns false for an entry that was only renamed or had its mode changed, because its content is already public on
  * the servers.
  */
-function hasNewContent({ mounted: shown }: Nodes, node: Node, place: Place): boolean {
+function hasNewContent({ mounted }: NodeTable, node: TreeNode, link: NodeLink): boolean {
   if (node.kind === "directory") return node.base < 0;
-  return node.kind === "file" ? node.local !== null : !isOfVersion(shown, node, place);
+  return node.kind === "file" ? node.local !== null : !matchesVersion(mounted, node, link);
 }

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { syncFileSystem } from "../../disk/sync-file-system.ts";
 import { ErrnoError } from "../../disk/libc.ts";
 import { closeQuietly, osErrorName } from "../../os-error.ts";
-import { syncFolder } from "./journal.ts";
+import { fsyncDirectory } from "./journal.ts";
 import { syscall, writeAll } from "./syscall.ts";
 
 export type DataFiles = {
@@ -45,28 +45,28 @@ const OPEN_MAX = 128;
 const DROPPED_MAX = 1_000;
 const DROPPED_BYTES_MAX = 64 * 1024 * 1024;
 /** For more files than this, one syncfs is faster than syncing each file. */
-const SINGLY_MAX = 16;
+const INDIVIDUAL_SYNCS_MAX = 16;
 
 export function dataPath(changes: string, data: number): string {
   return join(changes, "data", String(data));
 }
 
 export function openDataFiles(changes: string): DataFiles {
-  const folder = join(changes, "data");
-  syscall(() => fs.mkdirSync(folder, { recursive: true, mode: 0o700 }));
-  let next = numbersIn(folder).reduce((last, data) => Math.max(last, data), 0) + 1;
+  const directory = join(changes, "data");
+  syscall(() => fs.mkdirSync(directory, { recursive: true, mode: 0o700 }));
+  let next = numbersIn(directory).reduce((last, data) => Math.max(last, data), 0) + 1;
   const open = new Map<number, number>();
   /** Initially all files count as unsynced, because an earlier process's writes may still be in the page cache. */
-  const unsynced = new Set(numbersIn(folder));
+  const unsynced = new Set(numbersIn(directory));
   const replacing = new Set<number>();
-  let hasNew = true;
+  let hasNewFiles = true;
   let dropped = new Set<number>();
   let droppedBytes = 0;
 
   function keepOpen(data: number, file: number): number {
     open.set(data, file);
     const [oldest] = open.keys();
-    if (open.size > OPEN_MAX && oldest !== undefined) shut(oldest);
+    if (open.size > OPEN_MAX && oldest !== undefined) closeFile(oldest);
     return file;
   }
 
@@ -80,20 +80,20 @@ export function openDataFiles(changes: string): DataFiles {
     );
   }
 
-  function shut(data: number): void {
+  function closeFile(data: number): void {
     const file = open.get(data);
     if (file !== undefined) closeQuietly(file);
     open.delete(data);
   }
 
-  function leave(data: number): void {
-    shut(data);
+  function untrack(data: number): void {
+    closeFile(data);
     unsynced.delete(data);
     replacing.delete(data);
   }
 
   function remove(data: number): void {
-    leave(data);
+    untrack(data);
     try {
       fs.unlinkSync(dataPath(changes, data));
     } catch {
@@ -102,7 +102,7 @@ export function openDataFiles(changes: string): DataFiles {
   }
 
   function syncContent(files: ReadonlySet<number>): void {
-    if (files.size > SINGLY_MAX && hasSyncedAll(folder)) {
+    if (files.size > INDIVIDUAL_SYNCS_MAX && trySyncFileSystem(directory)) {
       unsynced.clear();
       return;
     }
@@ -117,7 +117,7 @@ export function openDataFiles(changes: string): DataFiles {
       const data = next;
       const file = syscall(() => fs.openSync(dataPath(changes, data), "wx+", 0o600));
       next += 1;
-      hasNew = true;
+      hasNewFiles = true;
       keepOpen(data, file);
       return data;
     },
@@ -141,14 +141,14 @@ export function openDataFiles(changes: string): DataFiles {
       if (typeof content === "number") syncContent(new Set([content]));
       syncContent(content === "all" ? unsynced : replacing);
       replacing.clear();
-      if (hasNew) syscall(() => syncFolder(folder));
-      hasNew = false;
+      if (hasNewFiles) syscall(() => fsyncDirectory(directory));
+      hasNewFiles = false;
     },
     markReplacing(data) {
       if (unsynced.has(data)) replacing.add(data);
     },
     drop(data, bytes) {
-      leave(data);
+      untrack(data);
       dropped.add(data);
       droppedBytes += bytes;
     },
@@ -156,14 +156,14 @@ export function openDataFiles(changes: string): DataFiles {
       return dropped.size > DROPPED_MAX || droppedBytes > DROPPED_BYTES_MAX;
     },
     sweep() {
-      const had = dropped.size > 0;
+      const hadFiles = dropped.size > 0;
       for (const data of dropped) remove(data);
       [dropped, droppedBytes] = [new Set(), 0];
-      return had;
+      return hadFiles;
     },
     keepOnly(needed) {
       try {
-        for (const data of numbersIn(folder)) if (!needed.has(data)) remove(data);
+        for (const data of numbersIn(directory)) if (!needed.has(data)) remove(data);
       } catch (error) {
         if (osErrorName(error) === null) throw error; // After an I/O error, the next start removes the files.
       }
@@ -176,12 +176,12 @@ export function openDataFiles(changes: string): DataFiles {
   };
 }
 
-function numbersIn(folder: string): readonly number[] {
-  return fs.readdirSync(folder).map(Number).filter(Number.isSafeInteger);
+function numbersIn(directory: string): readonly number[] {
+  return fs.readdirSync(directory).map(Number).filter(Number.isSafeInteger);
 }
 
-function hasSyncedAll(folder: string): boolean {
-  const opened = syscall(() => fs.openSync(folder, "r"));
+function trySyncFileSystem(directory: string): boolean {
+  const opened = syscall(() => fs.openSync(directory, "r"));
   try {
     syscall(() => syncFileSystem(opened));
     return true;

@@ -1,17 +1,17 @@
 /** Updates to a file node that live requests and journal replay share, and the journal record that describes a file. */
 import type { ByteString } from "../../../kernel/text.ts";
-import type { Change } from "./journal-lines.ts";
-import type { FileNode, Local } from "./nodes.ts";
+import type { JournalRecord } from "./journal-lines.ts";
+import type { FileNode, LocalData } from "./nodes.ts";
 import { isExecutable } from "./modes.ts";
-import { addPiece, cutPieces } from "./pieces.ts";
+import { addDataRange, truncateDataRanges } from "./pieces.ts";
 
-export function lineOfFile(
+export function journalRecordOfFile(
   { size, mode, base, modifiedNs }: FileNode,
   path: ByteString,
-  local: Local | null,
-): Change {
+  local: LocalData | null,
+): JournalRecord {
   const pieces = local?.pieces.flatMap(({ from, to }) => [from, to]) ?? [];
-  const own = base === null ? null : { entry: base.entry, size: base.size };
+  const baseRef = base === null ? null : { entry: base.entry, size: base.size };
   return {
     kind: "file",
     path,
@@ -19,20 +19,20 @@ export function lineOfFile(
     executable: isExecutable(mode),
     mode,
     size,
-    base: own,
+    base: baseRef,
     data: local?.data ?? null,
     pieces,
   };
 }
 
-export function putWritten(file: FileNode, from: number, to: number, at: bigint): void {
-  if (file.local !== null) addPiece(file.local.pieces, { from, to });
+export function applyWrite(file: FileNode, from: number, to: number, at: bigint): void {
+  if (file.local !== null) addDataRange(file.local.pieces, { from, to });
   file.size = Math.max(file.size, to);
   file.modifiedNs = at;
 }
 
-export function putSize(file: FileNode, size: number, at: bigint): void {
-  if (file.local !== null) cutPieces(file.local.pieces, size);
+export function applyResize(file: FileNode, size: number, at: bigint): void {
+  if (file.local !== null) truncateDataRanges(file.local.pieces, size);
   if (file.base !== null && file.base.size > size) file.base = { ...file.base, size };
   file.size = size;
   file.modifiedNs = at;

@@ -12,13 +12,13 @@ import { crc32 } from "node:zlib";
 import type { ImageId } from "../../../kernel/ids.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { ErrnoError } from "../../disk/libc.ts";
-import { nanoseconds, splitTime } from "../nanoseconds.ts";
+import { msToNanoseconds, splitTime } from "../nanoseconds.ts";
 
 /**
  * A journal record. `at` is the mtime that it gives the affected files and directories, in nanoseconds since the Unix
  * epoch.
  */
-export type Change = { readonly at: bigint } & (
+export type JournalRecord = { readonly at: bigint } & (
   | {
       readonly kind: "file";
       readonly path: ByteString;
@@ -45,10 +45,10 @@ export type Change = { readonly at: bigint } & (
     }
   | { readonly kind: "time"; readonly path: ByteString }
   | { readonly kind: "mode"; readonly path: ByteString; readonly mode: number }
-  | WriteChange
+  | JournalWriteRecord
   | { readonly kind: "resize"; readonly data: number; readonly size: number }
 );
-export type WriteChange = {
+export type JournalWriteRecord = {
   readonly kind: "write";
   readonly data: number;
   readonly from: number;
@@ -59,61 +59,61 @@ const FORMAT = 1;
 const CRC_DIGITS = 8;
 const NEWLINE = 0x0a;
 
-type Head = { readonly kind: "changes"; readonly format: number; readonly image: ImageId };
+type JournalHeader = { readonly kind: "changes"; readonly format: number; readonly image: ImageId };
 /**
  * On disk, `at` is in milliseconds and `ns` holds the remaining nanoseconds. Older releases wrote a fractional `at`
  * instead.
  */
-type Timed = { readonly at: number; readonly ns?: number };
+type StoredTime = { readonly at: number; readonly ns?: number };
 
-export type ReadLines = {
+export type ParsedJournal = {
   readonly image: ImageId;
-  readonly changes: readonly Change[];
+  readonly changes: readonly JournalRecord[];
   /** Total length of the valid lines. */
   readonly bytes: number;
 };
 
 /** Parses a journal up to its first corrupted line. Returns null if it has no valid header line. */
-export function readLines(text: Buffer): ReadLines | null {
-  let head: Head | null = null;
-  const changes: Change[] = [];
+export function parseJournal(text: Buffer): ParsedJournal | null {
+  let header: JournalHeader | null = null;
+  const changes: JournalRecord[] = [];
   let at = 0;
   for (let end = text.indexOf(NEWLINE); end >= 0; end = text.indexOf(NEWLINE, at)) {
     const json = text.subarray(at + CRC_DIGITS + 1, end);
-    if (text.toString("latin1", at, at + CRC_DIGITS) !== checkOf(json)) break;
+    if (text.toString("latin1", at, at + CRC_DIGITS) !== checksumOf(json)) break;
     const line: unknown = JSON.parse(json.toString("latin1"));
-    if (head !== null) changes.push(changeOf(line as Timed));
-    else if ((line as Head).format === FORMAT) head = line as Head;
+    if (header !== null) changes.push(decodeRecord(line as StoredTime));
+    else if ((line as JournalHeader).format === FORMAT) header = line as JournalHeader;
     else throw new ErrnoError("ENOTSUP"); // The journal is from a newer release.
     at = end + 1;
   }
-  return head && { image: head.image, changes, bytes: at };
+  return header && { image: header.image, changes, bytes: at };
 }
 
-function changeOf({ ns, ...line }: Timed): Change {
+function decodeRecord({ ns, ...line }: StoredTime): JournalRecord {
   const ms = Math.trunc(line.at);
-  return { ...line, at: nanoseconds(ms, ns ?? Math.round((line.at - ms) * 1e6)) } as Change;
+  return { ...line, at: msToNanoseconds(ms, ns ?? Math.round((line.at - ms) * 1e6)) } as JournalRecord;
 }
 
-export function headLine(image: ImageId): Buffer {
-  return lineOf({ kind: "changes", format: FORMAT, image } satisfies Head);
+export function encodeJournalHeader(image: ImageId): Buffer {
+  return encodeLine({ kind: "changes", format: FORMAT, image } satisfies JournalHeader);
 }
 
-export function lineOfChange(change: Change): Buffer {
-  const { ms, more } = splitTime(change.at);
-  return lineOf({ ...change, at: ms, ...(more === 0 ? {} : { ns: more }) } satisfies Timed);
+export function encodeJournalRecord(change: JournalRecord): Buffer {
+  const { ms, more: extraNs } = splitTime(change.at);
+  return encodeLine({ ...change, at: ms, ...(extraNs === 0 ? {} : { ns: extraNs }) } satisfies StoredTime);
 }
 
 /** Encodes a line with one byte per character. JSON escapes newlines and leaves bytes from 0x80 upwards unchanged. */
-function lineOf(value: object): Buffer {
+function encodeLine(value: object): Buffer {
   const json = JSON.stringify(value);
   const line = Buffer.allocUnsafe(CRC_DIGITS + json.length + 2);
   line.write(json, CRC_DIGITS + 1, "latin1");
-  line.write(`${checkOf(line.subarray(CRC_DIGITS + 1, -1))} `, 0, "latin1");
+  line.write(`${checksumOf(line.subarray(CRC_DIGITS + 1, -1))} `, 0, "latin1");
   line[line.length - 1] = NEWLINE;
   return line;
 }
 
-function checkOf(json: Uint8Array): string {
+function checksumOf(json: Uint8Array): string {
   return crc32(json).toString(16).padStart(CRC_DIGITS, "0");
 }

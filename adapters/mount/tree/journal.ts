@@ -10,18 +10,18 @@ import type { ImageId } from "../../../kernel/ids.ts";
 import { ErrnoError } from "../../disk/libc.ts";
 import { closeQuietly, isDiskFull, osErrorName, removeQuietly } from "../../os-error.ts";
 import {
-  type Change,
-  headLine,
-  lineOfChange,
-  readLines,
-  type ReadLines,
-  type WriteChange,
+  type JournalRecord,
+  encodeJournalHeader,
+  encodeJournalRecord,
+  parseJournal,
+  type ParsedJournal,
+  type JournalWriteRecord,
 } from "./journal-lines.ts";
 import { shrinkQuietly, syscall, writeAll } from "./syscall.ts";
 
 export type Journal = {
-  /** @param frees  true if the change frees disk space, which allows it to use the preallocated reserve */
-  append(change: Change, frees?: boolean): void;
+  /** @param freesSpace  true if the change frees disk space, which allows it to use the preallocated reserve */
+  append(change: JournalRecord, freesSpace?: boolean): void;
   /** True if compacting the journal would save a significant amount of space. */
   readonly needsCompaction: boolean;
   /**
@@ -30,21 +30,21 @@ export type Journal = {
    */
   readonly isRenameDurable: boolean;
   /** Atomically replaces the journal. If this throws, the old journal is still in use. */
-  rewrite(image: ImageId, changes: Iterable<Change>): void;
+  rewrite(image: ImageId, changes: Iterable<JournalRecord>): void;
   sync(): void;
   close(): void;
 };
 
-const NAME = "journal";
+const JOURNAL_FILE = "journal";
 const RESERVE_BYTES = 65_536; // Enough for a few hundred removals.
 const STEP_BYTES = 262_144;
 const REWRITE_BYTES_MIN = 4 * 1024 * 1024;
-const REWRITE_TIMES = 4; // Compact the journal when it is this many times larger than after the last compaction.
+const REWRITE_GROWTH_FACTOR = 4; // Compact the journal when it is this many times larger than after the last compaction.
 
 /** Reads the journal, or returns null if there is none. This is safe while another process is appending. */
-export function readJournal(folder: string): ReadLines | null {
+export function readJournal(directory: string): ParsedJournal | null {
   try {
-    return readLines(fs.readFileSync(join(folder, NAME)));
+    return parseJournal(fs.readFileSync(join(directory, JOURNAL_FILE)));
   } catch (error) {
     // An unreadable journal must not count as a missing one: its changes would be deleted.
     if (osErrorName(error) === "ENOENT") return null;
@@ -53,7 +53,7 @@ export function readJournal(folder: string): ReadLines | null {
 }
 
 /** Returns the journal's changes, which must be based on `image`. An empty journal is compatible with any version. */
-export function changesOver(image: ImageId, read: ReadLines | null): readonly Change[] {
+export function journalChangesFor(image: ImageId, read: ParsedJournal | null): readonly JournalRecord[] {
   if (read === null || read.changes.length === 0) return [];
   assert(read.image === image, "a journal is replayed only on the version that it was written for");
   return read.changes;
@@ -62,57 +62,57 @@ export function changesOver(image: ImageId, read: ReadLines | null): readonly Ch
 /**
  * @param bytes  length of the journal's valid lines; if 0, the journal must be rewritten before anything is appended
  */
-export function openJournal(folder: string, bytes: number): Journal {
-  const path = join(folder, NAME);
+export function openJournal(directory: string, bytes: number): Journal {
+  const path = join(directory, JOURNAL_FILE);
   let file = syscall(() => fs.openSync(path, fs.constants.O_RDWR | fs.constants.O_CREAT, 0o600));
   let end = bytes;
   /** Size of the file, including the preallocated zeros. */
-  let room = roomBehind(file, end);
+  let allocatedBytes = checkPadding(file, end);
   let rewrittenBytes = end;
   /** True after a failed sync. Data may have been lost, and Linux reports that error only once. */
-  let isLost = false;
+  let hasSyncFailed = false;
   let isRenameDurable = true;
   /** The last line, if it is a write record that a contiguous write can extend in place. */
-  let last: { readonly start: number; readonly change: WriteChange } | null = null;
+  let last: { readonly start: number; readonly change: JournalWriteRecord } | null = null;
 
   function reserve(needed: number): void {
-    if (needed <= room) return;
-    const zeros = new Uint8Array(needed - room + STEP_BYTES);
+    if (needed <= allocatedBytes) return;
+    const zeros = new Uint8Array(needed - allocatedBytes + STEP_BYTES);
     try {
-      writeAll(file, room, zeros);
+      writeAll(file, allocatedBytes, zeros);
     } catch (error) {
-      shrinkQuietly(file, room);
+      shrinkQuietly(file, allocatedBytes);
       throw error;
     }
-    room += zeros.length;
+    allocatedBytes += zeros.length;
   }
 
-  function put(start: number, line: Buffer, frees: boolean): void {
+  function writeLine(start: number, line: Buffer, freesSpace: boolean): void {
     const lineEnd = start + line.length;
     try {
       reserve(lineEnd + RESERVE_BYTES);
     } catch (error) {
-      if (!frees || lineEnd > room) throw error;
+      if (!freesSpace || lineEnd > allocatedBytes) throw error;
     }
     writeAll(file, start, line);
     end = lineEnd;
   }
 
-  function replace(image: ImageId, changes: Iterable<Change>): void {
+  function replace(image: ImageId, changes: Iterable<JournalRecord>): void {
     const next = `${path}.new`;
-    const fresh = syscall(() => fs.openSync(next, "w+", 0o600));
+    const newFile = syscall(() => fs.openSync(next, "w+", 0o600));
     let written: number;
     try {
-      written = writeLines(fresh, image, changes);
-      syscall(() => fs.fsyncSync(fresh));
+      written = writeLines(newFile, image, changes);
+      syscall(() => fs.fsyncSync(newFile));
       syscall(() => fs.renameSync(next, path));
     } catch (error) {
-      closeQuietly(fresh);
+      closeQuietly(newFile);
       removeQuietly(next);
       throw error;
     }
     closeQuietly(file);
-    [file, end] = [fresh, written];
+    [file, end] = [newFile, written];
     isRenameDurable = false;
     try {
       syncRename();
@@ -122,28 +122,31 @@ export function openJournal(folder: string, bytes: number): Journal {
   }
 
   function syncRename(): void {
-    if (!isRenameDurable) syscall(() => syncFolder(folder));
+    if (!isRenameDurable) syscall(() => fsyncDirectory(directory));
     isRenameDurable = true;
   }
 
   return {
-    append(change, frees = false) {
+    append(change, freesSpace = false) {
       if (change.kind !== "write") {
-        put(end, lineOfChange(change), frees);
+        writeLine(end, encodeJournalRecord(change), freesSpace);
         last = null;
         return;
       }
-      const before = last?.change;
+      const previous = last?.change;
       // Overwriting is safe because the line never shrinks: `from` is fixed, `to` only grows, and the time is in whole
       // milliseconds.
-      const goesOn = before?.data === change.data && before.from <= change.from && change.from <= before.to;
-      const start = goesOn && last !== null ? last.start : end;
-      const whole = goesOn ? { ...change, from: before.from, to: Math.max(before.to, change.to) } : change;
-      put(start, lineOfChange(whole), false);
-      last = { start, change: whole };
+      const isContiguous =
+        previous?.data === change.data && previous.from <= change.from && change.from <= previous.to;
+      const start = isContiguous && last !== null ? last.start : end;
+      const merged = isContiguous
+        ? { ...change, from: previous.from, to: Math.max(previous.to, change.to) }
+        : change;
+      writeLine(start, encodeJournalRecord(merged), false);
+      last = { start, change: merged };
     },
     get needsCompaction() {
-      return end > Math.max(REWRITE_BYTES_MIN, REWRITE_TIMES * rewrittenBytes);
+      return end > Math.max(REWRITE_BYTES_MIN, REWRITE_GROWTH_FACTOR * rewrittenBytes);
     },
     get isRenameDurable() {
       return isRenameDurable;
@@ -155,20 +158,20 @@ export function openJournal(folder: string, bytes: number): Journal {
       } catch (error) {
         if (!isDiskFull(error)) throw error;
         syscall(() => fs.ftruncateSync(file, end));
-        room = end;
+        allocatedBytes = end;
         replace(image, changes);
       }
-      room = end;
+      allocatedBytes = end;
       rewrittenBytes = end;
-      isLost = false;
+      hasSyncFailed = false;
       last = null;
     },
     sync() {
-      if (isLost) throw new ErrnoError("EIO");
+      if (hasSyncFailed) throw new ErrnoError("EIO");
       syncRename();
-      isLost = true;
+      hasSyncFailed = true;
       syscall(() => fs.fdatasyncSync(file));
-      isLost = false;
+      hasSyncFailed = false;
       last = null; // Never overwrite a line that is already durable.
     },
     close: () => closeQuietly(file),
@@ -179,37 +182,37 @@ export function openJournal(folder: string, bytes: number): Journal {
  * Returns the size of the file including its zero padding. If the bytes after `end` are not all zeros, they are
  * truncated first.
  */
-function roomBehind(file: number, end: number): number {
+function checkPadding(file: number, end: number): number {
   const { size } = fs.fstatSync(file);
-  const rest = Buffer.alloc(Math.max(0, Math.min(size - end, RESERVE_BYTES + 2 * STEP_BYTES)));
-  fs.readSync(file, rest, 0, rest.length, end);
-  if (end + rest.length === size && rest.every((byte) => byte === 0)) return size;
+  const tail = Buffer.alloc(Math.max(0, Math.min(size - end, RESERVE_BYTES + 2 * STEP_BYTES)));
+  fs.readSync(file, tail, 0, tail.length, end);
+  if (end + tail.length === size && tail.every((byte) => byte === 0)) return size;
   syscall(() => fs.ftruncateSync(file, end));
   return end;
 }
 
-const LINES_BYTES = 1024 * 1024;
+const WRITE_BATCH_BYTES = 1024 * 1024;
 
-function writeLines(file: number, image: ImageId, changes: Iterable<Change>): number {
-  let lines: Buffer[] = [headLine(image)];
+function writeLines(file: number, image: ImageId, changes: Iterable<JournalRecord>): number {
+  let lines: Buffer[] = [encodeJournalHeader(image)];
   let [at, bytes] = [0, lines[0]?.length ?? 0];
   const flush = (): void => {
     writeAll(file, at, Buffer.concat(lines));
     [lines, at, bytes] = [[], at + bytes, 0];
   };
   for (const change of changes) {
-    const line = lineOfChange(change);
+    const line = encodeJournalRecord(change);
     lines.push(line);
     bytes += line.length;
-    if (bytes > LINES_BYTES) flush();
+    if (bytes > WRITE_BATCH_BYTES) flush();
   }
   flush();
   return at;
 }
 
 /** Syncs a directory, which makes the creation, renaming and removal of its entries durable. */
-export function syncFolder(folder: string): void {
-  const opened = fs.openSync(folder, "r");
+export function fsyncDirectory(directory: string): void {
+  const opened = fs.openSync(directory, "r");
   try {
     fs.fsyncSync(opened);
   } finally {

@@ -3,18 +3,18 @@
  */
 import type { ByteString } from "../../../kernel/text.ts";
 import { ErrnoError } from "../../disk/libc.ts";
-import { directoryOfEntry, type Node, type Nodes } from "./nodes.ts";
+import { directoryOfEntry, type TreeNode, type NodeTable } from "./nodes.ts";
 
-export type Found = { readonly name: ByteString; readonly found: Node | number };
+export type TreeChild = { readonly name: ByteString; readonly found: TreeNode | number };
 
-export function list({ mounted: shown }: Nodes, directory: Node | number): readonly Found[] {
-  if (typeof directory === "number") return shown.names.list(directoryOfEntry(shown, directory));
+export function listChildren({ mounted }: NodeTable, directory: TreeNode | number): readonly TreeChild[] {
+  if (typeof directory === "number") return mounted.names.list(directoryOfEntry(mounted, directory));
   if (directory.kind !== "directory") throw new ErrnoError("ENOTDIR");
-  const { base, overrides: own } = directory;
-  const names = base < 0 ? [] : shown.names.list(base);
-  if (own.size === 0) return names;
-  const all: Found[] = [];
-  for (const named of names) if (!own.has(named.name)) all.push(named);
-  for (const [name, node] of own) if (node !== null) all.push({ name, found: node });
+  const { base, overrides } = directory;
+  const names = base < 0 ? [] : mounted.names.list(base);
+  if (overrides.size === 0) return names;
+  const all: TreeChild[] = [];
+  for (const child of names) if (!overrides.has(child.name)) all.push(child);
+  for (const [name, node] of overrides) if (node !== null) all.push({ name, found: node });
   return all.toSorted((a, b) => (a.name < b.name ? -1 : 1));
 }

@@ -5,11 +5,11 @@ import { type ByteString, bytesOf } from "../../../kernel/text.ts";
 const SLASH = 0x2f;
 
 /** Per-directory access to an index. Directories are numbered in index order, starting with 0 for the root. */
-export type Names = {
+export type NameTable = {
   /** Returns the entry with this name in a directory, or -1. */
   find(directory: number, name: ByteString): number;
   /** Lists a directory's entries in byte order of their names. */
-  list(directory: number): readonly Named[];
+  list(directory: number): readonly NamedEntry[];
   /** Returns the range of entries that are a directory's files and links, which are sorted by name. */
   leavesOf(directory: number): { readonly from: number; readonly to: number };
   nameOf(entry: number): ByteString;
@@ -21,17 +21,17 @@ export type Names = {
 };
 
 /** An index entry together with its base name. */
-export type Named = { readonly name: ByteString; readonly found: number };
+export type NamedEntry = { readonly name: ByteString; readonly found: number };
 
-export function createNames(index: IndexBody): Names {
+export function createNameTable(index: IndexBody): NameTable {
   const { directories, directoryStarts, directoryOf, names, nameStarts } = index;
   const count = directoryStarts.length - 1;
   const entries = entriesOfDirectories(index, count);
-  const { parents, ends } = familyOf(index, count);
-  const ownNames = Buffer.from(names.buffer, names.byteOffset, names.length);
+  const { parents, ends } = computeHierarchy(index, count);
+  const leafNames = Buffer.from(names.buffer, names.byteOffset, names.length);
   const paths = Buffer.from(directories.buffer, directories.byteOffset, directories.length);
 
-  const at = (array: Uint32Array, place: number): number => array[place] as number;
+  const at = (array: Uint32Array, position: number): number => array[position] as number;
   const leavesOf = (directory: number): { from: number; to: number } => ({
     from: at(entries, directory) + 1,
     to: at(entries, directory + 1),
@@ -43,13 +43,13 @@ export function createNames(index: IndexBody): Names {
 
   function nameOf(entry: number): ByteString {
     if (!isDirectory(entry))
-      return ownNames.toString("latin1", nameStarts[entry], nameStarts[entry + 1]) as ByteString;
-    const own = at(directoryOf, entry);
-    if (own === 0) return "" as ByteString;
-    const parent = at(parents, own);
+      return leafNames.toString("latin1", nameStarts[entry], nameStarts[entry + 1]) as ByteString;
+    const directory = at(directoryOf, entry);
+    if (directory === 0) return "" as ByteString;
+    const parent = at(parents, directory);
     const parentBytes = at(directoryStarts, parent + 1) - at(directoryStarts, parent);
-    const start = at(directoryStarts, own) + parentBytes + 1;
-    return paths.toString("latin1", start, directoryStarts[own + 1]) as ByteString;
+    const start = at(directoryStarts, directory) + parentBytes + 1;
+    return paths.toString("latin1", start, directoryStarts[directory + 1]) as ByteString;
   }
 
   function findLeaf(directory: number, name: Uint8Array): number {
@@ -70,8 +70,13 @@ export function createNames(index: IndexBody): Names {
    */
   function findDirectory(directory: number, name: Uint8Array): number {
     const skipped = at(directoryStarts, directory + 1) - at(directoryStarts, directory) + 1;
-    const order = (below: number): number =>
-      compareName(directories, at(directoryStarts, below) + skipped, at(directoryStarts, below + 1), name);
+    const order = (descendant: number): number =>
+      compareName(
+        directories,
+        at(directoryStarts, descendant) + skipped,
+        at(directoryStarts, descendant + 1),
+        name,
+      );
     let low = directory + 1;
     let high = at(ends, directory);
     while (low < high) {
@@ -90,12 +95,12 @@ export function createNames(index: IndexBody): Names {
     },
     list(directory) {
       const { from, to } = leavesOf(directory);
-      const listed: Named[] = [];
+      const listed: NamedEntry[] = [];
       for (let entry = from; entry < to; entry++) listed.push({ name: nameOf(entry), found: entry });
       const end = at(ends, directory);
       if (directory + 1 === end) return listed;
-      for (let below = directory + 1; below < end; below = at(ends, below)) {
-        const entry = at(entries, below);
+      for (let descendant = directory + 1; descendant < end; descendant = at(ends, descendant)) {
+        const entry = at(entries, descendant);
         listed.push({ name: nameOf(entry), found: entry });
       }
       return listed.toSorted((a, b) => (a.name < b.name ? -1 : 1));
@@ -117,30 +122,30 @@ function entriesOfDirectories({ directoryOf, entryCount }: IndexBody, count: num
 }
 
 /** Computes each directory's parent, and the number of the first directory after its subtree. */
-function familyOf(
+function computeHierarchy(
   { directories, directoryStarts }: IndexBody,
   count: number,
 ): { readonly parents: Uint32Array; readonly ends: Uint32Array } {
   const parents = new Uint32Array(count);
   const ends = new Uint32Array(count).fill(count);
-  const above: number[] = [0]; // Stack of directories from the root to the current one.
-  for (let own = 1; own < count; own++) {
+  const ancestors: number[] = [0]; // Stack of directories from the root to the current one.
+  for (let directory = 1; directory < count; directory++) {
     let depth = 0;
-    const end = directoryStarts[own + 1] ?? 0;
-    for (let at = directoryStarts[own] ?? 0; at < end; at++) if (directories[at] === SLASH) depth += 1;
-    while (above.length > depth) ends[above.pop() ?? 0] = own;
-    parents[own] = above[depth - 1] ?? 0;
-    above.push(own);
+    const end = directoryStarts[directory + 1] ?? 0;
+    for (let at = directoryStarts[directory] ?? 0; at < end; at++) if (directories[at] === SLASH) depth += 1;
+    while (ancestors.length > depth) ends[ancestors.pop() ?? 0] = directory;
+    parents[directory] = ancestors[depth - 1] ?? 0;
+    ancestors.push(directory);
   }
   return { parents, ends };
 }
 
 /** Compares `name` with the path component that starts at `at` and ends at the next slash or at `end`. */
 function compareName(bytes: Uint8Array, at: number, end: number, name: Uint8Array): number {
-  for (let own = 0; own < name.length; own++) {
-    const byte = at + own < end ? (bytes[at + own] as number) : SLASH;
+  for (let offset = 0; offset < name.length; offset++) {
+    const byte = at + offset < end ? (bytes[at + offset] as number) : SLASH;
     if (byte === SLASH) return -1;
-    const difference = byte - (name[own] as number);
+    const difference = byte - (name[offset] as number);
     if (difference !== 0) return difference;
   }
   return at + name.length < end && bytes[at + name.length] !== SLASH ? 1 : 0;

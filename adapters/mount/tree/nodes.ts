@@ -10,29 +10,29 @@ import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../kernel/ind
 import { kindOf, sizeOf } from "../../../kernel/index/view.ts";
 import { type ByteString, byteString } from "../../../kernel/text.ts";
 import { ErrnoError } from "../../disk/libc.ts";
-import type { Piece } from "../draft.ts";
-import { type Attributes, type Ino, ROOT } from "../file-system.ts";
-import type { Version } from "../version.ts";
+import type { DataRange } from "../draft.ts";
+import { type InodeAttributes, type Ino, ROOT_INO } from "../file-system.ts";
+import type { VersionReader } from "../version.ts";
 import { DIRECTORY_MODE, modeOfKind } from "./modes.ts";
-import { createNames, type Names } from "./names.ts";
-import { bytesIn } from "./pieces.ts";
+import { createNameTable, type NameTable } from "./names.ts";
+import { totalRangeBytes } from "./pieces.ts";
 
 /** A version as the tree serves it, with the inode numbers and mtimes of its entries. */
-export type Shown = {
+export type MountedVersion = {
   readonly index: PackedIndex;
-  readonly names: Names;
+  readonly names: NameTable;
   /** The source of the version's blocks, or null if only its index is needed. */
-  readonly version: Version | null;
-  /** Entry N has the inode number `firstIno` + N, except for the root, which always has `ROOT`. */
+  readonly version: VersionReader | null;
+  /** Entry N has the inode number `firstIno` + N, except for the root, which always has `ROOT_INO`. */
   readonly firstIno: Ino;
   /** The mtime of each entry, in nanoseconds since the Unix epoch. */
   readonly modified: BigInt64Array;
 };
 
 /** A link to a node: a parent directory and a name in it. */
-export type Place = { readonly parent: DirectoryNode; readonly name: ByteString };
+export type NodeLink = { readonly parent: DirectoryNode; readonly name: ByteString };
 
-type Common = {
+type NodeBase = {
   readonly ino: Ino;
   /** The FUSE lookup count. */
   lookupCount: number;
@@ -40,39 +40,39 @@ type Common = {
   parent: DirectoryNode | null;
   name: ByteString;
   /** The node's other hard links, besides `parent` and `name`. */
-  otherLinks: readonly Place[];
+  otherLinks: readonly NodeLink[];
   /** Permission bits. They last only until the changes are uploaded. */
   mode: number;
   modifiedNs: bigint;
   /** True if a newer version has replaced this node, so further writes to it could never be uploaded. */
   isReplaced: boolean;
 };
-export type DirectoryNode = Common & {
+export type DirectoryNode = NodeBase & {
   readonly kind: "directory";
   /** The directory in the mounted version whose entries this directory inherits, or -1 for none. */
   base: number;
   /** Child nodes, which override the inherited entries. A null value hides an inherited entry that was removed. */
-  readonly overrides: Map<ByteString, Node | null>;
+  readonly overrides: Map<ByteString, TreeNode | null>;
 };
-export type FileNode = Common & {
+export type FileNode = NodeBase & {
   readonly kind: "file";
   size: number;
   /**
    * The version's file that supplies all bytes that are not local. Only its first `size` bytes apply, and later bytes
    * read as zeros.
    */
-  base: { readonly mounted: Shown; readonly entry: number; readonly size: number } | null;
-  local: Local | null;
+  base: { readonly mounted: MountedVersion; readonly entry: number; readonly size: number } | null;
+  local: LocalData | null;
 };
 /** A file's locally written data: the number of its data file, and the valid byte ranges in it. */
-export type Local = { readonly data: number; readonly pieces: Piece[] };
-export type LinkNode = Common & { readonly kind: "link"; readonly target: ByteString };
-export type Node = DirectoryNode | FileNode | LinkNode;
+export type LocalData = { readonly data: number; readonly pieces: DataRange[] };
+export type LinkNode = NodeBase & { readonly kind: "link"; readonly target: ByteString };
+export type TreeNode = DirectoryNode | FileNode | LinkNode;
 
-export type Nodes = {
-  mounted: Shown;
+export type NodeTable = {
+  mounted: MountedVersion;
   root: DirectoryNode;
-  readonly all: Map<Ino, Node>;
+  readonly all: Map<Ino, TreeNode>;
   /** Directory nodes, keyed by their `base` directory in the mounted version. */
   byBase: Map<number, DirectoryNode>;
   /** The FUSE lookup count of each index entry that has no node. */
@@ -82,43 +82,43 @@ export type Nodes = {
 };
 
 /** A shared empty array, since very few files have additional hard links. */
-export const NO_PLACES: readonly Place[] = [];
+export const NO_LINKS: readonly NodeLink[] = [];
 
-export function showing(
+export function createMountedVersion(
   index: PackedIndex,
-  version: Version | null,
-  first: Ino,
+  version: VersionReader | null,
+  firstIno: Ino,
   modified: BigInt64Array,
-): Shown {
-  return { index, names: createNames(index), version, firstIno: first, modified };
+): MountedVersion {
+  return { index, names: createNameTable(index), version, firstIno, modified };
 }
 
-export function createNodes(shown: Shown): Nodes {
+export function createNodeTable(mounted: MountedVersion): NodeTable {
   const root: DirectoryNode = {
     kind: "directory",
-    ino: ROOT,
+    ino: ROOT_INO,
     lookupCount: 1, // The root is never freed.
     parent: null,
     name: "" as ByteString,
-    otherLinks: NO_PLACES,
+    otherLinks: NO_LINKS,
     mode: DIRECTORY_MODE,
-    modifiedNs: shown.modified[0] ?? 0n,
+    modifiedNs: mounted.modified[0] ?? 0n,
     isReplaced: false,
     base: 0,
     overrides: new Map(),
   };
   return {
-    mounted: shown,
+    mounted,
     root,
-    all: new Map([[ROOT, root]]),
+    all: new Map([[ROOT_INO, root]]),
     byBase: new Map([[0, root]]),
-    lookupCounts: new Uint32Array(shown.index.entryCount),
-    nextIno: shown.firstIno + shown.index.entryCount,
+    lookupCounts: new Uint32Array(mounted.index.entryCount),
+    nextIno: mounted.firstIno + mounted.index.entryCount,
   };
 }
 
 /** Resolves an inode number to its node or, if it has none, to its entry in the mounted version. */
-export function withNumber(nodes: Nodes, ino: Ino): Node | number {
+export function resolveInode(nodes: NodeTable, ino: Ino): TreeNode | number {
   const node = nodes.all.get(ino);
   if (node !== undefined) return node;
   const entry = ino - nodes.mounted.firstIno;
@@ -127,51 +127,55 @@ export function withNumber(nodes: Nodes, ino: Ino): Node | number {
 }
 
 /** Looks up a name in a directory. Returns a node, an index entry, or null if there is no such name. */
-export function childOf(nodes: Nodes, directory: Node | number, name: ByteString): Node | number | null {
+export function childOf(
+  nodes: NodeTable,
+  directory: TreeNode | number,
+  name: ByteString,
+): TreeNode | number | null {
   let base: number;
   if (typeof directory === "number") base = directoryOfEntry(nodes.mounted, directory);
   else {
     if (directory.kind !== "directory") throw new ErrnoError("ENOTDIR");
-    const own = directory.overrides.get(name);
-    if (own !== undefined) return own;
+    const override = directory.overrides.get(name);
+    if (override !== undefined) return override;
     ({ base } = directory);
   }
   const entry = base < 0 ? -1 : nodes.mounted.names.find(base, name);
   return entry < 0 ? null : entry;
 }
 
-export function directoryOfEntry({ index }: Shown, entry: number): number {
+export function directoryOfEntry({ index }: MountedVersion, entry: number): number {
   if (kindOf(index, entry) !== KIND_DIRECTORY) throw new ErrnoError("ENOTDIR");
   return index.directoryOf[entry] ?? 0;
 }
 
-export function targetOfEntry({ index }: Shown, entry: number): ByteString {
+export function targetOfEntry({ index }: MountedVersion, entry: number): ByteString {
   return byteString(index.targets.subarray(index.targetStarts[entry], index.targetStarts[entry + 1]));
 }
 
-export function attributesOf(shown: Shown, of: Node | number): Attributes {
-  if (typeof of === "number") {
-    const kind = kindOf(shown.index, of);
-    const size = kind === KIND_LINK ? targetBytes(shown.index, of) : sizeOf(shown.index, of);
+export function attributesOf(mounted: MountedVersion, target: TreeNode | number): InodeAttributes {
+  if (typeof target === "number") {
+    const kind = kindOf(mounted.index, target);
+    const size = kind === KIND_LINK ? targetBytes(mounted.index, target) : sizeOf(mounted.index, target);
     return {
-      ino: shown.firstIno + of,
+      ino: mounted.firstIno + target,
       kind: kind === KIND_DIRECTORY ? "directory" : kind === KIND_LINK ? "link" : "file",
       size,
       stored: size,
       mode: modeOfKind(kind),
       names: 1,
-      modifiedNs: shown.modified[of] ?? 0n,
+      modifiedNs: mounted.modified[target] ?? 0n,
     };
   }
-  const { ino, kind, mode, modifiedNs } = of;
-  const size = kind === "file" ? of.size : kind === "link" ? of.target.length : 0;
-  const names = kind === "directory" ? 1 : of.parent === null ? 0 : 1 + of.otherLinks.length;
-  const stored = kind === "file" ? storedBytes(of) : size;
+  const { ino, kind, mode, modifiedNs } = target;
+  const size = kind === "file" ? target.size : kind === "link" ? target.target.length : 0;
+  const names = kind === "directory" ? 1 : target.parent === null ? 0 : 1 + target.otherLinks.length;
+  const stored = kind === "file" ? storedBytes(target) : size;
   return { ino, kind, size, stored, mode, names, modifiedNs };
 }
 
 function storedBytes({ size, base, local }: FileNode): number {
-  return Math.min(size, (base?.size ?? 0) + bytesIn(local?.pieces ?? []));
+  return Math.min(size, (base?.size ?? 0) + totalRangeBytes(local?.pieces ?? []));
 }
 
 function targetBytes({ targetStarts }: PackedIndex, entry: number): number {
@@ -179,23 +183,23 @@ function targetBytes({ targetStarts }: PackedIndex, entry: number): number {
 }
 
 /** Returns the node for an entry, creating it and its ancestors if necessary. */
-export function nodeOf(nodes: Nodes, of: Node | number): Node {
-  if (typeof of !== "number") return of;
-  const { mounted: shown } = nodes;
-  const { names, index } = shown;
-  const own = index.directoryOf[of] ?? 0;
-  const isDirectory = kindOf(index, of) === KIND_DIRECTORY;
-  const above = isDirectory ? names.parentOf(own) : own;
-  const parent = nodes.byBase.get(above) ?? nodeOf(nodes, names.entryOf(above));
+export function ensureNode(nodes: NodeTable, target: TreeNode | number): TreeNode {
+  if (typeof target !== "number") return target;
+  const { mounted } = nodes;
+  const { names, index } = mounted;
+  const directory = index.directoryOf[target] ?? 0;
+  const isDirectory = kindOf(index, target) === KIND_DIRECTORY;
+  const parentDirectory = isDirectory ? names.parentOf(directory) : directory;
+  const parent = nodes.byBase.get(parentDirectory) ?? ensureNode(nodes, names.entryOf(parentDirectory));
   assert(parent.kind === "directory", "a parent node is a directory");
-  const name = names.nameOf(of);
+  const name = names.nameOf(target);
   // The entry was removed, and Linux has already forgotten it.
   if (parent.overrides.has(name)) throw new ErrnoError("ENOENT");
-  const node = newNode(shown, of, parent, name, nodes.lookupCounts[of] ?? 0);
-  nodes.lookupCounts[of] = 0;
+  const node = newNode(mounted, target, parent, name, nodes.lookupCounts[target] ?? 0);
+  nodes.lookupCounts[target] = 0;
   parent.overrides.set(name, node);
   nodes.all.set(node.ino, node);
-  if (node.kind === "directory") nodes.byBase.set(own, node);
+  if (node.kind === "directory") nodes.byBase.set(directory, node);
   return node;
 }
 
@@ -203,23 +207,29 @@ export function nodeOf(nodes: Nodes, of: Node | number): Node {
  * Creates the node for an index entry. The literals avoid spreads for speed, because a mount may create a million nodes
  * at once.
  */
-function newNode(shown: Shown, entry: number, parent: DirectoryNode, name: ByteString, known: number): Node {
-  const { index } = shown;
+function newNode(
+  mounted: MountedVersion,
+  entry: number,
+  parent: DirectoryNode,
+  name: ByteString,
+  lookupCount: number,
+): TreeNode {
+  const { index } = mounted;
   const kind = kindOf(index, entry);
-  const ino = shown.firstIno + entry;
-  const modifiedNs = shown.modified[entry] ?? 0n;
+  const ino = mounted.firstIno + entry;
+  const modifiedNs = mounted.modified[entry] ?? 0n;
   const mode = modeOfKind(kind);
-  const others = NO_PLACES;
+  const otherLinks = NO_LINKS;
   const isReplaced = false;
   if (kind === KIND_DIRECTORY) {
     const base = index.directoryOf[entry] ?? 0;
     return {
       kind: "directory",
       ino,
-      lookupCount: known,
+      lookupCount,
       parent,
       name,
-      otherLinks: others,
+      otherLinks,
       mode,
       modifiedNs,
       isReplaced,
@@ -231,24 +241,24 @@ function newNode(shown: Shown, entry: number, parent: DirectoryNode, name: ByteS
     return {
       kind: "link",
       ino,
-      lookupCount: known,
+      lookupCount,
       parent,
       name,
-      otherLinks: others,
+      otherLinks,
       mode,
       modifiedNs,
       isReplaced,
-      target: targetOfEntry(shown, entry),
+      target: targetOfEntry(mounted, entry),
     };
   const size = sizeOf(index, entry);
-  const base = { mounted: shown, entry, size };
+  const base = { mounted, entry, size };
   return {
     kind: "file",
     ino,
-    lookupCount: known,
+    lookupCount,
     parent,
     name,
-    otherLinks: others,
+    otherLinks,
     mode,
     modifiedNs,
     isReplaced,

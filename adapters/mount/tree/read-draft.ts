@@ -11,51 +11,57 @@ import {
 import { kindOf, sizeOf } from "../../../kernel/index/view.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import type { Draft, DraftEntry } from "../draft.ts";
-import { closedPaths } from "./closed.ts";
+import { findPrivatePaths } from "./closed.ts";
 import { dataPath } from "./data-files.ts";
-import { changesOver, readJournal } from "./journal.ts";
-import { list } from "./list.ts";
+import { journalChangesFor, readJournal } from "./journal.ts";
+import { listChildren } from "./list.ts";
 import { isExecutable } from "./modes.ts";
-import { createNodes, type Node, type Nodes, showing, targetOfEntry } from "./nodes.ts";
-import { isChanged, replay } from "./replay.ts";
+import {
+  createNodeTable,
+  type TreeNode,
+  type NodeTable,
+  createMountedVersion,
+  targetOfEntry,
+} from "./nodes.ts";
+import { hasLocalChanges, replayJournal } from "./replay.ts";
 
 /**
  * @param index  the index of the version on which the changes are based
  * @param changes  the mount's changes directory, which is only read
  */
 export function readDraft(index: PackedIndex, changes: string): Draft {
-  const nodes = createNodes(showing(index, null, 2, new BigInt64Array(index.entryCount)));
-  replay(nodes, changesOver(index.image, readJournal(changes)));
+  const nodes = createNodeTable(createMountedVersion(index, null, 2, new BigInt64Array(index.entryCount)));
+  replayJournal(nodes, journalChangesFor(index.image, readJournal(changes)));
   const entries: DraftEntry[] = [];
 
-  function add(directory: Node | number, path: string): void {
+  function add(directory: TreeNode | number, path: string): void {
     entries.push({ kind: "directory", path: (path === "" ? "/" : path) as ByteString });
-    const inner: { readonly found: Node | number; readonly path: string }[] = [];
-    for (const { name, found } of list(nodes, directory)) {
-      const own = `${path}/${name}` as ByteString;
-      const leaf = leafOf(nodes, found, own, changes);
-      if (leaf === null) inner.push({ found, path: own });
+    const subdirectories: { readonly found: TreeNode | number; readonly path: string }[] = [];
+    for (const { name, found } of listChildren(nodes, directory)) {
+      const childPath = `${path}/${name}` as ByteString;
+      const leaf = leafOf(nodes, found, childPath, changes);
+      if (leaf === null) subdirectories.push({ found, path: childPath });
       else entries.push(leaf);
     }
-    for (const each of inner) add(each.found, each.path);
+    for (const each of subdirectories) add(each.found, each.path);
   }
 
   add(nodes.root, "");
-  return { entries, isChanged: isChanged(nodes), privatePaths: closedPaths(nodes) };
+  return { entries, isChanged: hasLocalChanges(nodes), privatePaths: findPrivatePaths(nodes) };
 }
 
 /** Returns the draft entry for a file or link, or null for a directory. */
 function leafOf(
-  { mounted: shown }: Nodes,
-  found: Node | number,
+  { mounted }: NodeTable,
+  found: TreeNode | number,
   path: ByteString,
   changes: string,
 ): DraftEntry | null {
   if (typeof found === "number") {
-    const kind = kindOf(shown.index, found);
+    const kind = kindOf(mounted.index, found);
     if (kind === KIND_DIRECTORY) return null;
-    if (kind === KIND_LINK) return { kind: "link", path, target: targetOfEntry(shown, found) };
-    const size = sizeOf(shown.index, found);
+    if (kind === KIND_LINK) return { kind: "link", path, target: targetOfEntry(mounted, found) };
+    const size = sizeOf(mounted.index, found);
     const base = { entry: found, size };
     return { kind: "file", path, executable: kind === KIND_EXECUTABLE, size, base, local: null };
   }

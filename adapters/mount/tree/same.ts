@@ -2,10 +2,10 @@
 import { KIND_LINK } from "../../../kernel/index/packed.ts";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
 import { kindOf, sameContent } from "../../../kernel/index/view.ts";
-import { type Shown, targetOfEntry } from "./nodes.ts";
+import { type MountedVersion, targetOfEntry } from "./nodes.ts";
 
 /** Returns true if two files have the same content, or two links have the same target. */
-export function isSameLeaf(a: Shown, entry: number, b: Shown, other: number): boolean {
+export function isSameLeaf(a: MountedVersion, entry: number, b: MountedVersion, other: number): boolean {
   const isLink = kindOf(a.index, entry) === KIND_LINK;
   if (isLink !== (kindOf(b.index, other) === KIND_LINK)) return false;
   return isLink

@@ -4,28 +4,28 @@ import type { ImageId } from "../../../kernel/ids.ts";
 import { flockExclusive } from "../../disk/libc.ts";
 import { closeQuietly, isDiskFull, osErrorName } from "../../os-error.ts";
 import { type DataFiles, openDataFiles } from "./data-files.ts";
-import { changesOver, openJournal, readJournal } from "./journal.ts";
-import type { Change } from "./journal-lines.ts";
-import type { Node, Nodes } from "./nodes.ts";
-import { bytesIn } from "./pieces.ts";
-import { changesOf, replay } from "./replay.ts";
+import { journalChangesFor, openJournal, readJournal } from "./journal.ts";
+import type { JournalRecord } from "./journal-lines.ts";
+import type { TreeNode, NodeTable } from "./nodes.ts";
+import { totalRangeBytes } from "./pieces.ts";
+import { compactedRecordsOf, replayJournal } from "./replay.ts";
 import { syscall } from "./syscall.ts";
 
-export type Store = {
+export type ChangeStore = {
   readonly data: DataFiles;
   /** Appends a change to the journal. */
-  append(change: Change): void;
+  append(change: JournalRecord): void;
   /** Runs a write. If the disk is full, deletes unneeded data files and retries once. */
   retryIfDiskFull<T>(run: () => T): T;
   /**
    * Compacts the journal and deletes unneeded data files, if much space can be reclaimed or the disk is full. Call this
    * only when the tree matches the journal. Returns true if any data files were deleted.
    */
-  reclaimSpace(isFull: boolean): boolean;
+  reclaimSpace(isOutOfSpace: boolean): boolean;
   /** Makes all directory changes durable, together with the content of one data file or of all of them. */
   sync(content: number | "all" | null): void;
   /** Releases the data file of a node that has neither names nor FUSE lookups left. */
-  release(node: Node): void;
+  release(node: TreeNode): void;
   /** Durably starts an empty journal for this version. */
   reset(image: ImageId): void;
   /** Deletes the data files that no node refers to. */
@@ -34,25 +34,25 @@ export type Store = {
 };
 
 /** Opens the changes directory and replays its journal onto `nodes`. Throws `EAGAIN` if another process has it open. */
-export function openStore(folder: string, nodes: Nodes): Store {
-  syscall(() => fs.mkdirSync(folder, { recursive: true, mode: 0o700 }));
-  const lock = syscall(() => fs.openSync(folder, "r"));
+export function openChangeStore(directory: string, nodes: NodeTable): ChangeStore {
+  syscall(() => fs.mkdirSync(directory, { recursive: true, mode: 0o700 }));
+  const lock = syscall(() => fs.openSync(directory, "r"));
   try {
     flockExclusive(lock);
-    return openLocked(folder, nodes, lock);
+    return openLocked(directory, nodes, lock);
   } catch (error) {
     closeQuietly(lock);
     throw error;
   }
 }
 
-function openLocked(folder: string, nodes: Nodes, lock: number): Store {
-  const before = readJournal(folder);
-  const data = openDataFiles(folder);
-  const journal = openJournal(folder, before?.bytes ?? 0);
+function openLocked(directory: string, nodes: NodeTable, lock: number): ChangeStore {
+  const existing = readJournal(directory);
+  const data = openDataFiles(directory);
+  const journal = openJournal(directory, existing?.bytes ?? 0);
   const { image } = nodes.mounted.index;
-  const changes = changesOver(image, before);
-  replay(nodes, changes);
+  const changes = journalChangesFor(image, existing);
+  replayJournal(nodes, changes);
   if (changes.length === 0) journal.rewrite(image, []);
   else sync(null);
 
@@ -61,20 +61,20 @@ function openLocked(folder: string, nodes: Nodes, lock: number): Store {
     journal.sync();
   }
 
-  function clean(): void {
+  function deleteOrphans(): void {
     if (!journal.isRenameDurable) return;
     const needed = new Set<number>();
     for (const node of nodes.all.values())
       if (node.kind === "file" && node.local !== null) needed.add(node.local.data);
     data.keepOnly(needed);
   }
-  clean();
+  deleteOrphans();
 
-  function tidy(isFull: boolean): boolean {
-    if (!isFull && !journal.needsCompaction && !data.needsSweep) return false;
+  function reclaimSpace(isOutOfSpace: boolean): boolean {
+    if (!isOutOfSpace && !journal.needsCompaction && !data.needsSweep) return false;
     try {
       data.sync(null);
-      if (journal.needsCompaction) journal.rewrite(nodes.mounted.index.image, changesOf(nodes));
+      if (journal.needsCompaction) journal.rewrite(nodes.mounted.index.image, compactedRecordsOf(nodes));
       else journal.sync();
     } catch (error) {
       // The change itself has succeeded. The next sync will report the I/O error.
@@ -84,27 +84,27 @@ function openLocked(folder: string, nodes: Nodes, lock: number): Store {
     return journal.isRenameDurable && data.sweep();
   }
 
-  function withRoom<T>(run: () => T): T {
+  function retryIfDiskFull<T>(run: () => T): T {
     try {
       return run();
     } catch (error) {
-      if (!isDiskFull(error) || !tidy(true)) throw error;
+      if (!isDiskFull(error) || !reclaimSpace(true)) throw error;
       return run();
     }
   }
 
   return {
     data,
-    append: (change) => withRoom(() => journal.append(change, change.kind === "remove")),
-    retryIfDiskFull: withRoom,
-    reclaimSpace: tidy,
+    append: (change) => retryIfDiskFull(() => journal.append(change, change.kind === "remove")),
+    retryIfDiskFull,
+    reclaimSpace,
     sync,
     release(node) {
       if (node.kind !== "file" || node.local === null) return;
-      data.drop(node.local.data, bytesIn(node.local.pieces));
+      data.drop(node.local.data, totalRangeBytes(node.local.pieces));
     },
     reset: (next) => journal.rewrite(next, []),
-    deleteOrphans: clean,
+    deleteOrphans,
     close() {
       data.close();
       journal.close();

@@ -1,15 +1,15 @@
 /** Assigns modification times to a version's entries, which tools such as `make` and `git` use to detect changes. */
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
-import { compareOwnNames } from "../../../kernel/index/view.ts";
-import { nanoseconds } from "../nanoseconds.ts";
-import type { Shown } from "./nodes.ts";
+import { compareBaseNames } from "../../../kernel/index/view.ts";
+import { msToNanoseconds } from "../nanoseconds.ts";
+import type { MountedVersion } from "./nodes.ts";
 import { isSameLeaf } from "./same.ts";
 
 /**
  * Fixed mtime for a version that no server lists. It is in 1980 because some archive formats cannot store earlier
  * dates.
  */
-const UNKNOWN_MS = Date.UTC(1980, 0, 2);
+const FALLBACK_MTIME_MS = Date.UTC(1980, 0, 2);
 
 /**
  * Gives every entry the version's signature time, as servers do for new content.
@@ -17,42 +17,50 @@ const UNKNOWN_MS = Date.UTC(1980, 0, 2);
  * @returns the mtime of each entry, in nanoseconds since the Unix epoch
  */
 export function timesOfSignature({ entryCount }: PackedIndex, timestamp: number | null): BigInt64Array {
-  return new BigInt64Array(entryCount).fill(nanoseconds(timestamp ?? UNKNOWN_MS));
+  return new BigInt64Array(entryCount).fill(msToNanoseconds(timestamp ?? FALLBACK_MTIME_MS));
 }
 
 /**
  * Copies the mtime of each unchanged file and link to the newer version, as a server does.
- * @param isKept  returns false for an entry of the newer version that is known to have changed in between
+ * @param isUnchanged  returns false for an entry of the newer version that is known to have changed in between
  */
-export function carryTimes(from: Shown, to: Shown, isKept: (entry: number) => boolean = () => true): void {
+export function inheritMtimes(
+  from: MountedVersion,
+  to: MountedVersion,
+  isUnchanged: (entry: number) => boolean = () => true,
+): void {
   const pairs: (readonly [number, number])[] = [[0, 0]];
   for (let pair = pairs.pop(); pair !== undefined; pair = pairs.pop()) {
     const [before, after] = pair;
-    carryLeaves(from, before, to, after, isKept);
+    inheritLeafMtimes(from, before, to, after, isUnchanged);
     const [old, end] = [from.names, from.names.endOf(before)];
-    let own = before + 1;
-    for (let inner = after + 1; inner < to.names.endOf(after); inner = to.names.endOf(inner)) {
-      const name = to.names.nameOf(to.names.entryOf(inner));
-      while (own < end && old.nameOf(old.entryOf(own)) < name) own = old.endOf(own);
-      if (own < end && old.nameOf(old.entryOf(own)) === name) pairs.push([own, inner]);
+    let oldPosition = before + 1;
+    for (let child = after + 1; child < to.names.endOf(after); child = to.names.endOf(child)) {
+      const name = to.names.nameOf(to.names.entryOf(child));
+      while (oldPosition < end && old.nameOf(old.entryOf(oldPosition)) < name)
+        oldPosition = old.endOf(oldPosition);
+      if (oldPosition < end && old.nameOf(old.entryOf(oldPosition)) === name)
+        pairs.push([oldPosition, child]);
     }
   }
 }
 
-function carryLeaves(
-  from: Shown,
+function inheritLeafMtimes(
+  from: MountedVersion,
   before: number,
-  to: Shown,
+  to: MountedVersion,
   after: number,
-  isKept: (entry: number) => boolean,
+  isUnchanged: (entry: number) => boolean,
 ): void {
   const [old, now] = [from.names.leavesOf(before), to.names.leavesOf(after)];
-  let own = old.from;
+  let oldPosition = old.from;
   for (let entry = now.from; entry < now.to; entry++) {
-    while (own < old.to && compareOwnNames(from.index, own, to.index, entry) < 0) own += 1;
-    if (own === old.to) return;
+    while (oldPosition < old.to && compareBaseNames(from.index, oldPosition, to.index, entry) < 0)
+      oldPosition += 1;
+    if (oldPosition === old.to) return;
     const isSame =
-      compareOwnNames(from.index, own, to.index, entry) === 0 && isSameLeaf(from, own, to, entry);
-    if (isSame && isKept(entry)) to.modified[entry] = from.modified[own] ?? 0n;
+      compareBaseNames(from.index, oldPosition, to.index, entry) === 0 &&
+      isSameLeaf(from, oldPosition, to, entry);
+    if (isSame && isUnchanged(entry)) to.modified[entry] = from.modified[oldPosition] ?? 0n;
   }
 }

@@ -2,12 +2,12 @@
  * Parses the JSON responses of servers into typed values. Responses are untrusted: a field of the wrong type is
  * replaced with a default, and strings are only ever rendered as text (`dom.ts`).
  */
-import { type Contact, isContact } from "../../../kernel/contact.ts";
+import { type ConnectivityError, isConnectivityError } from "../../../kernel/contact.ts";
 import { SECURITY_MODES, type SecurityMode } from "../../../kernel/security.ts";
 
-export type Version = { readonly image: string; readonly signed: number | null };
-export type Problem = { readonly about: string; readonly what: string; readonly since: number | null };
-export type Running = {
+export type VersionInfo = { readonly image: string; readonly signed: number | null };
+export type ServerProblem = { readonly about: string; readonly what: string; readonly since: number | null };
+export type ActiveDownload = {
   readonly path: string;
   readonly image: string;
   /** When the version was signed. Null if the server runs an older release that does not report it. */
@@ -24,7 +24,7 @@ export type Running = {
 };
 
 /** A server's summary of its own state, from `/overview/`. */
-export type Overview = {
+export type ServerOverview = {
   readonly machine: string;
   readonly hostname: string;
   /** The addresses in the server's peer list that turned out to be its own. */
@@ -44,37 +44,37 @@ export type Overview = {
   readonly directories: readonly string[];
   /** Total number of active downloads. `running` lists only the first few. */
   readonly downloads: number;
-  readonly running: readonly Running[];
-  readonly problems: readonly Problem[];
+  readonly running: readonly ActiveDownload[];
+  readonly problems: readonly ServerProblem[];
   /** Connectivity problems between this server and its peers, by peer address. */
-  readonly contacts: ReadonlyMap<string, Contact>;
+  readonly contacts: ReadonlyMap<string, ConnectivityError>;
   /** The current version of each requested path, or null if the server does not have that path. */
-  readonly paths: ReadonlyMap<string, Version | null>;
+  readonly paths: ReadonlyMap<string, VersionInfo | null>;
   /** For each requested path, the newer version that the server's `check` hook has rejected. */
-  readonly refused: ReadonlyMap<string, Version>;
+  readonly refused: ReadonlyMap<string, VersionInfo>;
 };
 
-export type ServerState = "unasked" | "answers" | "silent" | "self";
+export type PollState = "unasked" | "answers" | "silent" | "self";
 /** One peer's state, as relayed by the server that serves the dashboard. */
-export type Told = {
+export type PeerReport = {
   readonly address: string;
   readonly name: string;
-  readonly state: ServerState;
+  readonly state: PollState;
   readonly lastSeen: number | null;
-  readonly overview: Overview | null;
+  readonly overview: ServerOverview | null;
 };
 
-export type ServersAnswer = {
+export type ServersResponse = {
   readonly now: number;
   readonly pollIntervalMs: number;
   readonly epoch: string;
   readonly number: number;
-  readonly self: Overview;
-  readonly servers: readonly Told[];
+  readonly self: ServerOverview;
+  readonly servers: readonly PeerReport[];
   readonly lastSeen: ReadonlyMap<string, number | null>;
 };
 
-export type Change = {
+export type ChangeEntry = {
   /** Address of the server that logged this change. Empty for the server that serves the dashboard. */
   readonly source: string;
   readonly number: number;
@@ -92,137 +92,137 @@ export type Change = {
   readonly linkedBytes: number | null;
 };
 
-type Members = Readonly<Record<string, unknown>>;
+type JsonObject = Readonly<Record<string, unknown>>;
 
-function membersOf(value: unknown): Members {
-  return typeof value === "object" && value !== null && !Array.isArray(value) ? (value as Members) : {};
+function asObject(value: unknown): JsonObject {
+  return typeof value === "object" && value !== null && !Array.isArray(value) ? (value as JsonObject) : {};
 }
-const textOf = (value: unknown): string => (typeof value === "string" ? value : "");
-const numberOf = (value: unknown): number | null =>
+const asString = (value: unknown): string => (typeof value === "string" ? value : "");
+const asNumber = (value: unknown): number | null =>
   typeof value === "number" && Number.isFinite(value) ? value : null;
-const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
+const asArray = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
 
-function timeOf(value: unknown): number | null {
-  const time = typeof value === "number" ? value : Date.parse(textOf(value));
+function asTime(value: unknown): number | null {
+  const time = typeof value === "number" ? value : Date.parse(asString(value));
   return Number.isFinite(time) ? time : null;
 }
 
-function versionOf(value: unknown): Version | null {
-  const { image, timestamp } = membersOf(value);
-  return typeof image === "string" ? { image, signed: timeOf(timestamp) } : null;
+function parseVersion(value: unknown): VersionInfo | null {
+  const { image, timestamp } = asObject(value);
+  return typeof image === "string" ? { image, signed: asTime(timestamp) } : null;
 }
 
-function runningOf(value: unknown): Running {
-  const members = membersOf(value);
-  const { path, image_id: image, new_blocks: all, missing_blocks: missing, stalled } = members;
-  const { step, steps } = membersOf(members["canary"]);
-  const [now, last] = [numberOf(step), numberOf(steps)];
-  const [total, lacking] = [numberOf(all) ?? 0, numberOf(missing) ?? 0];
-  const share = numberOf(all) === null ? 0 : total === 0 ? 1 : 1 - lacking / total;
+function parseDownload(value: unknown): ActiveDownload {
+  const fields = asObject(value);
+  const { path, image_id: image, new_blocks: all, missing_blocks: missing, stalled } = fields;
+  const { step, steps } = asObject(fields["canary"]);
+  const [now, last] = [asNumber(step), asNumber(steps)];
+  const [total, missingCount] = [asNumber(all) ?? 0, asNumber(missing) ?? 0];
+  const progress = asNumber(all) === null ? 0 : total === 0 ? 1 : 1 - missingCount / total;
   return {
-    path: textOf(path),
-    image: textOf(image),
-    signed: timeOf(members["timestamp"]),
-    progress: Math.min(1, Math.max(0, share)),
+    path: asString(path),
+    image: asString(image),
+    signed: asTime(fields["timestamp"]),
+    progress: Math.min(1, Math.max(0, progress)),
     isStalled: stalled === true,
-    isBeingChecked: members["is_checked"] === true,
-    waitsFor: listOf(members["waits_for"]).map(textOf),
+    isBeingChecked: fields["is_checked"] === true,
+    waitsFor: asArray(fields["waits_for"]).map(asString),
     step: now === null || last === null ? null : [now, last],
   };
 }
 
-function overviewOf(value: unknown): Overview | null {
+function parseOverview(value: unknown): ServerOverview | null {
   if (typeof value !== "object" || value === null) return null;
-  const page = membersOf(value);
+  const page = asObject(value);
   return {
-    machine: textOf(page["machine_id"]),
-    hostname: textOf(page["hostname"]),
-    addresses: listOf(page["addresses"]).map(textOf),
-    run: textOf(page["run"]),
-    state: textOf(page["state"]),
-    version: textOf(page["version"]),
-    zone: textOf(page["zone"]),
+    machine: asString(page["machine_id"]),
+    hostname: asString(page["hostname"]),
+    addresses: asArray(page["addresses"]).map(asString),
+    run: asString(page["run"]),
+    state: asString(page["state"]),
+    version: asString(page["version"]),
+    zone: asString(page["zone"]),
     mode: SECURITY_MODES.find((mode) => mode === page["mode"]) ?? null,
-    images: numberOf(page["images"]),
-    freeBytes: numberOf(page["free_bytes"]),
-    fetchedBytes: numberOf(page["fetched_bytes"]),
-    servedBytes: numberOf(page["served_bytes"]),
-    lastChange: numberOf(page["last_change"]),
-    directories: listOf(page["directories"]).map(textOf),
-    downloads: numberOf(page["downloads"]) ?? 0,
-    running: listOf(page["running"]).map(runningOf),
-    problems: listOf(page["problems"]).map((each) => {
-      const { about, what, since } = membersOf(each);
-      return { about: textOf(about), what: textOf(what), since: timeOf(since) };
+    images: asNumber(page["images"]),
+    freeBytes: asNumber(page["free_bytes"]),
+    fetchedBytes: asNumber(page["fetched_bytes"]),
+    servedBytes: asNumber(page["served_bytes"]),
+    lastChange: asNumber(page["last_change"]),
+    directories: asArray(page["directories"]).map(asString),
+    downloads: asNumber(page["downloads"]) ?? 0,
+    running: asArray(page["running"]).map(parseDownload),
+    problems: asArray(page["problems"]).map((each) => {
+      const { about, what, since } = asObject(each);
+      return { about: asString(about), what: asString(what), since: asTime(since) };
     }),
     contacts: new Map(
-      Object.entries(membersOf(membersOf(page["peers"])["contacts"])).flatMap(([address, each]) =>
-        isContact(each) ? [[address, each]] : [],
+      Object.entries(asObject(asObject(page["peers"])["contacts"])).flatMap(([address, each]) =>
+        isConnectivityError(each) ? [[address, each]] : [],
       ),
     ),
-    paths: new Map(Object.entries(membersOf(page["paths"])).map(([path, each]) => [path, versionOf(each)])),
-    refused: new Map(pathsOf(page["refused"])),
+    paths: new Map(Object.entries(asObject(page["paths"])).map(([path, each]) => [path, parseVersion(each)])),
+    refused: new Map(parsePaths(page["refused"])),
   };
 }
 
-const STATES: readonly string[] = ["unasked", "answers", "silent", "self"] satisfies readonly ServerState[];
+const STATES: readonly string[] = ["unasked", "answers", "silent", "self"] satisfies readonly PollState[];
 
-function toldOf(value: unknown): Told {
-  const { address, name, state, heard, page } = membersOf(value);
+function parsePeerReport(value: unknown): PeerReport {
+  const { address, name, state, heard, page } = asObject(value);
   return {
-    address: textOf(address),
-    name: textOf(name),
-    state: STATES.includes(textOf(state)) ? (state as ServerState) : "unasked",
-    lastSeen: numberOf(heard),
-    overview: overviewOf(page),
+    address: asString(address),
+    name: asString(name),
+    state: STATES.includes(asString(state)) ? (state as PollState) : "unasked",
+    lastSeen: asNumber(heard),
+    overview: parseOverview(page),
   };
 }
 
-export function serversOf(value: unknown): ServersAnswer {
-  const page = membersOf(value);
-  const self = overviewOf(page["self"]);
+export function parseServersResponse(value: unknown): ServersResponse {
+  const page = asObject(value);
+  const self = parseOverview(page["self"]);
   if (self === null) throw new Error("the server sent an unexpected response");
   return {
-    now: numberOf(page["now"]) ?? Date.now(),
-    pollIntervalMs: numberOf(page["again_ms"]) ?? 1_000,
-    epoch: textOf(page["epoch"]),
-    number: numberOf(page["number"]) ?? 0,
+    now: asNumber(page["now"]) ?? Date.now(),
+    pollIntervalMs: asNumber(page["again_ms"]) ?? 1_000,
+    epoch: asString(page["epoch"]),
+    number: asNumber(page["number"]) ?? 0,
     self,
-    servers: listOf(page["servers"]).map(toldOf),
-    lastSeen: new Map(Object.entries(membersOf(page["heard"])).map(([at, time]) => [at, numberOf(time)])),
+    servers: asArray(page["servers"]).map(parsePeerReport),
+    lastSeen: new Map(Object.entries(asObject(page["heard"])).map(([at, time]) => [at, asNumber(time)])),
   };
 }
 
 /** Returns true if the server is still fetching the requested page from a peer, so that we should retry. */
-export function isLater(value: unknown): boolean {
-  return membersOf(value)["later"] === true;
+export function isPending(value: unknown): boolean {
+  return asObject(value)["later"] === true;
 }
 
-export function pathsOf(value: unknown): readonly (readonly [path: string, version: Version])[] {
-  return Object.entries(membersOf(value)).flatMap(([path, each]) => {
-    const version = versionOf(each);
+export function parsePaths(value: unknown): readonly (readonly [path: string, version: VersionInfo])[] {
+  return Object.entries(asObject(value)).flatMap(([path, each]) => {
+    const version = parseVersion(each);
     return version === null ? [] : [[path, version] as const];
   });
 }
 
-export function changesOf(value: unknown, source: string): readonly Change[] {
-  return listOf(membersOf(value)["changes"]).map((each) => {
-    const change = membersOf(each);
+export function parseChanges(value: unknown, source: string): readonly ChangeEntry[] {
+  return asArray(asObject(value)["changes"]).map((each) => {
+    const change = asObject(each);
     return {
       source,
-      number: numberOf(change["number"]) ?? 0,
-      at: numberOf(change["at"]) ?? 0,
-      path: textOf(change["path"]),
-      what: textOf(change["what"]),
-      image: textOf(change["image"]),
-      signed: numberOf(change["signed"]),
-      key: textOf(change["key"]),
-      comment: textOf(change["key_comment"]),
-      client: textOf(change["client"]),
-      peer: textOf(change["peer"]),
-      reason: textOf(change["reason"]),
-      fetchedBytes: numberOf(change["fetched_bytes"]),
-      linkedBytes: numberOf(change["linked_bytes"]),
+      number: asNumber(change["number"]) ?? 0,
+      at: asNumber(change["at"]) ?? 0,
+      path: asString(change["path"]),
+      what: asString(change["what"]),
+      image: asString(change["image"]),
+      signed: asNumber(change["signed"]),
+      key: asString(change["key"]),
+      comment: asString(change["key_comment"]),
+      client: asString(change["client"]),
+      peer: asString(change["peer"]),
+      reason: asString(change["reason"]),
+      fetchedBytes: asNumber(change["fetched_bytes"]),
+      linkedBytes: asNumber(change["linked_bytes"]),
     };
   });
 }

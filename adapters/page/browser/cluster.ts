@@ -2,18 +2,18 @@
  * The dashboard's model of the cluster: servers, paths and changes. Each response updates it, and entries that servers
  * no longer report are dropped.
  */
-import type { Contact } from "../../../kernel/contact.ts";
-import { causesFirst } from "../../../kernel/echoes.ts";
-import { unmetServers } from "../../../kernel/shared-name.ts";
-import type { Change, Overview, ServersAnswer, Told, Version } from "./answers.ts";
+import type { ConnectivityError } from "../../../kernel/contact.ts";
+import { rootCausesFirst } from "../../../kernel/echoes.ts";
+import { unseenServers } from "../../../kernel/shared-name.ts";
+import type { ChangeEntry, ServerOverview, ServersResponse, PeerReport, VersionInfo } from "./answers.ts";
 import { type ClassifiedChange, classifyChanges } from "./outcome.ts";
-import type { Server } from "./server.ts";
-import { type Spread, spreadOf } from "./spread.ts";
+import type { ServerInfo } from "./server.ts";
+import { type RolloutStatus, rolloutStatusOf } from "./spread.ts";
 
 /** A path's version, with the address of the server that reported it (empty for the dashboard's own server). */
-type Found = Version & { readonly source: string };
+type SourcedVersion = VersionInfo & { readonly source: string };
 
-export type Source = {
+export type DataSource = {
   /** Empty for the server that serves the dashboard. */
   readonly address: string;
   /** The base directories to take from this server, or null for all of them. */
@@ -24,65 +24,70 @@ export type Source = {
 const CHANGES_MAX = 10_000;
 const SOURCES_MAX = 4;
 /** A server counts as running for this long after its last gossip packet. */
-const HEARD_MS = 30_000;
+const RECENTLY_SEEN_MS = 30_000;
 /** Compares names in natural order, so that n2 sorts before n10. */
 export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
 
-export type Cluster = {
-  readonly servers: readonly Server[];
-  readonly paths: ReadonlyMap<string, Found>;
+export type ClusterState = {
+  readonly servers: readonly ServerInfo[];
+  readonly paths: ReadonlyMap<string, SourcedVersion>;
   /** The change log entries, newest first. */
   readonly changes: readonly ClassifiedChange[];
   /** Incremented whenever `paths` or `changes` is modified. */
   readonly revision: number;
-  readonly self: Overview | null;
-  take(answer: ServersAnswer): void;
+  readonly self: ServerOverview | null;
+  take(response: ServersResponse): void;
   /** Returns the servers to query for paths and changes, starting with the dashboard's own server. */
-  sources(): readonly Source[];
-  takePaths(source: Source, found: readonly (readonly [string, Version])[]): void;
-  takeChanges(source: Source, found: readonly Change[]): void;
-  forget(source: Source): void;
-  spreadOf(path: string): Spread;
+  sources(): readonly DataSource[];
+  takePaths(source: DataSource, found: readonly (readonly [string, VersionInfo])[]): void;
+  takeChanges(source: DataSource, found: readonly ChangeEntry[]): void;
+  forget(source: DataSource): void;
+  spreadOf(path: string): RolloutStatus;
 };
 
-export function createCluster(): Cluster {
-  const told = new Map<string, Told>();
+export function createClusterState(): ClusterState {
+  const reports = new Map<string, PeerReport>();
   /** When we first saw each server as unreachable, by address. */
   const silentSince = new Map<string, number>();
   /** Cached rollout status by path, cleared on each response. */
-  const spreads = new Map<string, Spread>();
+  const rollouts = new Map<string, RolloutStatus>();
   let epoch = "";
   const cluster = {
-    servers: [] as readonly Server[],
-    paths: new Map<string, Found>(),
+    servers: [] as readonly ServerInfo[],
+    paths: new Map<string, SourcedVersion>(),
     changes: [] as readonly ClassifiedChange[],
     revision: 0,
-    self: null as Overview | null,
-    take(answer: ServersAnswer): void {
-      if (answer.epoch !== epoch) told.clear();
-      epoch = answer.epoch;
-      for (const each of answer.servers) {
-        told.set(each.address, each);
+    self: null as ServerOverview | null,
+    take(response: ServersResponse): void {
+      if (response.epoch !== epoch) reports.clear();
+      epoch = response.epoch;
+      for (const each of response.servers) {
+        reports.set(each.address, each);
         if (each.state !== "silent") silentSince.delete(each.address);
-        else if (!silentSince.has(each.address)) silentSince.set(each.address, answer.now);
+        else if (!silentSince.has(each.address)) silentSince.set(each.address, response.now);
       }
-      for (const [address, heard] of answer.lastSeen) {
-        const known = told.get(address);
-        if (known !== undefined) told.set(address, { ...known, lastSeen: heard });
+      for (const [address, lastSeen] of response.lastSeen) {
+        const known = reports.get(address);
+        if (known !== undefined) reports.set(address, { ...known, lastSeen });
       }
-      cluster.self = answer.self;
-      spreads.clear();
-      cluster.servers = sorted(withProblems(serversOf(told, answer, silentSince)));
+      cluster.self = response.self;
+      rollouts.clear();
+      cluster.servers = sortServers(withProblems(buildServerList(reports, response, silentSince)));
     },
-    takePaths({ address, directories }: Source, found: readonly (readonly [string, Version])[]): void {
+    takePaths(
+      { address, directories }: DataSource,
+      found: readonly (readonly [string, VersionInfo])[],
+    ): void {
       for (const [path, version] of found)
-        if (isOf(directories, path)) cluster.paths.set(path, { ...version, source: address });
-      revised();
+        if (isInDirectories(directories, path)) cluster.paths.set(path, { ...version, source: address });
+      bumpRevision();
     },
-    takeChanges({ address, directories }: Source, found: readonly Change[]): void {
+    takeChanges({ address, directories }: DataSource, found: readonly ChangeEntry[]): void {
       const before = cluster.changes.filter(({ source }) => source === address);
       const known = new Set(before.map(({ number }) => number));
-      const fresh = found.filter(({ number, path }) => !known.has(number) && isOf(directories, path));
+      const fresh = found.filter(
+        ({ number, path }) => !known.has(number) && isInDirectories(directories, path),
+      );
       if (fresh.length === 0) return;
       const newest = Math.max(0, ...known);
       for (const { number, path, what, image, signed } of fresh) {
@@ -92,14 +97,14 @@ export function createCluster(): Cluster {
       }
       const all = [...cluster.changes, ...fresh].sort((a, b) => b.at - a.at || b.number - a.number);
       cluster.changes = classifyChanges(all.slice(0, CHANGES_MAX));
-      revised();
+      bumpRevision();
     },
-    forget({ address }: Source): void {
+    forget({ address }: DataSource): void {
       for (const [path, { source }] of cluster.paths) if (source === address) cluster.paths.delete(path);
       cluster.changes = cluster.changes.filter(({ source }) => source !== address);
-      revised();
+      bumpRevision();
     },
-    sources(): readonly Source[] {
+    sources(): readonly DataSource[] {
       const own = cluster.self;
       if (own === null) return [];
       return [
@@ -107,31 +112,32 @@ export function createCluster(): Cluster {
         ...otherSources(cluster.servers, own),
       ];
     },
-    spreadOf(path: string): Spread {
-      const known = spreads.get(path) ?? spreadOf(cluster.servers, path, cluster.paths.get(path) ?? null);
-      spreads.set(path, known);
+    spreadOf(path: string): RolloutStatus {
+      const known =
+        rollouts.get(path) ?? rolloutStatusOf(cluster.servers, path, cluster.paths.get(path) ?? null);
+      rollouts.set(path, known);
       return known;
     },
   };
-  function revised(): void {
+  function bumpRevision(): void {
     cluster.revision += 1;
-    spreads.clear();
+    rollouts.clear();
   }
   return cluster;
 }
 
-function isOf(directories: readonly string[] | null, path: string): boolean {
+function isInDirectories(directories: readonly string[] | null, path: string): boolean {
   return directories === null || directories.includes(path.split("/")[1] ?? "");
 }
 
 /** For each base directory that the dashboard's own server does not have, picks the first other server that has it. */
-function otherSources(servers: readonly Server[], own: Overview): readonly Source[] {
-  const directories = new Map<Server, string[]>();
+function otherSources(servers: readonly ServerInfo[], own: ServerOverview): readonly DataSource[] {
+  const directories = new Map<ServerInfo, string[]>();
   const known = new Set(own.directories);
-  const answering = servers.filter(({ state, isSelf, overview }) => {
+  const responding = servers.filter(({ state, isSelf, overview }) => {
     return state === "answers" && !isSelf && overview !== null && overview.lastChange !== null;
   });
-  for (const server of answering.toSorted((a, b) => compareNames(a.address, b.address))) {
+  for (const server of responding.toSorted((a, b) => compareNames(a.address, b.address))) {
     for (const directory of server.overview?.directories ?? []) {
       if (known.has(directory)) continue;
       known.add(directory);
@@ -143,22 +149,22 @@ function otherSources(servers: readonly Server[], own: Overview): readonly Sourc
   }).slice(0, SOURCES_MAX);
 }
 
-function serversOf(
-  told: ReadonlyMap<string, Told>,
-  { self, now }: ServersAnswer,
+function buildServerList(
+  reports: ReadonlyMap<string, PeerReport>,
+  { self, now }: ServersResponse,
   silentSince: ReadonlyMap<string, number>,
-): readonly Omit<Server, "problems">[] {
+): readonly Omit<ServerInfo, "problems">[] {
   /**
    * Guesses why a server is unreachable until the real cause is known. If it still gossips, it is slow and not down.
    */
-  const guess = (address: string, heard: number | null): Contact =>
-    heard !== null && heard > (silentSince.get(address) ?? now) && now - heard < HEARD_MS
+  const guess = (address: string, lastSeen: number | null): ConnectivityError =>
+    lastSeen !== null && lastSeen > (silentSince.get(address) ?? now) && now - lastSeen < RECENTLY_SEEN_MS
       ? "slow"
       : "unreachable";
-  const isOwn = ({ state, address }: Told): boolean =>
+  const isOwn = ({ state, address }: PeerReport): boolean =>
     state === "self" || (state === "unasked" && self.addresses.includes(address));
-  const own = [...told.values()].find(isOwn);
-  const others = onceEach([...told.values()]).filter((each) => !isOwn(each));
+  const own = [...reports.values()].find(isOwn);
+  const others = deduplicateServers([...reports.values()]).filter((each) => !isOwn(each));
   return [
     {
       address: own?.address ?? "",
@@ -169,38 +175,40 @@ function serversOf(
       overview: self,
       contact: "unreachable",
     },
-    ...others.map(({ address, name, state, lastSeen: heard, overview }) => ({
+    ...others.map(({ address, name, state, lastSeen, overview }) => ({
       address,
       name: overview === null || overview.hostname === "" ? name : overview.hostname,
       state: state === "self" ? ("answers" as const) : state,
       isSelf: false,
-      lastSeen: heard,
+      lastSeen,
       overview,
-      contact: self.contacts.get(address) ?? guess(address, heard),
+      contact: self.contacts.get(address) ?? guess(address, lastSeen),
     })),
   ];
 }
 
 /** Deduplicates servers that are listed under several addresses, preferring an address that responds. */
-function onceEach(all: readonly Told[]): readonly Told[] {
-  const named = all.map((told) => {
-    const { address, name, overview } = told;
-    return { address, name, server: overview?.run || null, told };
+function deduplicateServers(all: readonly PeerReport[]): readonly PeerReport[] {
+  const named = all.map((report) => {
+    const { address, name, overview } = report;
+    return { address, name, server: overview?.run || null, told: report };
   });
-  const unmet = unmetServers(named);
-  const runs = new Map<string, Told>();
-  for (const { server, told } of named)
-    if (server !== null && runs.get(server)?.state !== "answers") runs.set(server, told);
+  const unmet = unseenServers(named);
+  const runs = new Map<string, PeerReport>();
+  for (const { server, told: report } of named)
+    if (server !== null && runs.get(server)?.state !== "answers") runs.set(server, report);
   return named
     .filter((each) => (each.server === null ? unmet.has(each) : runs.get(each.server) === each.told))
-    .map(({ told }) => told);
+    .map(({ told: report }) => report);
 }
 
-function withProblems(servers: readonly Omit<Server, "problems">[]): readonly Server[] {
-  const isDeaf = ({ state, overview }: Omit<Server, "problems">): boolean =>
+function withProblems(servers: readonly Omit<ServerInfo, "problems">[]): readonly ServerInfo[] {
+  const isCutOff = ({ state, overview }: Omit<ServerInfo, "problems">): boolean =>
     state !== "silent" && overview?.problems.some(({ about }) => about === "network") === true;
   const explained = new Set(
-    servers.filter((each) => each.state === "silent" || isDeaf(each)).map(({ address }) => `peer ${address}`),
+    servers
+      .filter((each) => each.state === "silent" || isCutOff(each))
+      .map(({ address }) => `peer ${address}`),
   );
   return servers.map((server) => {
     // An unreachable server's last report is stale, so drop its problems and downloads.
@@ -208,20 +216,20 @@ function withProblems(servers: readonly Omit<Server, "problems">[]): readonly Se
       const overview = server.overview && { ...server.overview, downloads: 0, running: [] };
       return { ...server, overview, problems: [] };
     }
-    const missesAll = isDeaf(server);
+    const cutOff = isCutOff(server);
     const problems = (server.overview?.problems ?? []).filter(
-      ({ about }) => !explained.has(about) && !(missesAll && about.startsWith("peer ")),
+      ({ about }) => !explained.has(about) && !(cutOff && about.startsWith("peer ")),
     );
-    return { ...server, problems: causesFirst(problems) };
+    return { ...server, problems: rootCausesFirst(problems) };
   });
 }
 
 /** Sorts unreachable servers first, then servers with problems, and then by name. */
-function sorted(servers: readonly Server[]): readonly Server[] {
+function sortServers(servers: readonly ServerInfo[]): readonly ServerInfo[] {
   return [...servers].sort((a, b) => rankOf(a) - rankOf(b) || compareNames(a.name, b.name));
 }
 
-function rankOf({ state, problems }: Server): number {
+function rankOf({ state, problems }: ServerInfo): number {
   if (state === "silent") return 0;
   return problems.length > 0 ? 1 : 2;
 }

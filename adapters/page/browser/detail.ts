@@ -1,38 +1,45 @@
 /** A modal dialog with the details of one server or one path. It updates live, like the rest of the dashboard. */
-import type { Cluster } from "./cluster.ts";
-import type { Server } from "./server.ts";
-import { fill, h } from "./dom.ts";
-import { linkTo } from "./place.ts";
-import { spreadWords } from "./spread.ts";
-import { problemText, signerOf, sourceOf, spreadBar, stateOf, transferOf } from "./views.ts";
+import type { ClusterState } from "./cluster.ts";
+import type { ServerInfo } from "./server.ts";
+import { setChildren, h } from "./dom.ts";
+import { dashboardUrlOf } from "./place.ts";
+import { formatRolloutCount } from "./spread.ts";
 import {
-  ago,
-  counted,
-  fullTimeOf,
-  holdWords,
-  percent,
-  refusalWords,
+  problemText,
+  signerLabelOf,
+  sourceLabelOf,
+  rolloutBar,
+  statusLabelOf,
+  formatTransfer,
+} from "./views.ts";
+import {
+  formatAgo,
+  pluralise,
+  formatFullTime,
+  formatHoldReason,
+  formatPercent,
+  formatRejection,
   shortImage,
-  sizeOf,
-  timeOf,
+  formatSize,
+  formatTime,
 } from "./words.ts";
 
 const NAMES_MAX = 100;
 const CHANGES_MAX = 50;
 
-type Subject =
+type DetailSubject =
   | { readonly kind: "server"; readonly address: string }
   | { readonly kind: "path"; readonly path: string };
 
-export type Detail = {
+export type DetailDialog = {
   readonly element: HTMLDialogElement;
-  open(subject: Subject): void;
+  open(subject: DetailSubject): void;
   /** Returns the server or path on display, so that polling can prioritise it. */
-  subject(): Subject | null;
+  subject(): DetailSubject | null;
   draw(now: number): void;
 };
 
-export function createDetail(cluster: Cluster, opened: () => void): Detail {
+export function createDetailDialog(cluster: ClusterState, onOpen: () => void): DetailDialog {
   const title = h("h2", { id: "detail-title" });
   const body = h("div", { class: "detail" });
   const close = h("button", { type: "button", onclick: () => element.close() }, "Close");
@@ -42,18 +49,20 @@ export function createDetail(cluster: Cluster, opened: () => void): Detail {
     h("div", { class: "title" }, title, close),
     body,
   );
-  let subject: Subject | null = null;
+  let subject: DetailSubject | null = null;
   let drawn = "";
 
   function draw(now: number): void {
     if (subject === null) return;
     const parts =
-      subject.kind === "path" ? pathParts(cluster, subject.path) : serverParts(cluster, subject.address, now);
+      subject.kind === "path"
+        ? renderPath(cluster, subject.path)
+        : renderServer(cluster, subject.address, now);
     const next = h("div", {}, ...parts);
     // Leave the DOM alone if nothing has changed, so that text selection and screen readers are not disturbed.
     if (next.innerHTML === drawn) return;
     drawn = next.innerHTML;
-    fill(body, ...parts);
+    setChildren(body, ...parts);
   }
 
   return {
@@ -63,36 +72,39 @@ export function createDetail(cluster: Cluster, opened: () => void): Detail {
     open(next) {
       subject = next;
       drawn = "";
-      const server = next.kind === "server" ? find(cluster, next.address) : null;
-      fill(title, next.kind === "path" ? next.path : (server?.name ?? next.address));
-      fill(body);
+      const server = next.kind === "server" ? findServer(cluster, next.address) : null;
+      setChildren(title, next.kind === "path" ? next.path : (server?.name ?? next.address));
+      setChildren(body);
       draw(Date.now());
       if (!element.open) element.showModal();
-      opened();
+      onOpen();
     },
   };
 }
 
-function find({ servers }: Cluster, address: string): Server | null {
+function findServer({ servers }: ClusterState, address: string): ServerInfo | null {
   return servers.find((each) => each.address === address) ?? null;
 }
 
-function facts(rows: readonly (readonly [string, string])[]): HTMLElement {
+function definitionList(rows: readonly (readonly [string, string])[]): HTMLElement {
   const known = rows.filter(([, text]) => text !== "");
   return h("dl", {}, ...known.flatMap(([name, text]) => [h("dt", {}, name), h("dd", {}, text)]));
 }
 
-function serverParts(cluster: Cluster, address: string, now: number): readonly HTMLElement[] {
-  const server = find(cluster, address);
+function renderServer(cluster: ClusterState, address: string, now: number): readonly HTMLElement[] {
+  const server = findServer(cluster, address);
   if (server === null) return [h("p", {}, "This server is no longer in the peer list.")];
-  const { overview, lastSeen: heard, state, problems } = server;
+  const { overview, lastSeen, state, problems } = server;
   const running = overview?.running ?? [];
-  const unheard = state === "silent" ? "not since the dashboard's server started" : "";
-  const href = linkTo(location, address);
+  const neverSeenText = state === "silent" ? "not since the dashboard's server started" : "";
+  const href = dashboardUrlOf(location, address);
   return [
-    facts([
-      ["Status", stateOf(server)],
-      ["Last seen", heard === null ? unheard : `${ago(heard, now)} (${fullTimeOf(heard)})`],
+    definitionList([
+      ["Status", statusLabelOf(server)],
+      [
+        "Last seen",
+        lastSeen === null ? neverSeenText : `${formatAgo(lastSeen, now)} (${formatFullTime(lastSeen)})`,
+      ],
       ["Address", address],
       ["Release", overview?.version ?? ""],
       ["Security mode", overview?.mode ?? ""],
@@ -100,27 +112,31 @@ function serverParts(cluster: Cluster, address: string, now: number): readonly H
       ["Zone", overview?.zone ?? ""],
       ["Paths", overview?.images == null ? "" : String(overview.images)],
       ["Base directories", overview?.directories.join(", ") ?? ""],
-      ["Free disk", sizeOf(overview?.freeBytes)],
-      ["Total downloaded", sizeOf(overview?.fetchedBytes)],
-      ["Total served", sizeOf(overview?.servedBytes)],
+      ["Free disk", formatSize(overview?.freeBytes)],
+      ["Total downloaded", formatSize(overview?.fetchedBytes)],
+      ["Total served", formatSize(overview?.servedBytes)],
     ]),
-    ...listed(
+    ...titledList(
       "Problems",
       problems.map(({ about, what, since }) =>
         h(
           "li",
           { class: "warn" },
           h("b", {}, about),
-          since === null ? null : h("span", { class: "quiet" }, `since ${fullTimeOf(since)}`),
+          since === null ? null : h("span", { class: "quiet" }, `since ${formatFullTime(since)}`),
           problemText(what),
         ),
       ),
     ),
-    ...listed(
+    ...titledList(
       "Downloads",
       running.map((each) => {
-        const { path, image, progress: share, isStalled } = each;
-        const words = [shortImage(image), percent(share), isStalled ? "stalled" : holdWords(each)];
+        const { path, image, progress, isStalled } = each;
+        const words = [
+          shortImage(image),
+          formatPercent(progress),
+          isStalled ? "stalled" : formatHoldReason(each),
+        ];
         return h("li", {}, h("b", {}, path), h("span", {}, words.filter((text) => text !== "").join(", ")));
       }),
     ),
@@ -130,14 +146,14 @@ function serverParts(cluster: Cluster, address: string, now: number): readonly H
   ];
 }
 
-function listed(title: string, items: readonly HTMLElement[]): readonly HTMLElement[] {
+function titledList(title: string, items: readonly HTMLElement[]): readonly HTMLElement[] {
   return items.length === 0 ? [] : [h("h3", {}, title), h("ul", {}, ...items)];
 }
 
-function pathParts(cluster: Cluster, path: string): readonly HTMLElement[] {
-  const spread = cluster.spreadOf(path);
+function renderPath(cluster: ClusterState, path: string): readonly HTMLElement[] {
+  const rollout = cluster.spreadOf(path);
   const groups = new Map<string, string[]>();
-  for (const server of spread.behind) {
+  for (const server of rollout.behind) {
     const other = server.overview?.paths.get(path)?.image;
     const words =
       server.state === "silent"
@@ -149,30 +165,33 @@ function pathParts(cluster: Cluster, path: string): readonly HTMLElement[] {
   }
   const changes = cluster.changes.filter((each) => each.path === path).slice(0, CHANGES_MAX);
   return [
-    facts([
-      ["Image ID", spread.image],
-      ["Signed", fullTimeOf(spread.signed)],
-      ["Servers", spreadWords(spread)],
-      ["Live on", namesOf(spread.holders.map(({ name }) => name))],
-      ["Downloading", namesOf(spread.fetching.map(([{ name }, share]) => `${name} ${percent(share)}`))],
-      ["Rollout", holdWords(spread.hold)],
-      ...Array.from(groups, ([words, names]) => [words, namesOf(names)] as const),
-      ["Rejected", refusalWords(spread)],
-      ["Not polled yet", spread.unpolled.length === 0 ? "" : counted(spread.unpolled.length, "server")],
-      ["Unknown (0.6.12)", namesOf(spread.unreported.map(({ name }) => name))],
+    definitionList([
+      ["Image ID", rollout.image],
+      ["Signed", formatFullTime(rollout.signed)],
+      ["Servers", formatRolloutCount(rollout)],
+      ["Live on", joinNames(rollout.holders.map(({ name }) => name))],
+      [
+        "Downloading",
+        joinNames(rollout.fetching.map(([{ name }, progress]) => `${name} ${formatPercent(progress)}`)),
+      ],
+      ["Rollout", formatHoldReason(rollout.hold)],
+      ...Array.from(groups, ([words, names]) => [words, joinNames(names)] as const),
+      ["Rejected", formatRejection(rollout)],
+      ["Not polled yet", rollout.unpolled.length === 0 ? "" : pluralise(rollout.unpolled.length, "server")],
+      ["Unknown (0.6.12)", joinNames(rollout.unreported.map(({ name }) => name))],
     ]),
-    spreadBar(spread),
-    ...listed(
+    rolloutBar(rollout),
+    ...titledList(
       `Changes seen by ${seenBy(cluster, changes[0]?.source ?? "")}`,
       changes.map((change) =>
         h(
           "li",
           {},
-          h("b", {}, `${timeOf(change.at)} ${change.outcome} ${shortImage(change.image)}`),
+          h("b", {}, `${formatTime(change.at)} ${change.outcome} ${shortImage(change.image)}`),
           h(
             "span",
             { class: "signer" },
-            [signerOf(change), sourceOf(change, cluster), transferOf(change), change.reason]
+            [signerLabelOf(change), sourceLabelOf(change, cluster), formatTransfer(change), change.reason]
               .filter((text) => text !== "")
               .join(", "),
           ),
@@ -182,13 +201,13 @@ function pathParts(cluster: Cluster, path: string): readonly HTMLElement[] {
   ];
 }
 
-function seenBy({ servers, self }: Cluster, source: string): string {
+function seenBy({ servers, self }: ClusterState, source: string): string {
   return source === ""
     ? (self?.hostname ?? "")
     : (servers.find(({ address }) => address === source)?.name ?? source);
 }
 
-function namesOf(names: readonly string[]): string {
+function joinNames(names: readonly string[]): string {
   const more = names.length - NAMES_MAX;
   return more > 0 ? `${names.slice(0, NAMES_MAX).join(", ")} and ${more} more` : names.join(", ");
 }

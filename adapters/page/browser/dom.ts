@@ -15,29 +15,29 @@ export function h<K extends keyof HTMLElementTagNameMap>(
   attributes: Attributes = {},
   ...children: readonly Child[]
 ): HTMLElementTagNameMap[K] {
-  return filled(document.createElement(name), attributes, children);
+  return populate(document.createElement(name), attributes, children);
 }
 
 /** Creates an SVG element. */
 export function s(name: string, attributes: Attributes = {}, ...children: readonly Child[]): SVGElement {
-  return filled(document.createElementNS(SVG, name), attributes, children);
+  return populate(document.createElementNS(SVG, name), attributes, children);
 }
 
 /**
  * Sets attributes and children. A function value such as `onclick` becomes a listener; null and false omit the
  * attribute.
  */
-function filled<T extends Element>(element: T, attributes: Attributes, children: readonly Child[]): T {
+function populate<T extends Element>(element: T, attributes: Attributes, children: readonly Child[]): T {
   for (const [name, value] of Object.entries(attributes)) {
     if (typeof value === "function") element.addEventListener(name.slice(2), value);
     else if (value !== null && value !== false)
       element.setAttribute(name, value === true ? "" : String(value));
   }
-  fill(element, ...children);
+  setChildren(element, ...children);
   return element;
 }
 
 /** Replaces an element's children. */
-export function fill(element: Element, ...children: readonly Child[]): void {
+export function setChildren(element: Element, ...children: readonly Child[]): void {
   element.replaceChildren(...children.filter((child) => child !== null));
 }

@@ -1,14 +1,14 @@
 /**
  * Polls the server that serves the dashboard, as often as that server allows and only while the browser tab is visible.
  */
-import { changesOf, isLater, pathsOf, serversOf } from "./answers.ts";
-import type { Cluster, Source } from "./cluster.ts";
-import { urlOf } from "./place.ts";
+import { parseChanges, isPending, parsePaths, parseServersResponse } from "./answers.ts";
+import type { ClusterState, DataSource } from "./cluster.ts";
+import { statusUrlOf } from "./place.ts";
 
 /** The servers (`sees`) and paths that are on screen, for which we want the freshest data. */
-export type Wanted = { readonly sees: readonly string[]; readonly paths: readonly string[] };
+export type VisibleItems = { readonly sees: readonly string[]; readonly paths: readonly string[] };
 
-export type Following = {
+export type PollStatus = {
   /** When the dashboard's server stopped responding, or null while it responds. */
   readonly lostSince: number | null;
   /** HTTP status of the last failed request, from the server or a proxy. Null if there was no response. */
@@ -23,31 +23,31 @@ export type Following = {
 const RECENT_CHANGES = 500;
 const FIRST_PATHS = "/paths/?after=";
 /** Number of paths in a full response. A shorter response is the last one. */
-const PIECE = 10_000;
+const PATHS_PER_RESPONSE = 10_000;
 const PATHS_MAX = 100_000;
-const FAILED_MS = 2_000;
-const ANSWER_MS = 10_000;
+const RETRY_MS = 2_000;
+const REQUEST_TIMEOUT_MS = 10_000;
 /** Retry interval while the dashboard's server is still fetching a page from a peer. */
-const LATER_MS = 400;
-const LATER_MAX = 30;
+const PENDING_RETRY_MS = 400;
+const PENDING_RETRIES_MAX = 30;
 const QUERY_CHARACTERS_MAX = 6_000;
 
-async function ask(path: string): Promise<unknown> {
-  const answer = await fetch(urlOf(location, path), {
-    signal: AbortSignal.timeout(ANSWER_MS),
+async function fetchJson(path: string): Promise<unknown> {
+  const response = await fetch(statusUrlOf(location, path), {
+    signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
     cache: "no-store",
   });
-  if (!answer.ok) throw new Error(`${path}: ${answer.status}`, { cause: answer.status });
-  return await answer.json();
+  if (!response.ok) throw new Error(`${path}: ${response.status}`, { cause: response.status });
+  return await response.json();
 }
 
 /** Fetches a page from any source. Pages of other servers are relayed by the dashboard's own server. */
-async function askFrom({ address }: Source, path: string): Promise<unknown> {
-  if (address === "") return await ask(path);
-  for (let tries = 0; tries < LATER_MAX; tries++) {
-    const answer = await ask(`${path}&from=${encodeURIComponent(address)}`);
-    if (!isLater(answer)) return answer;
-    await pause(LATER_MS);
+async function fetchFromSource({ address }: DataSource, path: string): Promise<unknown> {
+  if (address === "") return await fetchJson(path);
+  for (let tries = 0; tries < PENDING_RETRIES_MAX; tries++) {
+    const response = await fetchJson(`${path}&from=${encodeURIComponent(address)}`);
+    if (!isPending(response)) return response;
+    await pause(PENDING_RETRY_MS);
   }
   throw new Error(`${address}: no response`);
 }
@@ -55,9 +55,13 @@ async function askFrom({ address }: Source, path: string): Promise<unknown> {
 /**
  * Sync state of one source. `last` is the number of its latest change that we have, or null before the first response.
  */
-type Reading = { last: number | null; hasAll: boolean; isBusy: boolean };
+type SourceSyncState = { last: number | null; hasAll: boolean; isBusy: boolean };
 
-export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => void): Following {
+export function startPolling(
+  cluster: ClusterState,
+  visibleItems: () => VisibleItems,
+  onChange: () => void,
+): PollStatus {
   const viewer = Math.random().toString(36).slice(2, 12);
   const state = {
     lostSince: null as number | null,
@@ -65,7 +69,7 @@ export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => vo
     answeredAt: null as number | null,
     aheadMs: 0,
   };
-  const readings = new Map<string, Reading>();
+  const syncStates = new Map<string, SourceSyncState>();
   let epoch = "";
   let number = -1;
   /**
@@ -73,71 +77,76 @@ export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => vo
    */
   let firstPaths: Promise<unknown> | null = null;
 
-  async function turn(): Promise<number> {
-    const asked = ask(`/servers/?${queryOf(wanted())}`);
+  async function pollOnce(): Promise<number> {
+    const request = fetchJson(`/servers/?${queryOf(visibleItems())}`);
     if (number < 0) {
-      firstPaths = ask(FIRST_PATHS);
+      firstPaths = fetchJson(FIRST_PATHS);
       firstPaths.catch(() => {}); // The error is handled later, where this promise is awaited.
     }
-    const answer = serversOf(await asked);
-    ({ epoch, number } = answer);
-    state.aheadMs = answer.now - Date.now();
+    const response = parseServersResponse(await request);
+    ({ epoch, number } = response);
+    state.aheadMs = response.now - Date.now();
     state.answeredAt = Date.now();
     state.lostSince = null;
     // Start over if a load balancer has switched us to another server, whose change numbers differ.
-    if (answer.self.machine !== cluster.self?.machine) readings.clear();
-    cluster.take(answer);
-    changed();
+    if (response.self.machine !== cluster.self?.machine) syncStates.clear();
+    cluster.take(response);
+    onChange();
     const [own, ...others] = cluster.sources();
-    for (const source of others) read(source).catch(() => {}); // The next poll retries.
-    if (own !== undefined) await read(own);
-    return answer.pollIntervalMs;
+    for (const source of others) syncSource(source).catch(() => {}); // The next poll retries.
+    if (own !== undefined) await syncSource(own);
+    return response.pollIntervalMs;
   }
 
-  async function read(source: Source): Promise<void> {
+  async function syncSource(source: DataSource): Promise<void> {
     const { address, directories, lastChange } = source;
     const name = `${address} ${directories?.join() ?? ""}`;
-    const reading = readings.get(name) ?? { last: null, hasAll: false, isBusy: false };
-    readings.set(name, reading);
-    if (reading.isBusy || reading.last === lastChange) return;
-    reading.isBusy = true;
+    const syncState = syncStates.get(name) ?? { last: null, hasAll: false, isBusy: false };
+    syncStates.set(name, syncState);
+    if (syncState.isBusy || syncState.last === lastChange) return;
+    syncState.isBusy = true;
     try {
-      if (reading.last === null || lastChange < reading.last) await begin(source, reading);
+      if (syncState.last === null || lastChange < syncState.last) await loadSource(source, syncState);
       else
         cluster.takeChanges(
           source,
-          changesOf(await askFrom(source, `/changes/?after=${reading.last}`), address),
+          parseChanges(await fetchFromSource(source, `/changes/?after=${syncState.last}`), address),
         );
-      reading.last = lastChange;
-      changed();
+      syncState.last = lastChange;
+      onChange();
     } finally {
-      reading.isBusy = false;
+      syncState.isBusy = false;
     }
   }
 
   /**
    * Loads all paths, then the recent changes. A change made during the load is applied again, so the latest one wins.
    */
-  async function begin(source: Source, reading: Reading): Promise<void> {
+  async function loadSource(source: DataSource, syncState: SourceSyncState): Promise<void> {
     const { address, lastChange } = source;
     let after = "";
     for (let count = 0; count < PATHS_MAX; ) {
-      const asked = source.address === "" && after === "" ? firstPaths : null;
-      if (asked !== null) firstPaths = null;
-      const found = pathsOf(await (asked ?? askFrom(source, `${FIRST_PATHS}${encodeURIComponent(after)}`)));
+      const request = source.address === "" && after === "" ? firstPaths : null;
+      if (request !== null) firstPaths = null;
+      const found = parsePaths(
+        await (request ?? fetchFromSource(source, `${FIRST_PATHS}${encodeURIComponent(after)}`)),
+      );
       if (after === "") cluster.forget(source);
       cluster.takePaths(source, found);
-      changed();
-      if (found.length < PIECE) break;
+      onChange();
+      if (found.length < PATHS_PER_RESPONSE) break;
       count += found.length;
       after = found.at(-1)?.[0] ?? "";
     }
     const first = Math.max(0, lastChange - RECENT_CHANGES);
-    reading.hasAll = first === 0;
-    cluster.takeChanges(source, changesOf(await askFrom(source, `/changes/?after=${first}`), address));
+    syncState.hasAll = first === 0;
+    cluster.takeChanges(
+      source,
+      parseChanges(await fetchFromSource(source, `/changes/?after=${first}`), address),
+    );
   }
 
-  function queryOf({ sees, paths }: Wanted): string {
+  function queryOf({ sees, paths }: VisibleItems): string {
     let query = `viewer=${viewer}&epoch=${encodeURIComponent(epoch)}&after=${number}`;
     query += `&sees=${encodeURIComponent(sees.join(","))}`;
     for (const path of paths) {
@@ -149,13 +158,13 @@ export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => vo
 
   async function loop(): Promise<never> {
     for (;;) {
-      let wait = FAILED_MS;
+      let wait = RETRY_MS;
       try {
-        wait = await turn();
+        wait = await pollOnce();
       } catch (error) {
         state.lostSince ??= Date.now();
         state.lostStatus = error instanceof Error && typeof error.cause === "number" ? error.cause : null;
-        changed();
+        onChange();
       }
       await pause(wait);
       while (document.hidden) await once(document, "visibilitychange");
@@ -166,15 +175,15 @@ export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => vo
   return Object.assign(state, {
     wantAllChanges(): void {
       for (const source of cluster.sources()) {
-        const reading = readings.get(`${source.address} ${source.directories?.join() ?? ""}`);
-        if (reading === undefined || reading.hasAll || reading.last === null) continue;
-        reading.hasAll = true;
-        askFrom(source, "/changes/?after=0").then(
+        const syncState = syncStates.get(`${source.address} ${source.directories?.join() ?? ""}`);
+        if (syncState === undefined || syncState.hasAll || syncState.last === null) continue;
+        syncState.hasAll = true;
+        fetchFromSource(source, "/changes/?after=0").then(
           (page) => {
-            cluster.takeChanges(source, changesOf(page, source.address));
-            changed();
+            cluster.takeChanges(source, parseChanges(page, source.address));
+            onChange();
           },
-          () => setTimeout(() => (reading.hasAll = false), FAILED_MS),
+          () => setTimeout(() => (syncState.hasAll = false), RETRY_MS),
         );
       }
     },

@@ -2,10 +2,10 @@
  * Classifies the entries of the change log for display. The log has only `stored`, `removed` and `given_up`, so a rollback is inferred
  * from a path's history, and a rejection from the reason code.
  */
-import type { Change } from "./answers.ts";
+import type { ChangeEntry } from "./answers.ts";
 
-export type Outcome = "deployed" | "rolled back" | "removed" | "rejected" | "aborted";
-export type ClassifiedChange = Change & { readonly outcome: Outcome };
+export type ChangeOutcome = "deployed" | "rolled back" | "removed" | "rejected" | "aborted";
+export type ClassifiedChange = ChangeEntry & { readonly outcome: ChangeOutcome };
 
 /** The versions that a path has had since it was last removed. */
 type PathHistory = {
@@ -20,10 +20,10 @@ type PathHistory = {
  *
  * @param changes  newest first; the result has the same order
  */
-export function classifyChanges(changes: readonly Change[]): readonly ClassifiedChange[] {
+export function classifyChanges(changes: readonly ChangeEntry[]): readonly ClassifiedChange[] {
   const histories = new Map<string, PathHistory>();
 
-  function outcomeOf({ source, path, what, image, reason }: Change): Outcome {
+  function outcomeOf({ source, path, what, image, reason }: ChangeEntry): ChangeOutcome {
     const key = `${source} ${path}`;
     if (what === "given_up") return reason === "check_refused" ? "rejected" : "aborted";
     if (what === "removed") {

@@ -2,15 +2,15 @@
  * Entry point of the dashboard that every server serves at `/`. Assembles the components, and redraws them after each
  * response and once a second.
  */
-import { createCluster } from "./cluster.ts";
-import type { Server } from "./server.ts";
-import { createDetail } from "./detail.ts";
-import { fill, h } from "./dom.ts";
-import { type Following, follow, type Wanted } from "./follow.ts";
-import { createHead, pathsOnTheirWay } from "./head.ts";
+import { createClusterState } from "./cluster.ts";
+import type { ServerInfo } from "./server.ts";
+import { createDetailDialog } from "./detail.ts";
+import { setChildren, h } from "./dom.ts";
+import { type PollStatus, startPolling, type VisibleItems } from "./follow.ts";
+import { createHeader, pathsInProgress } from "./head.ts";
 import type { ClassifiedChange } from "./outcome.ts";
 import { createRecentCard } from "./recent-card.ts";
-import { createRows } from "./rows.ts";
+import { createVirtualList } from "./rows.ts";
 import {
   CHANGE_COLUMNS,
   changeRow,
@@ -18,57 +18,57 @@ import {
   pathRow,
   SERVER_COLUMNS,
   serverRow,
-  signerOf,
+  signerLabelOf,
 } from "./views.ts";
-import { timeOf } from "./words.ts";
+import { formatTime } from "./words.ts";
 
 const TABS = ["servers", "paths", "changes"] as const;
 type Tab = (typeof TABS)[number];
 const TITLES: Readonly<Record<Tab, string>> = { servers: "Servers", paths: "Paths", changes: "Changes" };
 const SECOND_MS = 1_000;
 /** Number of unreachable servers to treat as visible, because the "Needs attention" card lists them. */
-const SILENT_MAX = 6;
+const UNREACHABLE_SHOWN_MAX = 6;
 
-const cluster = createCluster();
-const idle: Following = {
+const cluster = createClusterState();
+const idle: PollStatus = {
   lostSince: null,
   lostStatus: null,
   answeredAt: null,
   aheadMs: 0,
   wantAllChanges: () => {},
 };
-let following = idle;
+let pollStatus = idle;
 let tab: Tab = TABS.find((each) => `#${each}` === location.hash) ?? "servers";
-let isDue = false;
+let isDrawScheduled = false;
 /** The signer of each version, keyed by image and path, taken from the newest matching change. */
 let signers: ReadonlyMap<string, string> = new Map();
-let signersOf = -1;
+let signersRevision = -1;
 
-const nowThere = (): number => Date.now() + following.aheadMs;
+const serverNow = (): number => Date.now() + pollStatus.aheadMs;
 
-const detail = createDetail(cluster, () => following.wantAllChanges());
+const detail = createDetailDialog(cluster, () => pollStatus.wantAllChanges());
 const open = {
-  server: (server: Server) => detail.open({ kind: "server", address: server.address }),
+  server: (server: ServerInfo) => detail.open({ kind: "server", address: server.address }),
   path: (path: string) => detail.open({ kind: "path", path }),
 };
-const head = createHead(cluster, () => following, open);
+const header = createHeader(cluster, () => pollStatus, open);
 const recent = createRecentCard(cluster, open.path, draw);
 const lists = {
-  servers: createRows<Server>({
+  servers: createVirtualList<ServerInfo>({
     label: "Servers",
     kind: "servers",
     columns: SERVER_COLUMNS,
-    row: (each) => serverRow(each, nowThere()),
+    row: (each) => serverRow(each, serverNow()),
     open: open.server,
   }),
-  paths: createRows<string>({
+  paths: createVirtualList<string>({
     label: "Paths",
     kind: "paths",
     columns: PATH_COLUMNS,
     row: (path) => pathRow(path, cluster, (image) => signers.get(`${image} ${path}`) ?? ""),
     open: open.path,
   }),
-  changes: createRows<ClassifiedChange>({
+  changes: createVirtualList<ClassifiedChange>({
     label: "Changes",
     kind: "changes",
     columns: CHANGE_COLUMNS,
@@ -82,7 +82,7 @@ const search = h("input", {
   id: "search",
   "aria-label": "Search",
   placeholder: "Search",
-  oninput: () => searched(),
+  oninput: () => onSearch(),
 });
 const buttons = TABS.map((each) =>
   h(
@@ -92,12 +92,12 @@ const buttons = TABS.map((each) =>
       role: "tab",
       id: `tab-${each}`,
       "aria-controls": `panel-${each}`,
-      onclick: () => choose(each),
+      onclick: () => selectTab(each),
     },
     TITLES[each],
   ),
 );
-const nothing = h("p", { class: "quiet nothing", role: "status" });
+const emptyMessage = h("p", { class: "quiet nothing", role: "status" });
 const panels = TABS.map((each) =>
   h(
     "div",
@@ -107,14 +107,14 @@ const panels = TABS.map((each) =>
   ),
 );
 
-function choose(next: Tab): void {
+function selectTab(next: Tab): void {
   tab = next;
   history.replaceState(null, "", `#${next}`);
-  searched();
+  onSearch();
 }
 
-function searched(): void {
-  if (search.value !== "") following.wantAllChanges();
+function onSearch(): void {
+  if (search.value !== "") pollStatus.wantAllChanges();
   draw();
 }
 
@@ -122,50 +122,58 @@ function moveTab({ key }: KeyboardEvent): void {
   const step = key === "ArrowRight" ? 1 : key === "ArrowLeft" ? -1 : 0;
   if (step === 0) return;
   const at = (TABS.indexOf(tab) + step + TABS.length) % TABS.length;
-  choose(TABS[at] ?? "servers");
+  selectTab(TABS[at] ?? "servers");
   buttons[at]?.focus();
 }
 
-const found: { cacheKey: string; paths: readonly string[] } = { cacheKey: "", paths: [] };
+const pathCache: { cacheKey: string; paths: readonly string[] } = { cacheKey: "", paths: [] };
 
 /** Returns the sorted paths that match a search. The result is cached until the paths or the search change. */
-function pathsFound(word: string): readonly string[] {
-  const of = `${cluster.revision} ${word}`;
-  if (found.cacheKey === of) return found.paths;
-  found.cacheKey = of;
-  const names = [...cluster.paths.keys()].filter((path) => path.toLowerCase().includes(word));
-  found.paths = names.sort((a, b) => (a < b ? -1 : 1));
-  return found.paths;
+function matchingPaths(query: string): readonly string[] {
+  const cacheKey = `${cluster.revision} ${query}`;
+  if (pathCache.cacheKey === cacheKey) return pathCache.paths;
+  pathCache.cacheKey = cacheKey;
+  const names = [...cluster.paths.keys()].filter((path) => path.toLowerCase().includes(query));
+  pathCache.paths = names.sort((a, b) => (a < b ? -1 : 1));
+  return pathCache.paths;
 }
 
-const foundChanges: { cacheKey: string; changes: readonly ClassifiedChange[] } = { cacheKey: "", changes: [] };
+const changeCache: { cacheKey: string; changes: readonly ClassifiedChange[] } = { cacheKey: "", changes: [] };
 
 /** Returns the changes that match a search, which also covers their displayed times. */
-function changesFound(word: string): readonly ClassifiedChange[] {
-  const of = `${cluster.revision} ${word}`;
-  if (word === "") return cluster.changes;
-  if (foundChanges.cacheKey === of) return foundChanges.changes;
-  foundChanges.cacheKey = of;
-  foundChanges.changes = cluster.changes.filter((each) =>
-    has(word, [each.path, each.outcome, each.comment, each.key, each.image, each.client, timeOf(each.at)]),
+function matchingChanges(query: string): readonly ClassifiedChange[] {
+  const cacheKey = `${cluster.revision} ${query}`;
+  if (query === "") return cluster.changes;
+  if (changeCache.cacheKey === cacheKey) return changeCache.changes;
+  changeCache.cacheKey = cacheKey;
+  changeCache.changes = cluster.changes.filter((each) =>
+    matchesQuery(query, [
+      each.path,
+      each.outcome,
+      each.comment,
+      each.key,
+      each.image,
+      each.client,
+      formatTime(each.at),
+    ]),
   );
-  return foundChanges.changes;
+  return changeCache.changes;
 }
 
-function has(word: string, texts: readonly (string | undefined)[]): boolean {
-  return word === "" || texts.some((text) => text?.toLowerCase().includes(word) === true);
+function matchesQuery(query: string, texts: readonly (string | undefined)[]): boolean {
+  return query === "" || texts.some((text) => text?.toLowerCase().includes(query) === true);
 }
 
 function draw(): void {
-  isDue = false;
-  const word = search.value.trim().toLowerCase();
-  if (signersOf !== cluster.revision) {
-    signersOf = cluster.revision;
+  isDrawScheduled = false;
+  const query = search.value.trim().toLowerCase();
+  if (signersRevision !== cluster.revision) {
+    signersRevision = cluster.revision;
     signers = new Map(
       cluster.changes
         .filter(({ what }) => what === "stored")
         .toReversed()
-        .map((each) => [`${each.image} ${each.path}`, signerOf(each)]),
+        .map((each) => [`${each.image} ${each.path}`, signerLabelOf(each)]),
     );
   }
   for (const [at, each] of TABS.entries()) {
@@ -173,47 +181,53 @@ function draw(): void {
     if (buttons[at] !== undefined) buttons[at].tabIndex = each === tab ? 0 : -1;
     if (panels[at] !== undefined) panels[at].hidden = each !== tab;
   }
-  head.draw(nowThere());
-  const count = show(word);
+  header.draw(serverNow());
+  const count = showActiveTab(query);
   const isEmpty = count === 0 && cluster.self !== null;
-  fill(nothing, isEmpty ? (word === "" ? "Nothing has been deployed yet." : "No matches.") : "");
-  detail.draw(nowThere());
+  setChildren(emptyMessage, isEmpty ? (query === "" ? "Nothing has been deployed yet." : "No matches.") : "");
+  detail.draw(serverNow());
 }
 
-function show(word: string): number {
+function showActiveTab(query: string): number {
   if (tab === "paths") {
-    const paths = pathsFound(word);
+    const paths = matchingPaths(query);
     lists.paths.show(paths);
     return paths.length;
   }
   if (tab === "changes") {
-    following.wantAllChanges(); // Needed here too, since the page may open directly on this tab.
-    recent.element.hidden = word !== "" || cluster.changes.length === 0;
-    recent.draw(nowThere());
-    const changes = changesFound(word);
+    pollStatus.wantAllChanges(); // Needed here too, since the page may open directly on this tab.
+    recent.element.hidden = query !== "" || cluster.changes.length === 0;
+    recent.draw(serverNow());
+    const changes = matchingChanges(query);
     lists.changes.show(changes);
     return changes.length;
   }
   const servers = cluster.servers.filter(({ name, address, overview, problems }) =>
-    has(word, [name, address, overview?.version, overview?.zone, ...problems.map(({ what }) => what)]),
+    matchesQuery(query, [
+      name,
+      address,
+      overview?.version,
+      overview?.zone,
+      ...problems.map(({ what }) => what),
+    ]),
   );
   lists.servers.show(servers);
   return servers.length;
 }
 
-function later(): void {
-  if (isDue) return;
-  isDue = true;
+function scheduleDraw(): void {
+  if (isDrawScheduled) return;
+  isDrawScheduled = true;
   requestAnimationFrame(draw);
 }
 
 /** Returns the servers and paths that are on screen, so that polling can prioritise them. */
-function wanted(): Wanted {
+function visibleItems(): VisibleItems {
   const subject = detail.subject();
-  const silent = cluster.servers.filter(({ state }) => state === "silent").slice(0, SILENT_MAX);
+  const silent = cluster.servers.filter(({ state }) => state === "silent").slice(0, UNREACHABLE_SHOWN_MAX);
   const sees = [...new Set([...silent, ...lists.servers.visible()].map(({ address }) => address))];
   const shown = subject?.kind === "path" ? [subject.path] : [];
-  const paths = [...shown, ...pathsOnTheirWay(cluster, nowThere()).slice(0, 8), ...lists.paths.visible()];
+  const paths = [...shown, ...pathsInProgress(cluster, serverNow()).slice(0, 8), ...lists.paths.visible()];
   return {
     sees: [...(subject?.kind === "server" ? [subject.address] : []), ...sees].filter(
       (address) => address !== "",
@@ -223,7 +237,7 @@ function wanted(): Wanted {
 }
 
 document.body.replaceChildren(
-  head.element,
+  header.element,
   h(
     "main",
     {},
@@ -243,10 +257,10 @@ document.body.replaceChildren(
       search,
     ),
     ...panels,
-    nothing,
+    emptyMessage,
   ),
   detail.element,
 );
-following = follow(cluster, wanted, later);
-setInterval(later, SECOND_MS);
+pollStatus = startPolling(cluster, visibleItems, scheduleDraw);
+setInterval(scheduleDraw, SECOND_MS);
 draw();

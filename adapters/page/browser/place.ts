@@ -4,20 +4,20 @@
  */
 
 /** The fields of `window.location` that we need. */
-export type Place = { readonly origin: string; readonly pathname: string };
+export type DashboardLocation = { readonly origin: string; readonly pathname: string };
 
 /**
  * Returns the URL of a status page on the dashboard's own server. The dashboard is that server's `/`, even if a proxy
  * serves it without a trailing slash. Credentials in the dashboard's URL are left out, because `fetch` rejects them.
  */
-export function urlOf({ origin, pathname }: Place, target: string): string {
+export function statusUrlOf({ origin, pathname }: DashboardLocation, target: string): string {
   return `${origin}${pathname.replace(/\/$/, "")}${target}`;
 }
 
 /**
  * Returns the URL of another server's dashboard, or null behind a proxy or tunnel, where only this server is reachable.
  */
-export function linkTo({ origin, pathname }: Place, address: string): string | null {
+export function dashboardUrlOf({ origin, pathname }: DashboardLocation, address: string): string | null {
   const here = new URL(origin);
   const link = `${here.protocol}//${address}/`;
   if (pathname !== "/" || address === "" || !URL.canParse(link)) return null;

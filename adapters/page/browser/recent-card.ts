@@ -1,9 +1,9 @@
 /** A card above the list of changes that summarises the last few hours. */
-import type { Cluster } from "./cluster.ts";
-import { fill, h } from "./dom.ts";
-import { recentOf } from "./recent.ts";
-import { signerOf } from "./views.ts";
-import { counted, fullTimeOf, timeOf } from "./words.ts";
+import type { ClusterState } from "./cluster.ts";
+import { setChildren, h } from "./dom.ts";
+import { summariseRecent } from "./recent.ts";
+import { signerLabelOf } from "./views.ts";
+import { pluralise, formatFullTime, formatTime } from "./words.ts";
 
 const HOUR_MS = 3_600_000;
 const PERIODS = [
@@ -12,22 +12,22 @@ const PERIODS = [
   [24, "Last 24 hours"],
   [168, "Last 7 days"],
 ] as const;
-const FIRST_HOURS = 24;
+const DEFAULT_HOURS = 24;
 const PATHS_SHOWN = 8;
 /** Redraw this often even without new changes, because old ones age out of the period. */
-const AGAIN_MS = 60_000;
+const REFRESH_MS = 60_000;
 
 export type RecentCard = { readonly element: HTMLElement; draw(now: number): void };
 
 export function createRecentCard(
-  cluster: Cluster,
+  cluster: ClusterState,
   open: (path: string) => void,
-  chosen: () => void,
+  onPeriodChange: () => void,
 ): RecentCard {
   const period = h(
     "select",
-    { "aria-label": "Period", onchange: chosen },
-    ...PERIODS.map(([hours, name]) => h("option", { value: hours, selected: hours === FIRST_HOURS }, name)),
+    { "aria-label": "Period", onchange: onPeriodChange },
+    ...PERIODS.map(([hours, name]) => h("option", { value: hours, selected: hours === DEFAULT_HOURS }, name)),
   );
   const total = h("h2", {});
   const list = h("ul", {});
@@ -42,26 +42,30 @@ export function createRecentCard(
       more,
     ),
     draw(now) {
-      const of = `${cluster.revision} ${period.value} ${Math.floor(now / AGAIN_MS)}`;
-      if (drawn === of) return;
-      drawn = of;
-      const { words, paths } = recentOf(cluster.changes, now - Number(period.value) * HOUR_MS);
-      fill(total, words);
-      fill(
+      const renderKey = `${cluster.revision} ${period.value} ${Math.floor(now / REFRESH_MS)}`;
+      if (drawn === renderKey) return;
+      drawn = renderKey;
+      const { words, paths } = summariseRecent(cluster.changes, now - Number(period.value) * HOUR_MS);
+      setChildren(total, words);
+      setChildren(
         list,
         ...paths.slice(0, PATHS_SHOWN).map(({ last, words: counts }) => {
-          const signer = signerOf(last) === "" ? "" : ` by ${signerOf(last)}`;
+          const signer = signerLabelOf(last) === "" ? "" : ` by ${signerLabelOf(last)}`;
           return h(
             "li",
             {},
             h("button", { type: "button", class: "link", onclick: () => open(last.path) }, last.path),
             h("span", {}, counts),
-            h("span", { class: "quiet", title: fullTimeOf(last.at) }, `last at ${timeOf(last.at)}${signer}`),
+            h(
+              "span",
+              { class: "quiet", title: formatFullTime(last.at) },
+              `last at ${formatTime(last.at)}${signer}`,
+            ),
           );
         }),
       );
       const hidden = paths.length - PATHS_SHOWN;
-      fill(more, hidden > 0 ? `and ${counted(hidden, "more path")} in the list below` : "");
+      setChildren(more, hidden > 0 ? `and ${pluralise(hidden, "more path")} in the list below` : "");
     },
   };
 }

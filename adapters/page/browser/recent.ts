@@ -1,15 +1,15 @@
 /** Summarises the changes in a time period: one line per path, with its latest change. */
-import type { ClassifiedChange, Outcome } from "./outcome.ts";
-import { counted } from "./words.ts";
+import type { ClassifiedChange, ChangeOutcome } from "./outcome.ts";
+import { pluralise } from "./words.ts";
 
-export type Recent = {
+export type RecentSummary = {
   readonly words: string;
   /** One entry per path, most recently changed first. */
   readonly paths: readonly { readonly last: ClassifiedChange; readonly words: string }[];
 };
 
 /** Summarises the changes since the time `from`. `changes` must be sorted newest first. */
-export function recentOf(changes: readonly ClassifiedChange[], from: number): Recent {
+export function summariseRecent(changes: readonly ClassifiedChange[], from: number): RecentSummary {
   const all = changes.filter(({ at }) => at >= from);
   const byPath = new Map<string, { readonly last: ClassifiedChange; readonly changes: ClassifiedChange[] }>();
   for (const change of all) {
@@ -18,13 +18,13 @@ export function recentOf(changes: readonly ClassifiedChange[], from: number): Re
     byPath.set(change.path, known);
   }
   return {
-    words: all.length === 0 ? "no changes" : `${counted(byPath.size, "path")}: ${countsOf(all)}`,
-    paths: Array.from(byPath.values(), (each) => ({ last: each.last, words: countsOf(each.changes) })),
+    words: all.length === 0 ? "no changes" : `${pluralise(byPath.size, "path")}: ${formatCounts(all)}`,
+    paths: Array.from(byPath.values(), (each) => ({ last: each.last, words: formatCounts(each.changes) })),
   };
 }
 
-function countsOf(changes: readonly ClassifiedChange[]): string {
-  const count = (kind: Outcome): number => changes.filter(({ outcome }) => outcome === kind).length;
+function formatCounts(changes: readonly ClassifiedChange[]): string {
+  const count = (kind: ChangeOutcome): number => changes.filter(({ outcome }) => outcome === kind).length;
   const counts = [
     [count("deployed"), "new version"],
     [count("rolled back"), "rollback"],
@@ -32,5 +32,5 @@ function countsOf(changes: readonly ClassifiedChange[]): string {
     [count("rejected"), "rejected version"],
     [count("aborted"), "aborted download"],
   ] as const;
-  return counts.flatMap(([number, noun]) => (number === 0 ? [] : [counted(number, noun)])).join(", ");
+  return counts.flatMap(([number, noun]) => (number === 0 ? [] : [pluralise(number, noun)])).join(", ");
 }

@@ -2,9 +2,9 @@
  * A virtualised list that scrolls with the page: only the rows on screen have DOM elements. Each row is a button, and
  * the arrow keys move between rows.
  */
-import { fill, h } from "./dom.ts";
+import { setChildren, h } from "./dom.ts";
 
-export type Row = {
+export type ListRow = {
   readonly cells: readonly (Node | string)[];
   /** A key for the row's content. The row is redrawn only when this changes. */
   readonly text: string;
@@ -15,24 +15,24 @@ export type Row = {
  * `cell` is the CSS class of the column's cells. The heading shares it, so that narrow layouts hide or move both
  * together.
  */
-export type Column = readonly [cell: string, heading: string];
+export type ListColumn = readonly [cell: string, heading: string];
 
-export type Rows<T> = {
+export type VirtualList<T> = {
   readonly element: HTMLElement;
   show(items: readonly T[]): void;
   /** Returns the items that are currently on screen. */
   visible(): readonly T[];
 };
 
-const SPARE = 4; // Extra rows above and below the viewport, to avoid gaps while scrolling.
+const OVERSCAN_ROWS = 4; // Extra rows above and below the viewport, to avoid gaps while scrolling.
 
-export function createRows<T>(options: {
+export function createVirtualList<T>(options: {
   readonly label: string;
   readonly kind: string;
-  readonly columns: readonly Column[];
-  readonly row: (item: T) => Row;
+  readonly columns: readonly ListColumn[];
+  readonly row: (item: T) => ListRow;
   readonly open: (item: T) => void;
-}): Rows<T> {
+}): VirtualList<T> {
   const body = h("div", { class: `rows rows-${options.kind}`, role: "list", "aria-label": options.label });
   const headings = h(
     "div",
@@ -46,37 +46,38 @@ export function createRows<T>(options: {
   let items: readonly T[] = [];
   let active = 0;
   let range = { from: 0, to: 0 };
-  let isDue = false;
+  let isDrawScheduled = false;
 
   /** Row height in pixels, which the stylesheet sets according to the window width. */
   let height = 44;
 
-  /** Draws the visible rows. If `isNew` is false, the data is unchanged and only newly visible rows are drawn. */
-  function draw(isNew = true): void {
-    isDue = false;
+  /** Draws the visible rows. If `hasDataChanged` is false, the data is unchanged and only newly visible rows are drawn. */
+  function draw(hasDataChanged = true): void {
+    isDrawScheduled = false;
     if (body.offsetParent === null) return; // The list is in a hidden tab.
-    if (isNew) height = Number.parseFloat(getComputedStyle(body).getPropertyValue("--row")) || height;
+    if (hasDataChanged)
+      height = Number.parseFloat(getComputedStyle(body).getPropertyValue("--row")) || height;
     const top = -body.getBoundingClientRect().top;
-    const from = Math.max(0, Math.floor(top / height) - SPARE);
+    const from = Math.max(0, Math.floor(top / height) - OVERSCAN_ROWS);
     // Draw the first rows even if the list is below the viewport, so that the Tab key can reach it.
-    const to = Math.min(items.length, Math.max(0, Math.ceil((top + innerHeight) / height)) + SPARE);
+    const to = Math.min(items.length, Math.max(0, Math.ceil((top + innerHeight) / height)) + OVERSCAN_ROWS);
     body.style.height = `${items.length * height}px`;
     for (const [at, { holder }] of elements) {
       if (at >= from && at < to) continue;
       holder.remove();
       elements.delete(at);
     }
-    for (let at = from; at < to; at++) if (isNew || !elements.has(at)) place(at);
+    for (let at = from; at < to; at++) if (hasDataChanged || !elements.has(at)) drawRow(at);
     range = { from, to: Math.max(from, to) };
   }
 
-  function place(at: number): void {
+  function drawRow(at: number): void {
     const item = items[at];
     if (item === undefined) return;
     const { cells, text, tone = "plain" } = options.row(item);
     let known = elements.get(at);
     if (known === undefined) {
-      const element = h("button", { type: "button", class: "row", onclick: () => chosen(at) });
+      const element = h("button", { type: "button", class: "row", onclick: () => onRowClick(at) });
       const holder = h("div", { role: "listitem", class: "place" }, element);
       holder.style.height = `${height}px`;
       known = { element, holder, text: "" };
@@ -91,23 +92,26 @@ export function createRows<T>(options: {
     if (known.text === drawn) return;
     known.text = drawn;
     known.element.dataset["tone"] = tone;
-    fill(known.element, ...cells.map((cell) => (typeof cell === "string" ? h("span", {}, cell) : cell)));
+    setChildren(
+      known.element,
+      ...cells.map((cell) => (typeof cell === "string" ? h("span", {}, cell) : cell)),
+    );
   }
 
-  function chosen(at: number): void {
+  function onRowClick(at: number): void {
     active = at;
     const item = items[at];
     if (item !== undefined) options.open(item);
   }
 
-  function later(): void {
-    if (isDue) return;
-    isDue = true;
+  function scheduleDraw(): void {
+    if (isDrawScheduled) return;
+    isDrawScheduled = true;
     requestAnimationFrame(() => draw(false));
   }
 
-  function move(event: KeyboardEvent): void {
-    const page = Math.max(1, range.to - range.from - 3 * SPARE);
+  function onKeyDown(event: KeyboardEvent): void {
+    const page = Math.max(1, range.to - range.from - 3 * OVERSCAN_ROWS);
     const steps: Readonly<Record<string, number>> = {
       ArrowDown: 1,
       ArrowUp: -1,
@@ -128,8 +132,8 @@ export function createRows<T>(options: {
     elements.get(active)?.element.focus({ preventScroll: true });
   }
 
-  body.addEventListener("keydown", move);
-  addEventListener("scroll", later, { passive: true });
+  body.addEventListener("keydown", onKeyDown);
+  addEventListener("scroll", scheduleDraw, { passive: true });
   addEventListener("resize", () => draw());
 
   return {

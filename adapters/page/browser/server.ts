@@ -1,8 +1,8 @@
 /** The dashboard's view of one server in the cluster. */
-import type { Contact } from "../../../kernel/contact.ts";
-import type { Overview, Problem } from "./answers.ts";
+import type { ConnectivityError } from "../../../kernel/contact.ts";
+import type { ServerOverview, ServerProblem } from "./answers.ts";
 
-export type Server = {
+export type ServerInfo = {
   /** Empty for the dashboard's own server until it has found itself in its peer list. */
   readonly address: string;
   readonly name: string;
@@ -10,12 +10,12 @@ export type Server = {
   readonly isSelf: boolean;
   /** When the server was last seen, by the clock of the dashboard's own server. */
   readonly lastSeen: number | null;
-  readonly overview: Overview | null;
+  readonly overview: ServerOverview | null;
   /** If the server is unreachable, the cause as diagnosed by the dashboard's own server. */
-  readonly contact: Contact;
+  readonly contact: ConnectivityError;
   /**
    * The server's own problems, root causes first. Reports about an unreachable peer are omitted, since its own row
    * shows that.
    */
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ServerProblem[];
 };

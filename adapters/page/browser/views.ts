@@ -1,21 +1,21 @@
 /** Renders the rows of the dashboard's three tables: servers, paths and changes. */
-import type { Change } from "./answers.ts";
-import { type Cluster, compareNames } from "./cluster.ts";
-import type { Server } from "./server.ts";
+import type { ChangeEntry } from "./answers.ts";
+import { type ClusterState, compareNames } from "./cluster.ts";
+import type { ServerInfo } from "./server.ts";
 import { h } from "./dom.ts";
 import { splitInlineCode } from "./inline-code.ts";
 import type { ClassifiedChange } from "./outcome.ts";
-import type { Column, Row } from "./rows.ts";
-import { type Spread, spreadWords } from "./spread.ts";
+import type { ListColumn, ListRow } from "./rows.ts";
+import { type RolloutStatus, formatRolloutCount } from "./spread.ts";
 import {
-  ago,
-  counted,
-  fullTimeOf,
-  percent,
-  refusalWords,
+  formatAgo,
+  pluralise,
+  formatFullTime,
+  formatPercent,
+  formatRejection,
   shortImage,
-  sizeOf,
-  timeOf,
+  formatSize,
+  formatTime,
   withLocalTimes,
 } from "./words.ts";
 
@@ -28,19 +28,19 @@ export function problemText(what: string): HTMLElement {
   return h("span", {}, ...spans.map(({ text, isCode }) => (isCode ? h("code", {}, text) : text)));
 }
 
-export function stateOf({ state, overview, problems }: Server): string {
+export function statusLabelOf({ state, overview, problems }: ServerInfo): string {
   if (state === "silent") return "unreachable";
   if (state === "unasked") return "not polled yet";
   if (overview !== null && overview.state !== "" && overview.state !== "running") return overview.state;
-  return problems.length === 0 ? "healthy" : counted(problems.length, "problem");
+  return problems.length === 0 ? "healthy" : pluralise(problems.length, "problem");
 }
 
-function toneOf({ state, problems }: Server): "bad" | "warn" | "plain" {
+function toneOf({ state, problems }: ServerInfo): "bad" | "warn" | "plain" {
   if (state === "silent") return "bad";
   return problems.length > 0 ? "warn" : "plain";
 }
 
-export const SERVER_COLUMNS: readonly Column[] = [
+export const SERVER_COLUMNS: readonly ListColumn[] = [
   ["name", "Server"],
   ["state", "Status"],
   ["heard", "Last seen"],
@@ -50,29 +50,29 @@ export const SERVER_COLUMNS: readonly Column[] = [
   ["version", "Release"],
 ];
 
-export function serverRow(server: Server, now: number): Row {
-  const { name, address, overview, lastSeen: heard } = server;
+export function serverRow(server: ServerInfo, now: number): ListRow {
+  const { name, address, overview, lastSeen } = server;
   const running = overview?.downloads ?? 0;
   const images = overview?.images ?? null;
-  const holds = images === null ? "" : counted(images, "path");
-  const doing = running > 0 ? `${holds}, downloading ${running}` : holds;
-  const words = [
+  const pathCount = images === null ? "" : pluralise(images, "path");
+  const activity = running > 0 ? `${pathCount}, downloading ${running}` : pathCount;
+  const cells = [
     cell("name", name, name),
-    cell(server.state === "unasked" ? "state unasked" : "state", stateOf(server)),
+    cell(server.state === "unasked" ? "state unasked" : "state", statusLabelOf(server)),
     cell(
       "heard",
-      heard !== null ? ago(heard, now) : server.state === "silent" ? "never" : "",
-      fullTimeOf(heard),
+      lastSeen !== null ? formatAgo(lastSeen, now) : server.state === "silent" ? "never" : "",
+      formatFullTime(lastSeen),
     ),
-    cell("holds", doing),
-    cell("size", sizeOf(overview?.freeBytes)),
+    cell("holds", activity),
+    cell("size", formatSize(overview?.freeBytes)),
     cell("quiet address", server.isSelf ? `${address} (this server)` : address),
     cell("quiet version", overview?.version ?? ""),
   ];
-  return { cells: words, text: textOf(words), tone: toneOf(server) };
+  return { cells, text: renderKeyOf(cells), tone: toneOf(server) };
 }
 
-export const PATH_COLUMNS: readonly Column[] = [
+export const PATH_COLUMNS: readonly ListColumn[] = [
   ["name", "Path"],
   ["state", "Servers"],
   ["image", "Version"],
@@ -81,38 +81,38 @@ export const PATH_COLUMNS: readonly Column[] = [
 ];
 
 /** Renders a row of the paths table. `signerAt` returns the key that signed an image at this path. */
-export function pathRow(path: string, cluster: Cluster, signerAt: (image: string) => string): Row {
-  const spread = cluster.spreadOf(path);
-  const { image, signed, fetching, behind: lacking, unpolled: unasked } = spread;
-  const kind = unasked.length > 0 ? "unasked" : fetching.length + lacking.length > 0 ? "partly" : "";
-  const words = [
+export function pathRow(path: string, cluster: ClusterState, signerAt: (image: string) => string): ListRow {
+  const rollout = cluster.spreadOf(path);
+  const { image, signed, fetching, behind, unpolled } = rollout;
+  const kind = unpolled.length > 0 ? "unasked" : fetching.length + behind.length > 0 ? "partly" : "";
+  const cells = [
     cell("name", path, path),
-    cell(`state ${kind}`, spreadWords(spread), refusalWords(spread)),
+    cell(`state ${kind}`, formatRolloutCount(rollout), formatRejection(rollout)),
     cell("image", shortImage(image), image),
-    cell("quiet signed", signed === null ? "" : timeOf(signed), fullTimeOf(signed)),
+    cell("quiet signed", signed === null ? "" : formatTime(signed), formatFullTime(signed)),
     cell("quiet signer", signerAt(image), signerAt(image)),
   ];
-  return { cells: words, text: textOf(words) };
+  return { cells, text: renderKeyOf(cells) };
 }
 
-export function signerOf({ comment, key }: Change): string {
+export function signerLabelOf({ comment, key }: ChangeEntry): string {
   return comment === "" ? key : comment;
 }
 
-export function sourceOf({ client, peer }: Change, cluster: Cluster): string {
+export function sourceLabelOf({ client, peer }: ChangeEntry, cluster: ClusterState): string {
   if (client !== "") return `uploaded from ${client.replace(/:\d+$/, "")}`;
   if (peer === "") return "";
   const known = cluster.servers.find(({ address }) => address === peer);
   return `announced by ${known?.name ?? peer}`;
 }
 
-export function transferOf({ fetchedBytes, linkedBytes }: Change): string {
+export function formatTransfer({ fetchedBytes, linkedBytes }: ChangeEntry): string {
   if (fetchedBytes === null) return "";
-  const linked = linkedBytes === null || linkedBytes === 0 ? "" : `, ${sizeOf(linkedBytes)} unchanged`;
-  return `${sizeOf(fetchedBytes)} downloaded${linked}`;
+  const linked = linkedBytes === null || linkedBytes === 0 ? "" : `, ${formatSize(linkedBytes)} unchanged`;
+  return `${formatSize(fetchedBytes)} downloaded${linked}`;
 }
 
-export const CHANGE_COLUMNS: readonly Column[] = [
+export const CHANGE_COLUMNS: readonly ListColumn[] = [
   ["when", "Time"],
   ["name", "Path"],
   ["state", "Change"],
@@ -122,55 +122,62 @@ export const CHANGE_COLUMNS: readonly Column[] = [
   ["source", "Source"],
 ];
 
-export function changeRow(change: ClassifiedChange, cluster: Cluster): Row {
-  const words = [
-    cell("when", timeOf(change.at), fullTimeOf(change.at)),
+export function changeRow(change: ClassifiedChange, cluster: ClusterState): ListRow {
+  const cells = [
+    cell("when", formatTime(change.at), formatFullTime(change.at)),
     cell("name", change.path, change.path),
     cell("state", change.outcome, change.reason),
-    cell("signer", signerOf(change), change.key),
+    cell("signer", signerLabelOf(change), change.key),
     cell("image", shortImage(change.image), change.image),
-    cell("size", sizeOf(change.fetchedBytes), transferOf(change)),
-    cell("quiet source", sourceOf(change, cluster)),
+    cell("size", formatSize(change.fetchedBytes), formatTransfer(change)),
+    cell("quiet source", sourceLabelOf(change, cluster)),
   ];
-  return { cells: words, text: textOf(words), tone: change.what === "given_up" ? "warn" : "plain" };
+  return { cells, text: renderKeyOf(cells), tone: change.what === "given_up" ? "warn" : "plain" };
 }
 
-function textOf(words: readonly HTMLElement[]): string {
-  return words
+function renderKeyOf(cells: readonly HTMLElement[]): string {
+  return cells
     .map(({ className, textContent, title }) => `${className}\0${textContent}\0${title}`)
     .join("\0");
 }
 
 /** Renders one progress bar per server, or a single combined bar if there are too many servers. */
-export function spreadBar(spread: Spread): HTMLElement {
-  const { holders, fetching, behind: lacking, unpolled: unasked, unreported: untold } = spread;
+export function rolloutBar(rollout: RolloutStatus): HTMLElement {
+  const { holders, fetching, behind, unpolled, unreported } = rollout;
   const CELLS_MAX = 60;
-  const known = (server: Server, share: number) =>
+  const known = (server: ServerInfo, progress: number) =>
     server.state === "silent"
-      ? { server, share, words: "unreachable", kind: "cell silent" }
-      : { server, share, words: percent(share), kind: "cell" };
-  const unknown = (words: string) => (server: Server) => ({ server, share: 0, words, kind: "cell unasked" });
+      ? { server, share: progress, words: "unreachable", kind: "cell silent" }
+      : { server, share: progress, words: formatPercent(progress), kind: "cell" };
+  const unknown = (words: string) => (server: ServerInfo) => ({
+    server,
+    share: 0,
+    words,
+    kind: "cell unasked",
+  });
   const all = [
     ...holders.map((server) => known(server, 1)),
-    ...fetching.map(([server, share]) => known(server, share)),
-    ...lacking.map((server) => known(server, 0)),
-    ...unasked.map(unknown("not polled yet")),
-    ...untold.map(unknown("unknown")),
+    ...fetching.map(([server, progress]) => known(server, progress)),
+    ...behind.map((server) => known(server, 0)),
+    ...unpolled.map(unknown("not polled yet")),
+    ...unreported.map(unknown("unknown")),
   ];
-  const sum = all.reduce((total, { share }) => total + share, 0) / Math.max(1, all.length);
+  const sum = all.reduce((total, { share: progress }) => total + progress, 0) / Math.max(1, all.length);
   if (all.length > CELLS_MAX) {
-    const whole = filled(sum, "", unasked.length > 0 ? "cell unasked" : "cell");
-    return h("div", { class: "spread", role: "img", "aria-label": percent(sum) }, whole);
+    const whole = progressCell(sum, "", unpolled.length > 0 ? "cell unasked" : "cell");
+    return h("div", { class: "spread", role: "img", "aria-label": formatPercent(sum) }, whole);
   }
   const cells = all
     .toSorted((a, b) => compareNames(a.server.name, b.server.name))
-    .map(({ server, share, words, kind }) => filled(share, `${server.name}: ${words}`, kind));
+    .map(({ server, share: progress, words, kind }) =>
+      progressCell(progress, `${server.name}: ${words}`, kind),
+    );
   const label = cells.map(({ title }) => title).join(", ");
   return h("div", { class: "spread", role: "img", "aria-label": label }, ...cells);
 }
 
-function filled(share: number, title: string, kind = "cell"): HTMLElement {
+function progressCell(progress: number, title: string, kind = "cell"): HTMLElement {
   const bar = h("i", {});
-  bar.style.width = `${share * 100}%`;
+  bar.style.width = `${progress * 100}%`;
   return h("span", { class: kind, title }, bar);
 }

@@ -4,10 +4,10 @@
  */
 import type { Effect } from "../../effect.ts";
 import type { Address } from "../../ids.ts";
-import { withoutNear } from "../near.ts";
-import { operation } from "../../operations.ts";
+import { withoutLocalAddresses } from "../near.ts";
+import { registerOperation } from "../../operations.ts";
 import { shuffle } from "../../prng.ts";
-import { resolveTold, toldBy } from "../told-name.ts";
+import { resolvePeerName, qualifyPeerName } from "../told-name.ts";
 import type { HostList } from "../../wire/message.ts";
 import type { ReaderState } from "./state.ts";
 
@@ -15,44 +15,51 @@ import type { ReaderState } from "./state.ts";
  * Maximum number of discovered names to resolve, and of addresses to try. A malicious server could report any number,
  * and each unreachable one costs several seconds.
  */
-const OTHERS_MAX = 4;
+const DISCOVERED_MAX = 4;
 
 /** Queues a random sample of the peers that a server has reported. */
-export function named(state: ReaderState, teller: Address, { hosts, details }: HostList): void {
-  const { config, discovered: others, prng } = state;
+export function queueReportedPeers(state: ReaderState, sender: Address, { hosts, details }: HostList): void {
+  const { config, discovered, prng } = state;
   if (!config.asksOthers) return;
   for (const text of shuffle(prng, [...hosts.values()])) {
-    if (others.names.size >= OTHERS_MAX) return;
-    const name = toldBy(teller, text, details?.port);
-    if (others.names.has(name)) continue;
-    others.names.add(name);
-    others.unresolved.push(name);
+    if (discovered.names.size >= DISCOVERED_MAX) return;
+    const name = qualifyPeerName(sender, text, details?.port);
+    if (discovered.names.has(name)) continue;
+    discovered.names.add(name);
+    discovered.unresolved.push(name);
   }
 }
 
 /** Starts resolving the entry points that the user gave. */
-export function lookUpGiven(state: ReaderState, out: Effect[]): void {
+export function resolveEntryPoints(state: ReaderState, out: Effect[]): void {
   for (const name of state.config.entryPoints) {
     state.resolving += 1;
-    out.push({ kind: "resolve", op: operation(state, { kind: "resolve", isDiscovered: false }), name });
+    out.push({
+      kind: "resolve",
+      op: registerOperation(state, { kind: "resolve", isDiscovered: false }),
+      name,
+    });
   }
 }
 
 /** Starts resolving the queued peer names. Returns true if there were any. */
-export function lookUp(state: ReaderState, out: Effect[]): boolean {
+export function resolveDiscoveredNames(state: ReaderState, out: Effect[]): boolean {
   const names = state.discovered.unresolved.splice(0);
   for (const name of names) {
     state.resolving += 1;
-    out.push(resolveTold(operation(state, { kind: "resolve", isDiscovered: true }), name));
+    out.push(resolvePeerName(registerOperation(state, { kind: "resolve", isDiscovered: true }), name));
   }
   return names.length > 0;
 }
 
-export function lookedUp({ initial, discovered: others, untried }: ReaderState, addresses: readonly Address[]): void {
-  for (const address of withoutNear(addresses, initial)) {
-    if (initial.has(address) || others.addresses.has(address)) continue;
-    if (others.addresses.size >= OTHERS_MAX) return;
-    others.addresses.add(address);
+export function addDiscoveredAddresses(
+  { initial, discovered, untried }: ReaderState,
+  addresses: readonly Address[],
+): void {
+  for (const address of withoutLocalAddresses(addresses, initial)) {
+    if (initial.has(address) || discovered.addresses.has(address)) continue;
+    if (discovered.addresses.size >= DISCOVERED_MAX) return;
+    discovered.addresses.add(address);
     untried.push(address);
   }
 }

@@ -7,56 +7,57 @@
  */
 import type { ConnId, MonoMs } from "../../ids.ts";
 import type { PackedIndex } from "../../index/packed.ts";
-import { placeOfBlock } from "../../index/view.ts";
-import { BLOCKS_ASKED_MAX, CREDIT_UNIT_BYTES } from "../../wire/limits.ts";
-import { type Fetching, fill, nextToAsk, type Slot } from "./slots.ts";
+import { locateBlock } from "../../index/view.ts";
+import { BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../../wire/limits.ts";
+import { type ReaderFetchState, fillBlockWindow, nextSlotToRequest, type ReadSlot } from "./slots.ts";
 
 /** Maximum number of requests in flight to the server, which is also the block window when requests are not batched. */
-export const WINDOW = 32;
+export const READ_WINDOW = 32;
 /** Number of large batches in flight: one each being requested, read by the server, transferred, and written here. */
-const PARTS_AT_ONCE = 4;
+const BATCHES_IN_FLIGHT = 4;
 /**
- * The batch size doubles if responses are at most `QUICK_MS` apart, and halves if they are more than `SLOW_MS` apart.
+ * The batch size doubles if responses are at most `FAST_RESPONSE_MS` apart, and halves if they are more than `SLOW_RESPONSE_MS` apart.
  */
-const QUICK_MS = 8;
-const SLOW_MS = 100;
+const FAST_RESPONSE_MS = 8;
+const SLOW_RESPONSE_MS = 100;
 
 /** Queues the next blocks once the window has capacity for a whole batch. */
-export function fillParts(fetching: Fetching, { blockCount, totalBytes }: PackedIndex): void {
-  const usual = Math.floor((fetching.batchBytes * blockCount) / Math.max(1, totalBytes));
-  const blocks = Math.min(BLOCKS_ASKED_MAX, Math.max(1, usual));
-  const window = Math.max(WINDOW, PARTS_AT_ONCE * blocks);
-  if (fetching.slots.size + blocks <= window) fill(fetching, window);
+export function fillBatchWindow(fetching: ReaderFetchState, { blockCount, totalBytes }: PackedIndex): void {
+  const averageBlocks = Math.floor((fetching.batchBytes * blockCount) / Math.max(1, totalBytes));
+  const blocks = Math.min(BLOCKS_PER_REQUEST_MAX, Math.max(1, averageBlocks));
+  const window = Math.max(READ_WINDOW, BATCHES_IN_FLIGHT * blocks);
+  if (fetching.slots.size + blocks <= window) fillBlockWindow(fetching, window);
 }
 
 /** Builds one batched request from `first` and the slots that follow it in the queue, and marks them as requested. */
-export function nextPart(
-  fetching: Fetching,
+export function takeNextBatch(
+  fetching: ReaderFetchState,
   index: PackedIndex,
-  first: Slot,
+  first: ReadSlot,
   conn: ConnId,
   bytesMax: number,
-): readonly Slot[] {
-  const part: Slot[] = [];
-  let room = Math.min(bytesMax, fetching.batchBytes);
+): readonly ReadSlot[] {
+  const batch: ReadSlot[] = [];
+  let remainingBytes = Math.min(bytesMax, fetching.batchBytes);
   for (
-    let slot: Slot | null = first;
-    slot !== null && part.length < BLOCKS_ASKED_MAX;
-    slot = nextToAsk(fetching)
+    let slot: ReadSlot | null = first;
+    slot !== null && batch.length < BLOCKS_PER_REQUEST_MAX;
+    slot = nextSlotToRequest(fetching)
   ) {
-    room -= placeOfBlock(index, slot.block).length;
-    if (room < 0 && part.length > 0) break;
+    remainingBytes -= locateBlock(index, slot.block).length;
+    if (remainingBytes < 0 && batch.length > 0) break;
     slot.requestedOn = [conn];
-    part.push(slot);
+    batch.push(slot);
   }
-  return part;
+  return batch;
 }
 
 /** Adjusts the batch size from the time since the previous response. */
-export function partCame(fetching: Fetching, bytesMax: number, now: MonoMs): void {
-  const { batchBytes: partBytes, lastResponseAt: answeredAt } = fetching;
+export function adjustBatchSize(fetching: ReaderFetchState, bytesMax: number, now: MonoMs): void {
+  const { batchBytes, lastResponseAt } = fetching;
   fetching.lastResponseAt = now;
-  if (answeredAt === null) return;
-  if (now - answeredAt <= QUICK_MS) fetching.batchBytes = Math.min(bytesMax, 2 * partBytes);
-  if (now - answeredAt > SLOW_MS) fetching.batchBytes = Math.max(CREDIT_UNIT_BYTES, partBytes / 2);
+  if (lastResponseAt === null) return;
+  if (now - lastResponseAt <= FAST_RESPONSE_MS) fetching.batchBytes = Math.min(bytesMax, 2 * batchBytes);
+  if (now - lastResponseAt > SLOW_RESPONSE_MS)
+    fetching.batchBytes = Math.max(CREDIT_UNIT_BYTES, batchBytes / 2);
 }

@@ -6,34 +6,43 @@
  */
 import type { Effect } from "../../effect.ts";
 import type { MonoMs, Now } from "../../ids.ts";
-import { ANSWER_MS, giveUp, type ReaderState, type Tag } from "./state.ts";
+import {
+  READ_RESPONSE_TIMEOUT_MS,
+  abandonCurrentServer,
+  type ReaderState,
+  type ReaderRequestTag,
+} from "./state.ts";
 
-export function leaveSilent(state: ReaderState, out: Effect[]): void {
+export function abandonUnresponsiveServer(state: ReaderState, out: Effect[]): void {
   const address = state.conn === null ? undefined : state.links.conns.get(state.conn)?.address;
   if (address === undefined) return;
   state.unresponsive.servers.push(address);
   state.links.failures.delete(address); // the timeout was enough of a backoff
-  giveUp(state, "unreachable", "no response", out);
+  abandonCurrentServer(state, "unreachable", "no response", out);
 }
 
 /**
  * Extends the response timeout. On a retry only a block does so, or a server that sends just its index would be retried
  * forever.
  */
-export function answerCame({ unresponsive: patience }: ReaderState, { what }: Tag, now: Now): void {
-  if (typeof what === "number") patience.isRetrying = false;
-  if (!patience.isRetrying) patience.until = (now.mono + ANSWER_MS) as MonoMs;
+export function extendResponseTimeout(
+  { unresponsive }: ReaderState,
+  { what }: ReaderRequestTag,
+  now: Now,
+): void {
+  if (typeof what === "number") unresponsive.isRetrying = false;
+  if (!unresponsive.isRetrying) unresponsive.until = (now.mono + READ_RESPONSE_TIMEOUT_MS) as MonoMs;
 }
 
 /**
  * Queues an unresponsive server for a retry once the last connection has closed. Returns false if there will be no
  * retry.
  */
-export function askSilentAgain(state: ReaderState, now: Now): boolean {
-  const { unresponsive: patience, links, untried } = state;
-  if (patience.servers.length === 0 || !isPatient(state, now)) return false;
-  patience.isRetrying = true;
-  if (links.conns.size === 0) untried.push(...patience.servers.splice(0, 1));
+export function retryUnresponsiveServer(state: ReaderState, now: Now): boolean {
+  const { unresponsive, links, untried } = state;
+  if (unresponsive.servers.length === 0 || !mayKeepWaiting(state, now)) return false;
+  unresponsive.isRetrying = true;
+  if (links.conns.size === 0) untried.push(...unresponsive.servers.splice(0, 1));
   return true;
 }
 
@@ -42,14 +51,14 @@ export function askSilentAgain(state: ReaderState, now: Now): boolean {
  */
 export function awaitsOnlyServer(state: ReaderState, now: Now): boolean {
   const isOnly = state.initial.size === 1 && state.resolving === 0 && state.discovered.names.size === 0;
-  return isOnly && isPatient(state, now);
+  return isOnly && mayKeepWaiting(state, now);
 }
 
 /**
  * Returns true if unresponsive servers are still worth waiting for. This never applies to a mount, which has its own
  * timeouts.
  */
-function isPatient({ config, unresponsive: patience, failures }: ReaderState, now: Now): boolean {
-  if (config.wanted.kind === "blocks" || now.mono >= patience.until) return false;
+function mayKeepWaiting({ config, unresponsive, failures }: ReaderState, now: Now): boolean {
+  if (config.wanted.kind === "blocks" || now.mono >= unresponsive.until) return false;
   return failures.every(({ code }) => code === "unreachable");
 }

@@ -9,7 +9,7 @@
 import type { Address, ConnId, MonoMs } from "../../ids.ts";
 import { CREDIT_UNIT_BYTES } from "../../wire/limits.ts";
 
-export type Slot = {
+export type ReadSlot = {
   readonly block: number;
   /** When the request for this block fails with a timeout. Null if only the reader's overall deadline applies. */
   readonly until: MonoMs | null;
@@ -18,7 +18,7 @@ export type Slot = {
   /** The connection that delivered the block, while the block is being verified or written. */
   receivedOn: ConnId | null;
   /** The refusals that servers have returned for this block. */
-  refusals: readonly Refusal[];
+  refusals: readonly BlockRefusal[];
   /** When the backoff ends and the block may be requested again. */
   backoffUntil: MonoMs | null;
   /** When the block is reported as gone, if all servers still refuse it. */
@@ -29,27 +29,27 @@ export type Slot = {
  * How a request identifies a block. A block number refers to one image, which may be a retained version. A hash is
  * looked up in whichever image the server has at the path.
  */
-export type Way = "number" | "hash";
+export type BlockLookupMethod = "number" | "hash";
 
 /**
  * A server's failure to supply a block. `of` is the lookup method that it refused, or "forged" if it sent corrupt data.
  */
-export type Refusal = {
+export type BlockRefusal = {
   readonly address: Address;
-  readonly of: Way | "forged";
+  readonly of: BlockLookupMethod | "forged";
   /** True if the server reported that none of its versions has the block. */
   readonly isFinal: boolean;
   /** True if none of the user's keys is authorised to read the path on that server. */
   readonly isForbidden?: boolean;
 };
 
-export type Fetching = {
-  readonly slots: Map<number, Slot>;
+export type ReaderFetchState = {
+  readonly slots: Map<number, ReadSlot>;
   /** Slots to request, in order. It may hold stale entries for slots that have since been requested or delivered. */
-  readonly queue: Slot[];
+  readonly queue: ReadSlot[];
   /** Read-ahead slots, which are requested only when `queue` is empty. */
-  readonly readAhead: Slot[];
-  inBackoff: Slot[];
+  readonly readAhead: ReadSlot[];
+  inBackoff: ReadSlot[];
   readonly first: number;
   /** The first block of the file or tree that has not been queued yet, followed by the end of its block range. */
   next: number;
@@ -66,7 +66,7 @@ export type Fetching = {
   byHash: ConnId | null;
 };
 
-export function createFetching(first: number, count: number): Fetching {
+export function createReaderFetchState(first: number, count: number): ReaderFetchState {
   return {
     slots: new Map(),
     queue: [],
@@ -85,14 +85,14 @@ export function createFetching(first: number, count: number): Fetching {
 }
 
 /** Queues a block. A repeated request keeps the original deadline, or an application could wait forever. */
-export function want(
-  { slots, queue, readAhead: ahead }: Fetching,
+export function queueBlock(
+  { slots, queue, readAhead }: ReaderFetchState,
   block: number,
   until: MonoMs | null,
-  isAhead: boolean,
+  isReadAhead: boolean,
 ): void {
-  const known = slots.get(block);
-  const slot = known ?? {
+  const existing = slots.get(block);
+  const slot = existing ?? {
     block,
     until,
     requestedOn: [],
@@ -101,53 +101,58 @@ export function want(
     backoffUntil: null,
     goneAt: null,
   };
-  if (known === undefined) slots.set(block, slot);
-  if (!isAhead) queue.push(slot);
-  else if (known === undefined) ahead.push(slot);
+  if (existing === undefined) slots.set(block, slot);
+  if (!isReadAhead) queue.push(slot);
+  else if (existing === undefined) readAhead.push(slot);
 }
 
 /** Queues the next blocks of a file or tree until `window` blocks are outstanding. */
-export function fill(fetching: Fetching, window: number): void {
+export function fillBlockWindow(fetching: ReaderFetchState, window: number): void {
   while (fetching.slots.size < window && fetching.next < fetching.end)
-    want(fetching, fetching.next++, null, false);
+    queueBlock(fetching, fetching.next++, null, false);
 }
 
 /** Returns the next slot to request. The slot stays at the head of the queue until it is requested or removed. */
-export function nextToAsk({ slots, queue, readAhead: ahead }: Fetching): Slot | null {
-  for (const list of [queue, ahead]) {
+export function nextSlotToRequest({ slots, queue, readAhead }: ReaderFetchState): ReadSlot | null {
+  for (const list of [queue, readAhead]) {
     for (let [slot] = list; slot !== undefined; [slot] = list) {
-      if (slots.get(slot.block) === slot && isOpen(slot)) return slot;
+      if (slots.get(slot.block) === slot && needsRequest(slot)) return slot;
       list.shift();
     }
   }
   return null;
 }
 
-function isOpen({ requestedOn: asked, receivedOn: checked }: Slot): boolean {
-  return asked.length === 0 && checked === null;
+function needsRequest({ requestedOn, receivedOn }: ReadSlot): boolean {
+  return requestedOn.length === 0 && receivedOn === null;
 }
 
-/** Moves the slot that `nextToAsk` returned into backoff, because no server can supply its block now. */
-export function rest({ queue, readAhead: ahead, inBackoff: resting }: Fetching, slot: Slot): void {
+/** Moves the slot that `nextSlotToRequest` returned into backoff, because no server can supply its block now. */
+export function moveSlotToBackoff({ queue, readAhead, inBackoff }: ReaderFetchState, slot: ReadSlot): void {
   if (queue[0] === slot) queue.shift();
-  else ahead.shift();
-  if (!resting.includes(slot)) resting.push(slot); // it may have been queued twice
+  else readAhead.shift();
+  if (!inBackoff.includes(slot)) inBackoff.push(slot); // it may have been queued twice
 }
 
 /** Cancels a block's request on `conn`. Unless another request is in flight, the block backs off until `until`. */
-export function putOff({ inBackoff: resting }: Fetching, slot: Slot, conn: ConnId, until: MonoMs): void {
+export function deferSlot(
+  { inBackoff }: ReaderFetchState,
+  slot: ReadSlot,
+  conn: ConnId,
+  until: MonoMs,
+): void {
   slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
-  if (!isOpen(slot)) return;
+  if (!needsRequest(slot)) return;
   slot.backoffUntil = until;
-  if (!resting.includes(slot)) resting.push(slot);
+  if (!inBackoff.includes(slot)) inBackoff.push(slot);
 }
 
 /** Requeues the slots whose backoff has ended, and forgets their refusals except for corrupt data. */
-export function wakeResting(fetching: Fetching, now: MonoMs): void {
-  const { inBackoff: resting } = fetching;
-  const isDue = ({ backoffUntil: restsUntil }: Slot): boolean => restsUntil === null || now >= restsUntil;
-  fetching.inBackoff = resting.filter((slot) => !isDue(slot));
-  for (const slot of resting.filter(isDue).toReversed()) {
+export function requeueAfterBackoff(fetching: ReaderFetchState, now: MonoMs): void {
+  const { inBackoff } = fetching;
+  const isDue = ({ backoffUntil }: ReadSlot): boolean => backoffUntil === null || now >= backoffUntil;
+  fetching.inBackoff = inBackoff.filter((slot) => !isDue(slot));
+  for (const slot of inBackoff.filter(isDue).toReversed()) {
     slot.refusals = slot.refusals.filter(({ of }) => of === "forged");
     slot.backoffUntil = null;
     fetching.queue.unshift(slot);
@@ -155,24 +160,24 @@ export function wakeResting(fetching: Fetching, now: MonoMs): void {
 }
 
 /** Cancels all block requests on a connection, and moves those blocks to the front of the queue. */
-export function release(fetching: Fetching, conn: ConnId): void {
-  const open: Slot[] = [];
+export function requeueConnectionBlocks(fetching: ReaderFetchState, conn: ConnId): void {
+  const unrequested: ReadSlot[] = [];
   for (const slot of fetching.slots.values()) {
     if (!slot.requestedOn.includes(conn)) continue;
     slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
-    if (isOpen(slot)) open.push(slot);
+    if (needsRequest(slot)) unrequested.push(slot);
   }
-  fetching.queue.unshift(...open);
+  fetching.queue.unshift(...unrequested);
 }
 
 /** Requeues a block that did not fit into the response on `conn`. */
-export function notGiven({ queue }: Fetching, slot: Slot, conn: ConnId): void {
+export function requeueOmittedSlot({ queue }: ReaderFetchState, slot: ReadSlot, conn: ConnId): void {
   slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
-  if (isOpen(slot)) queue.unshift(slot);
+  if (needsRequest(slot)) queue.unshift(slot);
 }
 
 /** Discards the data that was received for a block, and requeues the block unless another request is in flight. */
-export function askAgain({ queue }: Fetching, slot: Slot): void {
+export function retrySlot({ queue }: ReaderFetchState, slot: ReadSlot): void {
   slot.receivedOn = null;
-  if (isOpen(slot)) queue.unshift(slot);
+  if (needsRequest(slot)) queue.unshift(slot);
 }

@@ -1,27 +1,27 @@
 /** The reader's configuration, state and result types, and the transitions that abandon a server or end the read. */
 import { DEFAULT_LIMITS, type Limits } from "../../config.ts";
 import type { PublicKey } from "../../signature/public-key.ts";
-import type { Signers } from "../../signature/signers.ts";
+import type { TrustedSigners } from "../../signature/signers.ts";
 import type { Effect } from "../../effect.ts";
 import type { Features } from "../../features/feature.ts";
 import type { Address, ConnId, ImageId, MonoMs, Now, OpId, VPath } from "../../ids.ts";
 import type { PackedIndex } from "../../index/packed.ts";
-import { type Prng, keyed } from "../../prng.ts";
-import { createLinks, type Links } from "../../rpc/links.ts";
+import { type Prng, keyedPrng } from "../../prng.ts";
+import { createConnectionTable, type ConnectionTable } from "../../rpc/links.ts";
 import type { RootName } from "../../storage/call.ts";
 import type { ByteString } from "../../text.ts";
-import type { ToldName } from "../told-name.ts";
-import type { Rank } from "../../catalog/version.ts";
+import type { ReportedPeerName } from "../told-name.ts";
+import type { VersionRank } from "../../catalog/version.ts";
 import type { Hosts } from "../../wire/message.ts";
-import { operation } from "../../operations.ts";
-import { type Fetching, release, type Way } from "./slots.ts";
+import { registerOperation } from "../../operations.ts";
+import { type ReaderFetchState, requeueConnectionBlocks, type BlockLookupMethod } from "./slots.ts";
 
 /** The parameters of a read, including the keys whose signatures the reader checks. */
-export type ReaderConfig = Signers & {
+export type ReaderConfig = TrustedSigners & {
   readonly path: VPath;
   /** The retained version to read. If null or absent, the current version is read. */
   readonly version?: ImageId | null;
-  readonly wanted: Wanted;
+  readonly wanted: ReadTarget;
   /** An earlier, unverified index of the path, which lets servers send a delta instead of the full index. */
   readonly last?: Uint8Array;
   readonly entryPoints: readonly string[];
@@ -34,7 +34,7 @@ export type ReaderConfig = Signers & {
   readonly features: Features;
 };
 
-export type Wanted =
+export type ReadTarget =
   | { readonly kind: "index" }
   /** Reads one file. If `mustExist` is false, only checks whether the file exists or could be created. */
   | { readonly kind: "file"; readonly file: ByteString; readonly mustExist: boolean }
@@ -49,13 +49,13 @@ export type Wanted =
        * Whether to fetch modification times. A version means: fetch them unless it is this version, whose times the
        * caller has.
        */
-      readonly times: boolean | Rank;
+      readonly times: boolean | VersionRank;
       /** The index of `version`, if the caller already has it. Servers are then needed only for blocks. */
       readonly text?: Uint8Array;
     };
 
 /** The result of a read: the verified data, or the reason for the failure. */
-export type Reading =
+export type ReadResult =
   | {
       readonly ok: true;
       readonly index: PackedIndex;
@@ -63,18 +63,18 @@ export type Reading =
       readonly text: Uint8Array;
       /** The requested file. Null if it does not exist, or if no file was requested. */
       readonly file: { readonly bytes: Uint8Array; readonly executable: boolean } | null;
-      readonly origin: Origin & { readonly address: Address };
+      readonly origin: IndexOrigin & { readonly address: Address };
     }
   | {
       readonly ok: false;
-      readonly code: ReadingCode;
+      readonly code: ReadErrorCode;
       readonly detail: string;
       /** For `index_invalid`, the text that the server sent, if that text caused the failure. */
       readonly text?: Uint8Array;
     };
 
 /** The server that sent the index, and the signatures that it lists for the image. */
-export type Origin = {
+export type IndexOrigin = {
   /** The server's address, or null if the caller supplied the index. */
   readonly address: Address | null;
   /** Time of the newest signature in Unix milliseconds, or null if the server does not list the image. */
@@ -86,13 +86,13 @@ export type Origin = {
   /** The peers that the server reports as configured for the path. */
   readonly hosts: Hosts;
   /** A newer version that the server is downloading, or null if there is none. */
-  readonly arriving: Newer | null;
+  readonly arriving: IncomingVersion | null;
 };
 
 /** A newer version that is being downloaded. `hasSource` is true if a client or peer can supply its missing blocks. */
-export type Newer = Rank & { readonly hasSource: boolean };
+export type IncomingVersion = VersionRank & { readonly hasSource: boolean };
 
-export type ReadingCode =
+export type ReadErrorCode =
   | "unreachable" // no server responded
   | "may_not_read" // none of the user's keys may read the path
   | "nothing_there" // no server has an image at the path
@@ -114,14 +114,14 @@ export type ReadingCode =
  * Identifies a request in flight. In `what`, a number is a block, and `refusal` marks a listing request after a block
  * error.
  */
-export type Tag = {
+export type ReaderRequestTag = {
   readonly conn: ConnId;
   /** For a block request, the lookup method. If the request is batched, `blocks` lists all of its blocks. */
-  readonly way?: Way;
+  readonly way?: BlockLookupMethod;
   readonly blocks?: readonly number[];
   readonly what: "index" | "listing" | "times" | number | { readonly refusal: string };
 };
-export type Waiting =
+export type ReaderOperation =
   /** A DNS lookup of either an entry point or a peer name that a server has reported. */
   | { readonly kind: "resolve"; readonly isDiscovered: boolean }
   | { readonly kind: "sum" }
@@ -139,24 +139,28 @@ export type Waiting =
   /** Verifies the index that the caller supplied. */
   | { readonly kind: "check_own"; readonly text: Uint8Array }
   /** Fetches `/downloading/` because the server lists a version other than the one that it sent. */
-  | { readonly kind: "arriving"; readonly conn: ConnId; readonly listed: Rank }
+  | { readonly kind: "arriving"; readonly conn: ConnId; readonly listed: VersionRank }
   | {
       readonly kind: "verify";
       readonly conn: ConnId;
       readonly timestamp: number;
       readonly signatures: readonly Uint8Array[];
-      readonly arriving: Newer | null;
+      readonly arriving: IncomingVersion | null;
     }
   | { readonly kind: "block"; readonly conn: ConnId; readonly block: number; readonly bytes: Uint8Array }
   | { readonly kind: "finish" | "drop" };
 
 /** An index that matches its hash, but whose signatures have not been checked yet. */
-export type Candidate = { readonly index: PackedIndex; readonly text: Uint8Array; readonly hosts: Hosts };
+export type CandidateIndex = {
+  readonly index: PackedIndex;
+  readonly text: Uint8Array;
+  readonly hosts: Hosts;
+};
 
-export type Found = Candidate & { readonly origin: Origin };
+export type VerifiedIndex = CandidateIndex & { readonly origin: IndexOrigin };
 
 /** A fetch of the image's modification times that is in progress. */
-export type Timing = {
+export type MtimeFetch = {
   readonly conn: ConnId;
   readonly image: ImageId;
   readonly times: Float64Array;
@@ -169,28 +173,28 @@ export type Timing = {
 /**
  * The servers from which a long-lived reader fetches blocks. A server may have a block even if it has another version.
  */
-export type Givers = {
+export type ReaderBlockSources = {
   /** Server addresses in order of preference. */
   readonly known: Address[];
-  readonly connections: Map<ConnId, Line>;
+  readonly connections: Map<ConnId, BlockSourceConnection>;
   /** Servers that sent corrupt data, each with the time until which it is used only as a last resort. */
   readonly penalisedUntil: Map<Address, MonoMs>;
   /** The earliest time for the next DNS lookup of the entry points. */
   resolveAt: MonoMs;
 };
 
-export type Line = {
+export type BlockSourceConnection = {
   readonly address: Address;
   /** The lookup method of the last successful block request on this connection. */
-  method: Way;
+  method: BlockLookupMethod;
   /** When data last arrived, or when a request was sent on the idle connection, whichever is later. */
   lastActiveAt: MonoMs;
 };
 
 /** Peers that servers have reported: all their names, the names still to be resolved, and the resolved addresses. */
-export type Others = {
-  readonly names: Set<ToldName>;
-  readonly unresolved: ToldName[];
+export type DiscoveredServers = {
+  readonly names: Set<ReportedPeerName>;
+  readonly unresolved: ReportedPeerName[];
   readonly addresses: Set<Address>;
 };
 
@@ -198,12 +202,12 @@ export type ReaderState = {
   readonly config: ReaderConfig;
   readonly limits: Limits;
   readonly prng: Prng;
-  readonly links: Links<Tag>;
-  readonly waiting: Map<OpId, Waiting>;
+  readonly links: ConnectionTable<ReaderRequestTag>;
+  readonly waiting: Map<OpId, ReaderOperation>;
   readonly untried: Address[];
   /** The addresses of the entry points that the user gave. */
   readonly initial: Set<Address>;
-  readonly discovered: Others;
+  readonly discovered: DiscoveredServers;
   /** Servers to retry shortly, because they seemed to be switching to another version. */
   readonly retryQueue: Address[];
   retryAt: MonoMs;
@@ -219,51 +223,51 @@ export type ReaderState = {
    * apply.
    */
   sums: Uint8Array | "coming" | null;
-  candidate: Candidate | null;
+  candidate: CandidateIndex | null;
   /** The verified index in use, and its origin. It is kept when the reader moves on to another server. */
-  found: Found | null;
+  found: VerifiedIndex | null;
   /** True if the current server sent the index in `found` and has not refused any of its blocks. */
   current: boolean;
-  fetching: Fetching | null;
-  mtimeFetch: Timing | null;
+  fetching: ReaderFetchState | null;
+  mtimeFetch: MtimeFetch | null;
   /** The modification time of each entry in Unix milliseconds, or null if no server has supplied them. */
   times: Float64Array | null;
   /** The block sources of a long-lived reader. Null until it is ready, and for other readers. */
-  blockSources: Givers | null;
+  blockSources: ReaderBlockSources | null;
   finishing: boolean;
   /** True while the partial copy of a replaced version is being deleted. */
   isRestarting: boolean;
-  readonly failures: { readonly code: ReadingCode; readonly detail: string; readonly text?: Uint8Array }[];
+  readonly failures: { readonly code: ReadErrorCode; readonly detail: string; readonly text?: Uint8Array }[];
   deadline: MonoMs;
   tickAt: MonoMs;
   nextOp: number;
   started: boolean;
-  pendingResult: Reading | null;
-  result: Reading | null;
+  pendingResult: ReadResult | null;
+  result: ReadResult | null;
 };
 
 /** How long a read command waits for a response from any server. */
-export const ANSWER_MS = 30_000;
-const BACK_MS_MAX = 3_000;
+export const READ_RESPONSE_TIMEOUT_MS = 30_000;
+const MOUNT_BACKOFF_MS_MAX = 3_000;
 
 /** Shortens the reconnection backoff for a mount, because applications block while its servers are unreachable. */
 function limitsOf({ wanted }: ReaderConfig): Limits {
-  return wanted.kind === "blocks" ? { ...DEFAULT_LIMITS, retryMsMax: BACK_MS_MAX } : DEFAULT_LIMITS;
+  return wanted.kind === "blocks" ? { ...DEFAULT_LIMITS, retryMsMax: MOUNT_BACKOFF_MS_MAX } : DEFAULT_LIMITS;
 }
 
 export function createReader(config: ReaderConfig, seed: string, now: Now): ReaderState {
   return {
     config,
     limits: DEFAULT_LIMITS,
-    prng: keyed(seed, "reader"),
-    links: createLinks(limitsOf(config), config.features),
+    prng: keyedPrng(seed, "reader"),
+    links: createConnectionTable(limitsOf(config), config.features),
     waiting: new Map(),
     untried: [],
     initial: new Set(),
     discovered: { names: new Set(), unresolved: [], addresses: new Set() },
     retryQueue: [],
     retryAt: now.mono,
-    unresponsive: { servers: [], until: (now.mono + ANSWER_MS) as MonoMs, isRetrying: false },
+    unresponsive: { servers: [], until: (now.mono + READ_RESPONSE_TIMEOUT_MS) as MonoMs, isRetrying: false },
     resolving: 0,
     conn: null,
     sums: null,
@@ -287,61 +291,61 @@ export function createReader(config: ReaderConfig, seed: string, now: Now): Read
 }
 
 /** Errors that can occur while a server switches versions, so that a retry may succeed. */
-const PASSING: readonly ReadingCode[] = ["not_as_listed", "gone"];
+const TRANSIENT_ERRORS: readonly ReadErrorCode[] = ["not_as_listed", "gone"];
 
 /**
  * Records a failure and disconnects from the current server. Fetched blocks are kept in case the next server has the
  * same image.
  */
-export function giveUp(
+export function abandonCurrentServer(
   state: ReaderState,
-  code: ReadingCode,
-  why: string,
+  code: ReadErrorCode,
+  reason: string,
   out: Effect[],
   text?: Uint8Array,
 ): void {
   const { conn } = state;
   if (conn === null) return;
   const address = state.links.conns.get(conn)?.address;
-  const detail = address === undefined || why === "" ? why : `${address}: ${why}`;
+  const detail = address === undefined || reason === "" ? reason : `${address}: ${reason}`;
   state.failures.push({ code, detail, ...(text === undefined ? {} : { text }) });
-  if (PASSING.includes(code) && address !== undefined) state.retryQueue.push(address);
+  if (TRANSIENT_ERRORS.includes(code) && address !== undefined) state.retryQueue.push(address);
   out.push({ kind: "close", conn });
   state.conn = null;
   state.candidate = null;
   state.current = false;
-  if (state.fetching !== null) release(state.fetching, conn);
+  if (state.fetching !== null) requeueConnectionBlocks(state.fetching, conn);
 }
 
 /** Ends the read with the given result, after deleting any partly downloaded tree. */
-export function end(state: ReaderState, reading: Reading, out: Effect[]): void {
+export function endRead(state: ReaderState, result: ReadResult, out: Effect[]): void {
   if (state.pendingResult !== null) return;
-  state.pendingResult = reading;
+  state.pendingResult = result;
   for (const conn of state.links.conns.keys()) out.push({ kind: "close", conn });
   if (state.isRestarting) return; // the partial tree is already being deleted
-  if (reading.ok || state.config.wanted.kind !== "tree" || state.fetching === null)
-    return stopped(state, out);
-  dropWhenStill(state, out);
+  if (result.ok || state.config.wanted.kind !== "tree" || state.fetching === null)
+    return stopReader(state, out);
+  deletePartialTreeWhenIdle(state, out);
 }
 
 /** Deletes the partly downloaded tree, so that the download can restart with a different version. */
-export function beginAnew(state: ReaderState, found: Found, out: Effect[]): void {
+export function restartWithVersion(state: ReaderState, found: VerifiedIndex, out: Effect[]): void {
   state.found = found;
   state.fetching = null;
   state.isRestarting = true;
-  dropWhenStill(state, out);
+  deletePartialTreeWhenIdle(state, out);
 }
 
 /** Deletes the partly downloaded tree, but only once no write is in flight, because a write would recreate it. */
-export function dropWhenStill(state: ReaderState, out: Effect[]): void {
+export function deletePartialTreeWhenIdle(state: ReaderState, out: Effect[]): void {
   const { wanted } = state.config;
   if (wanted.kind !== "tree" || [...state.waiting.values()].some(({ kind }) => kind === "block")) return;
   const { root, name, stage } = wanted;
-  const op = operation(state, { kind: "drop" });
+  const op = registerOperation(state, { kind: "drop" });
   out.push({ kind: "disk", op, request: { kind: "drop_copy", root, name, stage } });
 }
 
-export function stopped(state: ReaderState, out: Effect[]): void {
+export function stopReader(state: ReaderState, out: Effect[]): void {
   state.result = state.pendingResult;
   out.push({ kind: "stopped" });
 }

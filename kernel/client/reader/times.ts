@@ -6,22 +6,22 @@
  */
 import type { Effect } from "../../effect.ts";
 import type { ConnId, MonoMs, Now } from "../../ids.ts";
-import { type PackedIndex, TIME_BYTES } from "../../index/packed.ts";
-import { answered, ask, speaks } from "../../rpc/links.ts";
-import { TIMES_ENTRIES } from "../../wire/limits.ts";
+import { type PackedIndex, MTIME_BYTES } from "../../index/packed.ts";
+import { completeRpcRequest, sendRpcRequest, connSupports } from "../../rpc/links.ts";
+import { MTIMES_PER_RESPONSE } from "../../wire/limits.ts";
 import type { Response } from "../../wire/message.ts";
-import type { Rank } from "../../catalog/version.ts";
-import type { Found, ReaderState, Timing } from "./state.ts";
+import type { VersionRank } from "../../catalog/version.ts";
+import type { VerifiedIndex, ReaderState, MtimeFetch } from "./state.ts";
 
 /** Total timeout for all requests for modification times. */
-const TIMES_MS = 5_000;
+const MTIME_TIMEOUT_MS = 5_000;
 /**
  * Upper limit for a modification time (the year 2255). A server can send any number, but file systems reject later
  * times.
  */
 const TIME_MS_MAX = 9e12;
 
-export function areWanted(times: boolean | Rank, { index, origin }: Found): boolean {
+export function needsMtimes(times: boolean | VersionRank, { index, origin }: VerifiedIndex): boolean {
   if (typeof times === "boolean") return times;
   return times.image !== index.image || times.timestamp !== origin.timestamp;
 }
@@ -29,44 +29,56 @@ export function areWanted(times: boolean | Rank, { index, origin }: Found): bool
 /**
  * Starts fetching modification times. Returns null if the server does not support that, or the request cannot be sent.
  */
-export function beginTimes(
+export function beginMtimeFetch(
   state: ReaderState,
   { image, entryCount }: PackedIndex,
   { mono }: Now,
   out: Effect[],
-): Timing | null {
+): MtimeFetch | null {
   const { conn, links, deadline } = state;
-  if (conn === null || !speaks(links, conn, "times")) return null;
-  const until = Math.min(mono + TIMES_MS, deadline) as MonoMs;
-  const timing = { conn, image, times: new Float64Array(entryCount), from: 0, until };
-  return askTimes(state, timing, out) ? timing : null;
+  if (conn === null || !connSupports(links, conn, "times")) return null;
+  const until = Math.min(mono + MTIME_TIMEOUT_MS, deadline) as MonoMs;
+  const mtimeFetch = { conn, image, times: new Float64Array(entryCount), from: 0, until };
+  return requestMtimes(state, mtimeFetch, out) ? mtimeFetch : null;
 }
 
-function askTimes(
+function requestMtimes(
   { links, config: { path } }: ReaderState,
-  { conn, image, from, until }: Timing,
+  { conn, image, from, until }: MtimeFetch,
   out: Effect[],
 ): boolean {
-  return ask(links, conn, { type: "GetTimes", image, path, from }, until, { conn, what: "times" }, out);
+  return sendRpcRequest(
+    links,
+    conn,
+    { type: "GetTimes", image, path, from },
+    until,
+    { conn, what: "times" },
+    out,
+  );
 }
 
 /** Stores one batch of modification times. Returns true if the next batch was requested, false if the fetch is over. */
-export function takeTimes(state: ReaderState, timing: Timing, response: Response, out: Effect[]): boolean {
-  const { times, from } = timing;
+export function storeMtimeBatch(
+  state: ReaderState,
+  mtimeFetch: MtimeFetch,
+  response: Response,
+  out: Effect[],
+): boolean {
+  const { times, from } = mtimeFetch;
   const data = response.type === "GetTimes" ? response.data : null;
-  const count = Math.min(TIMES_ENTRIES, times.length - from);
-  if (data?.length !== count * TIME_BYTES) return false;
+  const count = Math.min(MTIMES_PER_RESPONSE, times.length - from);
+  if (data?.length !== count * MTIME_BYTES) return false;
   const view = new DataView(data.buffer, data.byteOffset, data.length);
   for (let at = 0; at < count; at++) {
-    const [low, high] = [view.getUint32(at * TIME_BYTES, true), view.getUint32(at * TIME_BYTES + 4, true)];
+    const [low, high] = [view.getUint32(at * MTIME_BYTES, true), view.getUint32(at * MTIME_BYTES + 4, true)];
     times[from + at] = Math.min(high * 2 ** 32 + low, TIME_MS_MAX);
   }
-  timing.from += count;
-  return timing.from < times.length && askTimes(state, timing, out);
+  mtimeFetch.from += count;
+  return mtimeFetch.from < times.length && requestMtimes(state, mtimeFetch, out);
 }
 
 /** Cancels the outstanding request for modification times, without counting it as a failure of the server. */
-export function forgetTimes({ links }: ReaderState, conn: ConnId): void {
+export function cancelMtimeRequest({ links }: ReaderState, conn: ConnId): void {
   for (const [request, { tag }] of links.conns.get(conn)?.calls ?? [])
-    if (tag.what === "times") answered(links, conn, request);
+    if (tag.what === "times") completeRpcRequest(links, conn, request);
 }

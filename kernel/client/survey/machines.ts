@@ -2,16 +2,21 @@
  * Builds the result of a survey, with one row per machine, from all servers' reports. A machine may be known at several
  * addresses, and one that is down is known only from the peer lists of the others.
  */
-import { arrivingIn } from "../arriving.ts";
-import { wordsOfDeaf } from "../../contact.ts";
+import { parseReportedDownload } from "../arriving.ts";
+import { formatNoInboundUdp } from "../../contact.ts";
 import { type Address, joinVPath, keyOf, parseImageId, type VPath } from "../../ids.ts";
-import { isPage, type Page, textIn } from "../../page.ts";
+import { isJsonObject, type JsonPage, stringFieldOf } from "../../page.ts";
 import { parseRfc3339, rfc3339 } from "../../rfc3339.ts";
-import { unmetServers } from "../../shared-name.ts";
-import { hindrances, isCutOff, type RelayObstacle, type Silence } from "../server-page.ts";
+import { unseenServers } from "../../shared-name.ts";
+import {
+  problemsRelevantTo,
+  isIsolationProblem,
+  type RelayObstacle,
+  type SilenceReport,
+} from "../server-page.ts";
 import { versionOf } from "../../catalog/version.ts";
-import { heardOf, relaysFor, relayTargetOf } from "./routing.ts";
-import type { Heard, Holding, Server, Surveyed, SurveyState } from "./state.ts";
+import { sightingOf, relaysFor, relayTargetOf } from "./routing.ts";
+import type { PeerSighting, ServerHolding, SurveyTarget, SurveyedServer, SurveyState } from "./state.ts";
 
 const DAY_MS = 86_400_000;
 
@@ -19,34 +24,34 @@ const DAY_MS = 86_400_000;
  * Returns the machines in discovery order, with those that responded first. Omits load balancers, and servers that are
  * down and known not to be configured for the path.
  */
-export function machinesOf(state: SurveyState, path: VPath | null): readonly Surveyed[] {
+export function buildSurveyResults(state: SurveyState, path: VPath | null): readonly SurveyedServer[] {
   const servers = [...state.servers.values()].filter(
     (server) =>
       !server.isBalancer && (server.phase === "done" || isConfigured(state, server, path) !== false),
   );
-  const machines = new Map<string, Server[]>();
-  const rows = new Map<Server, Omit<Surveyed, "isCopy"> & { readonly addresses: Address[] }>();
-  for (const server of servers.toSorted((a, b) => weightOf(state, b) - weightOf(state, a))) {
+  const machines = new Map<string, SurveyTarget[]>();
+  const rows = new Map<SurveyTarget, Omit<SurveyedServer, "isCopy"> & { readonly addresses: Address[] }>();
+  for (const server of servers.toSorted((a, b) => rankAddress(state, b) - rankAddress(state, a))) {
     const machine = machineOf(state, server);
     const sharing = machines.get(machine ?? "") ?? [];
-    const known = sharing.find((other) => areOne(state, other, server));
+    const known = sharing.find((other) => isSameServer(state, other, server));
     if (known !== undefined) {
       rows.get(known)?.addresses.push(server.address);
       continue;
     }
     if (machine !== null) machines.set(machine, [...sharing, server]);
-    rows.set(server, { ...rowOf(state, server, machine, path), addresses: [server.address] });
+    rows.set(server, { ...buildRow(state, server, machine, path), addresses: [server.address] });
   }
-  const counted = countNames(state, rows);
+  const counted = distinctServers(state, rows);
   const found = servers.flatMap((server) => {
     const row = rows.get(server);
     if (row === undefined || !counted.has(server)) return [];
-    const isCopy = (machines.get(row.machine ?? "")?.length ?? 0) > 1;
-    if (!isCopy || row.relayRoute === undefined) return [{ ...row, isCopy }];
+    const hasDuplicateId = (machines.get(row.machine ?? "")?.length ?? 0) > 1;
+    if (!hasDuplicateId || row.relayRoute === undefined) return [{ ...row, isCopy: hasDuplicateId }];
     // A relay falls back on the machine ID if it does not list the address, and could then reach the other server with
     // that ID.
     const { relay, target } = row.relayRoute;
-    return [{ ...row, isCopy, relayRoute: { relay, target: { ...target, machine: null } } }];
+    return [{ ...row, isCopy: hasDuplicateId, relayRoute: { relay, target: { ...target, machine: null } } }];
   });
   return found.toSorted((a, b) => Number(b.answered) - Number(a.answered));
 }
@@ -56,17 +61,21 @@ export function machinesOf(state: SurveyState, path: VPath | null): readonly Sur
  * second does not respond. An unresponsive address is assumed to be a former one, unless a peer has seen both in use at
  * once.
  */
-function areOne({ duplicateIdAddresses: copies }: SurveyState, first: Server, second: Server): boolean {
-  if (second.phase === "done") return (first.page?.run ?? null) === (second.page?.run ?? null);
-  return ![...second.names].some((name) => copies.has(name));
+function isSameServer(
+  { duplicateIdAddresses }: SurveyState,
+  first: SurveyTarget,
+  secondary: SurveyTarget,
+): boolean {
+  if (secondary.phase === "done") return (first.page?.run ?? null) === (secondary.page?.run ?? null);
+  return ![...secondary.names].some((name) => duplicateIdAddresses.has(name));
 }
 
 /**
  * Ranks the addresses of a machine: direct responses first, then relayed ones, then entry points, then gossiped
  * addresses.
  */
-function weightOf(state: SurveyState, server: Server): number {
-  const known = state.initial.has(server.address) ? 2 : heardOf(state, server) === undefined ? 0 : 1;
+function rankAddress(state: SurveyState, server: SurveyTarget): number {
+  const known = state.initial.has(server.address) ? 2 : sightingOf(state, server) === undefined ? 0 : 1;
   return known + (server.phase !== "done" ? 0 : server.relayedBy === null ? 6 : 3);
 }
 
@@ -74,10 +83,10 @@ function weightOf(state: SurveyState, server: Server): number {
  * Returns the distinct servers. Drops unresponsive addresses that may be a second address of a known server with the
  * same name.
  */
-function countNames(
+function distinctServers(
   state: SurveyState,
-  rows: ReadonlyMap<Server, Pick<Surveyed, "answered" | "machine" | "addresses">>,
-): ReadonlySet<Server> {
+  rows: ReadonlyMap<SurveyTarget, Pick<SurveyedServer, "answered" | "machine" | "addresses">>,
+): ReadonlySet<SurveyTarget> {
   const named = [...rows].flatMap(([server, { answered, machine, addresses }]) =>
     addresses.flatMap((address) =>
       namesOf(state, state.servers.get(address) ?? server).map((name) => {
@@ -85,55 +94,56 @@ function countNames(
       }),
     ),
   );
-  const unmet = unmetServers(named);
-  const second = new Set(
-    named.flatMap((each) => (each.server === null && !unmet.has(each) ? [each.row] : [])),
+  const unidentified = unseenServers(named);
+  const secondary = new Set(
+    named.flatMap((each) => (each.server === null && !unidentified.has(each) ? [each.row] : [])),
   );
-  return new Set([...rows.keys()].filter((server) => !second.has(server)));
+  return new Set([...rows.keys()].filter((server) => !secondary.has(server)));
 }
 
 /** Returns all names of a server, as they appear in the user's arguments and in peer lists. */
-function namesOf({ silent, sightings: heard }: SurveyState, { names }: Server): readonly string[] {
-  const told = [...names].flatMap((name) =>
-    [silent.get(name)?.name ?? [], heard.get(name)?.name ?? []].flat(),
+function namesOf({ silent, sightings }: SurveyState, { names }: SurveyTarget): readonly string[] {
+  const listedNames = [...names].flatMap((name) =>
+    [silent.get(name)?.name ?? [], sightings.get(name)?.name ?? []].flat(),
   );
-  return [...new Set([...names, ...told])];
+  return [...new Set([...names, ...listedNames])];
 }
 
-function machineOf(state: SurveyState, server: Server): string | null {
-  return server.page?.machine ?? heardOf(state, server)?.machine ?? null;
+function machineOf(state: SurveyState, server: SurveyTarget): string | null {
+  return server.page?.machine ?? sightingOf(state, server)?.machine ?? null;
 }
 
 /** Returns whether the server is configured for the path, or null if no server has reported that. */
-function isConfigured(state: SurveyState, server: Server, path: VPath | null): boolean | null {
+function isConfigured(state: SurveyState, server: SurveyTarget, path: VPath | null): boolean | null {
   if (path === null) return null;
-  const said = server.phase === "done" ? server.keys : state.configured.get(machineOf(state, server) ?? "");
-  return said?.has(`/${keyOf(path)}`) ?? null;
+  const configured =
+    server.phase === "done" ? server.keys : state.configured.get(machineOf(state, server) ?? "");
+  return configured?.has(`/${keyOf(path)}`) ?? null;
 }
 
-function rowOf(
+function buildRow(
   state: SurveyState,
-  server: Server,
+  server: SurveyTarget,
   machine: string | null,
   path: VPath | null,
-): Omit<Surveyed, "addresses" | "isCopy"> {
+): Omit<SurveyedServer, "addresses" | "isCopy"> {
   const { address, page, phase } = server;
   const answered = phase === "done";
   return {
     address,
     machine,
-    hostname: page?.hostname ?? heardOf(state, server)?.hostname ?? null,
+    hostname: page?.hostname ?? sightingOf(state, server)?.hostname ?? null,
     answered,
     isConfigured: isConfigured(state, server, path),
     holdings: answered ? holdingsOf(state, server) : [],
     versions: answered ? server.versions : null,
     refused: answered ? server.refused : null,
-    problems: answered ? hindrances(page?.problems ?? [], path) : [],
+    problems: answered ? problemsRelevantTo(page?.problems ?? [], path) : [],
     aheadMs: answered ? server.aheadMs : null,
     reportsSilentPeers: answered && (page?.silent ?? null) !== null,
     features: answered ? (page?.features ?? []) : [],
     silence: silenceOf(state, server),
-    isHeard: isMostlyHeard(state, server),
+    isHeard: isSeenByMostPeers(state, server),
     ...(answered && page !== null && page.afterPending.length > 0 ? { afterPending: page.afterPending } : {}),
     ...routeOf(state, server),
   };
@@ -141,8 +151,8 @@ function rowOf(
 
 function routeOf(
   state: SurveyState,
-  server: Server,
-): Pick<Surveyed, "relayedBy" | "relayedErrors" | "relayRoute" | "isMisrouted"> {
+  server: SurveyTarget,
+): Pick<SurveyedServer, "relayedBy" | "relayedErrors" | "relayRoute" | "isMisrouted"> {
   const { relayedBy, relayedErrors } = server;
   // An entry point can serve as its own relay: if it is a load balancer, the next connection may reach another server.
   const itself = server.canRelay && state.initial.has(server.address) ? server.address : undefined;
@@ -155,12 +165,12 @@ function routeOf(
   };
 }
 
-function relayObstacleOf(state: SurveyState, server: Server): RelayObstacle | null {
+function relayObstacleOf(state: SurveyState, server: SurveyTarget): RelayObstacle | null {
   if (server.hasResponded) return null;
   const status = server.relayedErrors.get("/status/");
   if (status === 404) return "target_too_old";
   if (status === 426) return "target_closed";
-  const isRunning = (heardOf(state, server)?.witnessCount ?? 0) > 0 && isMostlyHeard(state, server);
+  const isRunning = (sightingOf(state, server)?.witnessCount ?? 0) > 0 && isSeenByMostPeers(state, server);
   return isRunning && state.relays.length === 0 && !state.hasDirectPeer ? "relay_too_old" : null;
 }
 
@@ -168,105 +178,124 @@ function relayObstacleOf(state: SurveyState, server: Server): RelayObstacle | nu
  * Summarises the peers' reports that a server is silent, using the most recent sighting. Returns null if there are
  * none.
  */
-function silenceOf(state: SurveyState, server: Server): Silence | null {
-  const [unheard] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
-  const before = heardOf(state, server);
+function silenceOf(state: SurveyState, server: SurveyTarget): SilenceReport | null {
+  const [silentPeer] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
+  const sighting = sightingOf(state, server);
   const answered = server.phase === "done";
-  const missers = unheard?.by ?? [];
+  const reporters = silentPeer?.by ?? [];
   // Prefer a report about a cluster key, which rules out a firewall. Next, prefer a peer that is not isolated itself.
-  const ofKey = missers.find((each) => keyWords(each, server) !== null);
-  const by = ofKey ?? missers.find((each) => !isDeaf(each, server, before)) ?? missers[0] ?? null;
-  const ofDeaf = answered && by !== null && isDeaf(by, server, before);
+  const keyReporter = reporters.find((each) => keyProblemBetween(each, server) !== null);
+  const reporter =
+    keyReporter ??
+    reporters.find((each) => !isReporterIsolated(each, server, sighting)) ??
+    reporters[0] ??
+    null;
+  const isReporterAtFault = answered && reporter !== null && isReporterIsolated(reporter, server, sighting);
   const cause =
-    ofKey !== undefined ? keyWords(ofKey, server) : ofDeaf ? wordsOfDeaf(nameOf(by), by.address) : null;
-  if (answered ? by === null : unheard === undefined && before === undefined) return null;
-  const times = [unheard?.since ?? "", before?.lastHeard ?? ""];
+    keyReporter !== undefined
+      ? keyProblemBetween(keyReporter, server)
+      : isReporterAtFault
+        ? formatNoInboundUdp(nameOf(reporter), reporter.address)
+        : null;
+  if (answered ? reporter === null : silentPeer === undefined && sighting === undefined) return null;
+  const times = [silentPeer?.since ?? "", sighting?.lastHeard ?? ""];
   const since = times.reduce((a, b) => (a > b ? a : b));
   const dayAgo = state.wall - DAY_MS;
   const relayObstacle = relayObstacleOf(state, server);
   return {
-    name: unheard?.name ?? before?.name ?? server.address,
+    name: silentPeer?.name ?? sighting?.name ?? server.address,
     since: since === "" ? null : since,
     contact: answered
       ? "tcp_only"
       : server.hasResponded
         ? "slow"
-        : before?.isSpeaking === true
+        : sighting?.isSpeaking === true
           ? "udp_only"
           : "unreachable",
-    by: answered && by !== null ? nameOf(by) : null,
+    by: answered && reporter !== null ? nameOf(reporter) : null,
     ...(cause === null ? {} : { cause }),
     ...(relayObstacle === null ? {} : { relayObstacle }),
     isGone:
       since < rfc3339(dayAgo) &&
-      Math.min(unheard?.from ?? state.wall, parseRfc3339(since) ?? state.wall) < dayAgo,
+      Math.min(silentPeer?.from ?? state.wall, parseRfc3339(since) ?? state.wall) < dayAgo,
   };
 }
 
 /** Returns the problem that either server reports with the other's cluster key, or null if there is none. */
-function keyWords(one: Server, other: Server): string | null {
-  return saidOfKey(one, other) ?? saidOfKey(other, one);
+function keyProblemBetween(one: SurveyTarget, other: SurveyTarget): string | null {
+  return keyProblemReportedBy(one, other) ?? keyProblemReportedBy(other, one);
 }
 
-function saidOfKey(by: Server, { names }: Server): string | null {
-  const found = by.page?.problems.find(
-    ({ about }) => about.startsWith(KEY_OF) && names.has(about.slice(KEY_OF.length)),
+function keyProblemReportedBy(reporter: SurveyTarget, { names }: SurveyTarget): string | null {
+  const found = reporter.page?.problems.find(
+    ({ about }) => about.startsWith(KEY_PROBLEM_PREFIX) && names.has(about.slice(KEY_PROBLEM_PREFIX.length)),
   );
-  return found === undefined ? null : `${nameOf(by)} reports: ${found.what}`;
+  return found === undefined ? null : `${nameOf(reporter)} reports: ${found.what}`;
 }
-const KEY_OF = "key of ";
+const KEY_PROBLEM_PREFIX = "key of ";
 
 /**
- * Returns true if the fault lies with `by`: it is isolated, and either others see the server or `by` alone misses
+ * Returns true if the fault lies with `reporter`: it is isolated, and either others see the server or `reporter` alone misses
  * several peers.
  */
-function isDeaf(by: Server, server: Server, heard: Heard | undefined): boolean {
-  if (!hearsNone(by)) return false;
-  const missesSeveral = by.page?.problems.some(isCutOff) === true && (by.page.silent?.length ?? 0) > 1;
-  return (heard?.witnessCount ?? 0) > 0 || (missesSeveral && !hearsNone(server));
+function isReporterIsolated(
+  reporter: SurveyTarget,
+  server: SurveyTarget,
+  sighting: PeerSighting | undefined,
+): boolean {
+  if (!seesNoPeers(reporter)) return false;
+  const missesSeveral =
+    reporter.page?.problems.some(isIsolationProblem) === true && (reporter.page.silent?.length ?? 0) > 1;
+  return (sighting?.witnessCount ?? 0) > 0 || (missesSeveral && !seesNoPeers(server));
 }
 
-function hearsNone({ page }: Server): boolean {
-  return page !== null && (page.hasSeenNoPeers || page.problems.some(isCutOff));
+function seesNoPeers({ page }: SurveyTarget): boolean {
+  return page !== null && (page.hasSeenNoPeers || page.problems.some(isIsolationProblem));
 }
 
-function nameOf({ page, address }: Server): string {
+function nameOf({ page, address }: SurveyTarget): string {
   return page?.hostname ?? address;
 }
 
-function isMostlyHeard(state: SurveyState, server: Server): boolean {
-  const [unheard] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
-  const heard = heardOf(state, server);
+function isSeenByMostPeers(state: SurveyState, server: SurveyTarget): boolean {
+  const [silentPeer] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
+  const sighting = sightingOf(state, server);
   // Ignore reports from an isolated server, whose own row already shows the `network` problem.
-  const isExcused = (by: Server): boolean =>
-    by.page?.problems.some(isCutOff) === true && isDeaf(by, server, heard);
-  return (heard?.witnessCount ?? 0) >= (unheard?.by ?? []).filter((by) => !isExcused(by)).length;
+  const isIgnored = (reporter: SurveyTarget): boolean =>
+    reporter.page?.problems.some(isIsolationProblem) === true &&
+    isReporterIsolated(reporter, server, sighting);
+  return (
+    (sighting?.witnessCount ?? 0) >= (silentPeer?.by ?? []).filter((reporter) => !isIgnored(reporter)).length
+  );
 }
 
-function holdingsOf({ config }: SurveyState, { listings, downloading }: Server): readonly Holding[] {
-  const out: Holding[] = [];
+function holdingsOf(
+  { config }: SurveyState,
+  { listings, downloading }: SurveyTarget,
+): readonly ServerHolding[] {
+  const out: ServerHolding[] = [];
   for (const [base, page] of listings) {
     for (const [name, entry] of Object.entries(page)) {
       const path = joinVPath(base, name);
-      if (path === null || !isPage(entry)) continue;
+      if (path === null || !isJsonObject(entry)) continue;
       if (config.path !== null && path !== config.path && base !== config.path) continue;
-      const image = parseImageId(textIn(entry, "image") ?? "");
+      const image = parseImageId(stringFieldOf(entry, "image") ?? "");
       if (image === null) continue;
-      const download = arrivingIn(downloading, path);
+      const download = parseReportedDownload(downloading, path);
       // The listing is fetched after the downloads. If it names the committed image again, the download was aborted in
       // between.
       const isAborted = download?.committed?.image === image && download.image !== image;
-      const arriving = isAborted ? null : download;
-      const there = arriving?.committed ? versionOf(arriving.committed) : null;
+      const activeDownload = isAborted ? null : download;
+      const committed = activeDownload?.committed ? versionOf(activeDownload.committed) : null;
       // Also list the committed image, unless the download is a repair of that same image, which is then incomplete.
-      if (there !== null && there.image !== image)
-        out.push({ path, image: there.image, since: rfc3339(there.timestamp), state: "complete" });
+      if (committed !== null && committed.image !== image)
+        out.push({ path, image: committed.image, since: rfc3339(committed.timestamp), state: "complete" });
       out.push({
         path,
         image,
-        since: newestIn(entry),
-        state: arriving === null ? "complete" : "downloading",
-        ...(arriving?.hold ? { hold: arriving.hold } : {}),
+        since: newestSignatureTime(entry),
+        state: activeDownload === null ? "complete" : "downloading",
+        ...(activeDownload?.hold ? { hold: activeDownload.hold } : {}),
       });
     }
   }
@@ -274,10 +303,10 @@ function holdingsOf({ config }: SurveyState, { listings, downloading }: Server):
 }
 
 /** Returns the newest signature time of an entry. RFC 3339 times in UTC can be compared as strings. */
-function newestIn(entry: Page): string {
+function newestSignatureTime(entry: JsonPage): string {
   const { signatures } = entry;
   const times = (Array.isArray(signatures) ? signatures : []).map((each: unknown) =>
-    isPage(each) ? (textIn(each, "timestamp") ?? "") : "",
+    isJsonObject(each) ? (stringFieldOf(each, "timestamp") ?? "") : "",
   );
   return times.reduce((newest, each) => (each > newest ? each : newest), "");
 }

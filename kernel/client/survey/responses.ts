@@ -7,52 +7,52 @@
  */
 import type { Event } from "../../event.ts";
 import type { Address, MachineId, MonoMs, Now, UnixMs, VPath } from "../../ids.ts";
-import { HISTORY, machineIn, type Page, pageOf } from "../../page.ts";
+import { HISTORY_ROUTE, machineIdFieldOf, type JsonPage, parseJsonPage } from "../../page.ts";
 import { type PageResponse, parseRelayResponse } from "../../relay.ts";
-import { createRoute, expectedMachine, isOptional, relaysFor } from "./routing.ts";
-import type { PageRequest, Route, Server, SurveyState } from "./state.ts";
+import { createRoute, expectedMachine, isOptionalPage, relaysFor } from "./routing.ts";
+import type { SurveyPageRequest, SurveyRoute, SurveyTarget, SurveyState } from "./state.ts";
 
-export type HttpGot = Extract<Event, { kind: "http_got" }>;
+export type HttpResponseEvent = Extract<Event, { kind: "http_got" }>;
 
 /** A page whose sender has been verified. If the page is a listing, `base` is its base directory. */
 export type AcceptedPage = {
   readonly path: string;
   readonly base: VPath | null;
-  readonly page: Page;
+  readonly page: JsonPage;
   readonly date: UnixMs | undefined;
 };
 
 const RELAYS_MAX = 8;
-const RELAY_BUSY = 503;
+const RELAY_BUSY_STATUS = 503;
 const BUSY_BACKOFF_MS = 250;
 const BUSY_RETRIES_MAX = 20;
 /** The pages that identify other servers. No other page is fetched from a load balancer. */
 const DISCOVERY_PAGES = ["/status/", "/peers/", "/cluster/configs/"];
 
-export function receive(
+export function receiveSurveyResponse(
   state: SurveyState,
-  request: PageRequest,
-  event: HttpGot,
+  request: SurveyPageRequest,
+  event: HttpResponseEvent,
   now: Now,
 ): readonly AcceptedPage[] {
   const { server, pages, relay, isRecheck } = request;
   const [path = ""] = pages;
-  const response: PageResponse = { ...event, page: pageOf(event.body) };
+  const response: PageResponse = { ...event, page: parseJsonPage(event.body) };
   const relayed = relay === null ? null : parseRelayResponse(response.page, pages.length);
   if (isRecheck) return receiveRecheck(server, path, relay === null ? response : relayed?.[0]);
   for (const page of pages) (relay === null ? server.direct : server.relayed).inFlight.delete(page);
   if (relay === null) return receiveDirect(state, server, path, response);
   if (relayed !== null) return receiveRelayed(state, server, relay, pages, relayed);
-  if (response.status === RELAY_BUSY && server.relayBackoff.count < BUSY_RETRIES_MAX) {
+  if (response.status === RELAY_BUSY_STATUS && server.relayBackoff.count < BUSY_RETRIES_MAX) {
     server.relayBackoff.count += 1;
     server.relayBackoff.until = (now.mono + BUSY_BACKOFF_MS) as MonoMs;
-  } else fail(server.relayed, "retryable", response);
+  } else failRoute(server.relayed, "retryable", response);
   return [];
 }
 
 function receiveDirect(
   state: SurveyState,
-  server: Server,
+  server: SurveyTarget,
   path: string,
   response: PageResponse,
 ): readonly AcceptedPage[] {
@@ -75,12 +75,12 @@ function receiveDirect(
   const released = path === "/status/" ? [...server.held] : [];
   for (const [each] of released) server.held.delete(each);
   return [[path, response] as const, ...released].flatMap(([each, itsResponse]) =>
-    record(server, server.direct, each, itsResponse),
+    recordPage(server, server.direct, each, itsResponse),
   );
 }
 
 /** Records which machine responded at a server's address. Returns false if a different machine was expected there. */
-function acceptResponder(state: SurveyState, server: Server, machine: MachineId): boolean {
+function acceptResponder(state: SurveyState, server: SurveyTarget, machine: MachineId): boolean {
   if (server.responder === machine || server.isBalancer) return true;
   const isEntryPoint = state.initial.has(server.address);
   if (server.responder !== null) {
@@ -99,13 +99,13 @@ function acceptResponder(state: SurveyState, server: Server, machine: MachineId)
  * Returns true if the responder's ID must match. Without a relay, we cannot tell a wrong machine from one that was just
  * replaced.
  */
-function mustVerify(state: SurveyState, server: Server): boolean {
+function mustVerify(state: SurveyState, server: SurveyTarget): boolean {
   return expectedMachine(state, server) !== null && relaysFor(state, server).length > 0;
 }
 
 function receiveRelayed(
   state: SurveyState,
-  server: Server,
+  server: SurveyTarget,
   relay: Address,
   paths: readonly string[],
   responses: readonly PageResponse[],
@@ -127,7 +127,7 @@ function receiveRelayed(
     const path = paths[at] ?? "";
     if (response.page === null && response.status !== undefined)
       server.relayedErrors.set(path, response.status);
-    return record(server, server.relayed, path, response);
+    return recordPage(server, server.relayed, path, response);
   });
   if (accepted.length > 0) {
     server.relayedBy = relay;
@@ -138,7 +138,7 @@ function receiveRelayed(
 
 /** Handles a page that was fetched a second time. If `/status/` now fails, the server has stopped in the meantime. */
 function receiveRecheck(
-  server: Server,
+  server: SurveyTarget,
   path: string,
   response: PageResponse | undefined,
 ): readonly AcceptedPage[] {
@@ -149,11 +149,16 @@ function receiveRecheck(
 }
 
 /** Accepts each page once, from the route that delivers it first. */
-function record(server: Server, route: Route, path: string, response: PageResponse): readonly AcceptedPage[] {
+function recordPage(
+  server: SurveyTarget,
+  route: SurveyRoute,
+  path: string,
+  response: PageResponse,
+): readonly AcceptedPage[] {
   const base = server.needed.get(path);
   if (base === undefined) return [];
   const { page, date, status, timedOut } = response;
-  const isHistory = path.startsWith(HISTORY);
+  const isHistory = path.startsWith(HISTORY_ROUTE);
   const isDefinite = status !== undefined && status < 500;
   if (isHistory && (page !== null || isDefinite)) server.isHistoryLate = false;
   else if (isHistory && timedOut === true) server.isHistoryLate = true;
@@ -161,17 +166,17 @@ function record(server: Server, route: Route, path: string, response: PageRespon
     server.needed.delete(path);
     return [{ path, base, page, date }];
   }
-  if (isOptional(path) && (isDefinite || !isHistory)) server.unavailable.add(path);
-  else fail(route, isDefinite ? "failed" : "retryable", response);
+  if (isOptionalPage(path) && (isDefinite || !isHistory)) server.unavailable.add(path);
+  else failRoute(route, isDefinite ? "failed" : "retryable", response);
   return [];
 }
 
-function fail(route: Route, state: "retryable" | "failed", { timedOut }: PageResponse): void {
+function failRoute(route: SurveyRoute, state: "retryable" | "failed", { timedOut }: PageResponse): void {
   if (route.state !== "failed") route.state = state;
   route.hasTimedOut ||= timedOut === true;
 }
 
 /** Returns the machine that sent a response. Older servers report their ID only in the body of `/status/`. */
 function senderOf(path: string, { machine, page }: PageResponse): MachineId | null {
-  return machine ?? (path === "/status/" && page !== null ? machineIn(page) : null);
+  return machine ?? (path === "/status/" && page !== null ? machineIdFieldOf(page) : null);
 }

@@ -9,10 +9,10 @@
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, Now } from "../../ids.ts";
-import { operation } from "../../operations.ts";
-import { HISTORY } from "../../page.ts";
+import { registerOperation } from "../../operations.ts";
+import { HISTORY_ROUTE } from "../../page.ts";
 import { firstBatch, printRelayRequest, type RelayTarget } from "../../relay.ts";
-import type { Heard, Route, Server, SurveyState } from "./state.ts";
+import type { PeerSighting, SurveyRoute, SurveyTarget, SurveyState } from "./state.ts";
 
 const ATTEMPTS_MAX = 2;
 /**
@@ -25,7 +25,7 @@ const BALANCED_ATTEMPTS_MAX = 5;
  */
 const HEAD_START_MS = 250;
 
-export function createRoute(): Route {
+export function createRoute(): SurveyRoute {
   return { inFlight: new Set(), attempts: 0, state: "unused", hasTimedOut: false };
 }
 
@@ -33,12 +33,17 @@ export function createRoute(): Route {
  * Returns true for pages that a server may fail to provide and still count as responsive. Older servers have no history
  * page.
  */
-export function isOptional(page: string): boolean {
-  return page === "/configs/" || page === "/cluster/configs/" || page.startsWith(HISTORY);
+export function isOptionalPage(page: string): boolean {
+  return page === "/configs/" || page === "/cluster/configs/" || page.startsWith(HISTORY_ROUTE);
 }
 
 /** Sends the requests that are due for a server that is being queried, or marks the server as done or silent. */
-export function advance(state: SurveyState, server: Server, now: Now, out: Effect[]): void {
+export function advanceSurveyRequests(
+  state: SurveyState,
+  server: SurveyTarget,
+  now: Now,
+  out: Effect[],
+): void {
   // Compare sizes before scanning the pages, because this runs on every event and a server may have thousands of
   // listings.
   if (server.needed.size <= server.unavailable.size && missingPages(server).length === 0)
@@ -48,19 +53,19 @@ export function advance(state: SurveyState, server: Server, now: Now, out: Effec
   const isRelaying = advanceRelayed(state, server, now, out);
   if (isRelaying || !hasFailed(server.direct)) return;
   // A history request that timed out must not be mistaken for an empty history.
-  const isComplete = !server.isHistoryLate && missingPages(server).every(isOptional);
+  const isComplete = !server.isHistoryLate && missingPages(server).every(isOptionalPage);
   finish(state, server, isComplete ? "done" : "silent");
 }
 
 /** Fetches a page from a server again, over the route that worked before. */
-export function recheck(state: SurveyState, server: Server, page: string, out: Effect[]): void {
-  if (!server.isBalancer) send(state, server, [page], server.relayedBy, true, out);
+export function refetchPage(state: SurveyState, server: SurveyTarget, page: string, out: Effect[]): void {
+  if (!server.isBalancer) sendPageRequest(state, server, [page], server.relayedBy, true, out);
 }
 
 /**
  * Returns true once each route has been tried. We do not wait for a relay to a server that its peers report as silent.
  */
-export function isPastFirstAttempts(state: SurveyState, server: Server): boolean {
+export function isPastFirstAttempts(state: SurveyState, server: SurveyTarget): boolean {
   const { phase, direct, relayed } = server;
   if (phase !== "asked") return phase !== "waiting";
   const awaitsRelay = relayed.state === "working" && (relayed.attempts === 1 || server.relayedBy !== null);
@@ -69,7 +74,7 @@ export function isPastFirstAttempts(state: SurveyState, server: Server): boolean
   );
 }
 
-function advanceDirect(state: SurveyState, server: Server, out: Effect[]): void {
+function advanceDirect(state: SurveyState, server: SurveyTarget, out: Effect[]): void {
   const { direct } = server;
   if (direct.state === "retryable" && direct.inFlight.size === 0) {
     const attemptsMax = server.hasResponded && !direct.hasTimedOut ? BALANCED_ATTEMPTS_MAX : ATTEMPTS_MAX;
@@ -80,11 +85,12 @@ function advanceDirect(state: SurveyState, server: Server, out: Effect[]): void 
   const isAllInFlight = direct.inFlight.size >= Math.max(1, server.needed.size - server.unavailable.size);
   if (direct.state !== "working" || isAllInFlight) return;
   for (const page of missingPages(server))
-    if (!direct.inFlight.has(page) && !server.held.has(page)) send(state, server, [page], null, false, out);
+    if (!direct.inFlight.has(page) && !server.held.has(page))
+      sendPageRequest(state, server, [page], null, false, out);
 }
 
 /** Sends the next relayed request if one is due. Returns true if the relayed route may still succeed. */
-function advanceRelayed(state: SurveyState, server: Server, now: Now, out: Effect[]): boolean {
+function advanceRelayed(state: SurveyState, server: SurveyTarget, now: Now, out: Effect[]): boolean {
   const { relayed } = server;
   if (relayed.inFlight.size > 0) return true;
   if (relayed.state === "failed" || (relayed.state === "unused" && !needsRelay(state, server, now)))
@@ -102,11 +108,12 @@ function advanceRelayed(state: SurveyState, server: Server, now: Now, out: Effec
   if (now.mono < server.relayBackoff.until) return true;
   if (relayed.state !== "working") beginAttempt(state, server, relayed);
   const relay = relays[(relayed.attempts - 1) % relays.length];
-  if (relay !== undefined) send(state, server, firstBatch(missingPages(server)), relay.address, false, out);
+  if (relay !== undefined)
+    sendPageRequest(state, server, firstBatch(missingPages(server)), relay.address, false, out);
   return true;
 }
 
-function needsRelay(state: SurveyState, server: Server, now: Now): boolean {
+function needsRelay(state: SurveyState, server: SurveyTarget, now: Now): boolean {
   const { direct } = server;
   if (server.isBalancer || isAlias(state, server)) return false;
   if (hasUsedHeadStart(state, server, now)) return true;
@@ -116,14 +123,16 @@ function needsRelay(state: SurveyState, server: Server, now: Now): boolean {
   return direct.state !== "working" || direct.attempts > 1;
 }
 
-function hasUsedHeadStart(state: SurveyState, server: Server, now: Now): boolean {
+function hasUsedHeadStart(state: SurveyState, server: SurveyTarget, now: Now): boolean {
   if (!state.hasRelayedPeer || state.hasDirectPeer) return false;
   return (
-    !server.hasResponded && !state.initial.has(server.address) && now.mono - server.firstRequestAt >= HEAD_START_MS
+    !server.hasResponded &&
+    !state.initial.has(server.address) &&
+    now.mono - server.firstRequestAt >= HEAD_START_MS
   );
 }
 
-function beginAttempt(state: SurveyState, server: Server, route: Route): void {
+function beginAttempt(state: SurveyState, server: SurveyTarget, route: SurveyRoute): void {
   route.attempts += 1;
   route.state = "working";
   route.hasTimedOut = false;
@@ -132,9 +141,9 @@ function beginAttempt(state: SurveyState, server: Server, route: Route): void {
   if (state.config.holdings !== false && !server.isBalancer) server.needed.set("/downloading/", null);
 }
 
-function send(
+function sendPageRequest(
   state: SurveyState,
-  server: Server,
+  server: SurveyTarget,
   pages: readonly string[],
   relay: Address | null,
   isRecheck: boolean,
@@ -142,7 +151,7 @@ function send(
 ): void {
   const route = relay === null ? server.direct : server.relayed;
   if (!isRecheck) for (const page of pages) route.inFlight.add(page);
-  const op = operation(state, { kind: "pages", server, pages, relay, isRecheck });
+  const op = registerOperation(state, { kind: "pages", server, pages, relay, isRecheck });
   const isRetry = route.attempts > 1;
   if (relay !== null) {
     const path = printRelayRequest({ ...relayTargetOf(state, server), pages, isRetry });
@@ -154,18 +163,18 @@ function send(
 }
 
 /** Marks a server as done or silent, and cancels its remaining requests. */
-function finish(state: SurveyState, server: Server, phase: "done" | "silent"): void {
+function finish(state: SurveyState, server: SurveyTarget, phase: "done" | "silent"): void {
   server.phase = phase;
   if (server.direct.inFlight.size + server.relayed.inFlight.size === 0) return;
   for (const [op, request] of state.waiting)
     if (request.kind === "pages" && request.server === server && !request.isRecheck) state.waiting.delete(op);
 }
 
-function missingPages({ needed, unavailable }: Server): readonly string[] {
+function missingPages({ needed, unavailable }: SurveyTarget): readonly string[] {
   return [...needed.keys()].filter((page) => !unavailable.has(page));
 }
 
-function hasFailed({ state, inFlight }: Route): boolean {
+function hasFailed({ state, inFlight }: SurveyRoute): boolean {
   return state === "failed" && inFlight.size === 0;
 }
 
@@ -173,8 +182,8 @@ function hasFailed({ state, inFlight }: Route): boolean {
  * Returns the servers that can relay to this one. The peer that saw it last comes first, because it can probably reach
  * it.
  */
-export function relaysFor(state: SurveyState, server: Server): readonly Server[] {
-  const witness = heardOf(state, server)?.by;
+export function relaysFor(state: SurveyState, server: SurveyTarget): readonly SurveyTarget[] {
+  const witness = sightingOf(state, server)?.by;
   // If that peer responds at several addresses, prefer the first, which is the one that the user gave.
   const first =
     state.relays.find(({ responder, isBalancer }) => !isBalancer && responder === witness?.responder) ??
@@ -184,7 +193,7 @@ export function relaysFor(state: SurveyState, server: Server): readonly Server[]
   return [...all];
 }
 
-export function relayTargetOf(state: SurveyState, server: Server): RelayTarget {
+export function relayTargetOf(state: SurveyState, server: SurveyTarget): RelayTarget {
   const listed = [...server.names].find((name) => state.reportedAddresses.has(name)) as Address | undefined;
   return { address: listed ?? server.address, machine: server.responder ?? expectedMachine(state, server) };
 }
@@ -192,22 +201,22 @@ export function relayTargetOf(state: SurveyState, server: Server): RelayTarget {
 /**
  * Returns the machine ID that peers report at this address. Returns null for an entry point, which is trusted as given.
  */
-export function expectedMachine(state: SurveyState, server: Server): MachineId | null {
-  return state.initial.has(server.address) ? null : (heardOf(state, server)?.machine ?? null);
+export function expectedMachine(state: SurveyState, server: SurveyTarget): MachineId | null {
+  return state.initial.has(server.address) ? null : (sightingOf(state, server)?.machine ?? null);
 }
 
-export function heardOf({ sightings: heard }: SurveyState, { names }: Server): Heard | undefined {
-  return [...names].flatMap((name) => heard.get(name) ?? [])[0];
+export function sightingOf({ sightings }: SurveyState, { names }: SurveyTarget): PeerSighting | undefined {
+  return [...names].flatMap((name) => sightings.get(name) ?? [])[0];
 }
 
-function isReportedSilent({ silent }: SurveyState, { names }: Server): boolean {
+function isReportedSilent({ silent }: SurveyState, { names }: SurveyTarget): boolean {
   return [...names].some((name) => silent.has(name));
 }
 
 /**
  * Returns true if the expected machine has already responded at another address, for example through a port forward.
  */
-function isAlias(state: SurveyState, server: Server): boolean {
+function isAlias(state: SurveyState, server: SurveyTarget): boolean {
   const machine = expectedMachine(state, server);
   const known = machine === null ? undefined : state.byMachine.get(machine);
   if (known === undefined || known === server || known.phase !== "done" || known.isBalancer) return false;

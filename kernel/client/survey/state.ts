@@ -1,10 +1,10 @@
 /** The state and result types of a survey: the servers that it has queried, and their reports about each other. */
 import type { Address, ImageId, MachineId, MonoMs, OpId, UnixMs, VPath } from "../../ids.ts";
-import type { Page } from "../../page.ts";
+import type { JsonPage } from "../../page.ts";
 import type { PageResponse, RelayTarget } from "../../relay.ts";
-import type { Hold } from "../arriving.ts";
+import type { CommitHold } from "../arriving.ts";
 import type { ListedVersion, RefusedVersion } from "./versions.ts";
-import type { PendingHook, Problem, ServerPage, Silence } from "../server-page.ts";
+import type { PendingHook, ReportedProblem, ServerStatus, SilenceReport } from "../server-page.ts";
 
 export type SurveyConfig = {
   /** The image or base directory to report on, or null for all of them. */
@@ -25,18 +25,18 @@ export type SurveyConfig = {
 /**
  * An image that a server has or is downloading. During an update a path has two holdings, with the committed one first.
  */
-export type Holding = {
+export type ServerHolding = {
   readonly path: VPath;
   readonly image: ImageId;
   /** Time of the image's newest signature in RFC 3339, or an empty string if it has none. */
   readonly since: string;
   readonly state: "complete" | "downloading";
   /** Why a fully downloaded image has not been committed yet. */
-  readonly hold?: Hold;
+  readonly hold?: CommitHold;
 };
 
 /** The survey result for one machine, which may have several addresses. */
-export type Surveyed = {
+export type SurveyedServer = {
   readonly address: Address;
   /** All known addresses of the machine, starting with `address`. */
   readonly addresses: readonly Address[];
@@ -45,13 +45,13 @@ export type Surveyed = {
   readonly answered: boolean;
   /** Whether the server is configured for the path, or null if that is unknown. Callers ignore servers that are not. */
   readonly isConfigured: boolean | null;
-  readonly holdings: readonly Holding[];
+  readonly holdings: readonly ServerHolding[];
   /** The server's version history for the path. Null if it was not requested, or the server does not report one. */
   readonly versions: readonly ListedVersion[] | null;
   /** The version of the path that the server's `check` hook has refused, if any. */
   readonly refused: RefusedVersion | null;
   /** The problems on the server's status page that could explain why it is missing the image. */
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ReportedProblem[];
   /** How far the server's clock is ahead of ours, or null if it did not report its time. */
   readonly aheadMs: number | null;
   /** True if the server reports its silent peers, so that the survey can discover them too. */
@@ -59,7 +59,7 @@ export type Surveyed = {
   /** The protocol extensions beyond 0.6.12 that the server supports. */
   readonly features: readonly string[];
   /** Peers' reports about this server if it did not respond or some of them cannot see it. Otherwise null. */
-  readonly silence: Silence | null;
+  readonly silence: SilenceReport | null;
   /** True if at least half of the peers that report on this server have seen it recently. */
   readonly isHeard: boolean;
   /** True if another server has the same machine ID, so that only the address identifies this one. */
@@ -79,7 +79,7 @@ export type Surveyed = {
 export type RelayRoute = { readonly relay: Address; readonly target: RelayTarget };
 
 /** The state of the requests to a server over one route, either direct or relayed. */
-export type Route = {
+export type SurveyRoute = {
   /** The pages for which a request is in flight. */
   readonly inFlight: Set<string>;
   /** The number of attempts started. An attempt ends once it has failed and none of its requests is in flight. */
@@ -90,7 +90,7 @@ export type Route = {
   hasTimedOut: boolean;
 };
 
-export type Server = {
+export type SurveyTarget = {
   readonly address: Address;
   /** The names and addresses by which the user and other servers refer to this server. */
   readonly names: Set<string>;
@@ -103,8 +103,8 @@ export type Server = {
   readonly unavailable: Set<string>;
   /** True if the latest request for the server's version history timed out. */
   isHistoryLate: boolean;
-  readonly direct: Route;
-  readonly relayed: Route;
+  readonly direct: SurveyRoute;
+  readonly relayed: SurveyRoute;
   /** The machine that responded directly, once its identity has been accepted. */
   responder: MachineId | null;
   /** A machine that responded directly although the cluster reports a different one at this address. */
@@ -126,21 +126,21 @@ export type Server = {
   hasResponded: boolean;
   /** True if the status page was fetched a second time because another server has the same machine ID. */
   isRechecked: boolean;
-  page: ServerPage | null;
+  page: ServerStatus | null;
   aheadMs: number | null;
   /** The top-level virtual paths (`/key`) that the server is configured for, or null until it reports them. */
   keys: ReadonlySet<string> | null;
   /** The machines on the server's `/peers/` page. */
   readonly peers: Set<MachineId>;
   /** The contents of the server's `/downloading/` page. */
-  downloading: Page;
+  downloading: JsonPage;
   versions: readonly ListedVersion[] | null;
   refused: RefusedVersion | null;
-  readonly listings: Map<VPath, Page>;
+  readonly listings: Map<VPath, JsonPage>;
 };
 
 /** The merged reports of the servers that have received gossip from a peer. */
-export type Heard = {
+export type PeerSighting = {
   readonly machine: MachineId | null;
   readonly hostname: string | null;
   /** This peer's entry in `peers.txt`, as the operator wrote it. */
@@ -149,13 +149,13 @@ export type Heard = {
   /** The number of servers that have seen this peer recently. */
   readonly witnessCount: number;
   /** The server that saw this peer most recently. */
-  readonly by: Server;
+  readonly by: SurveyTarget;
   /** True if that server received more gossip from the peer during the survey. */
   readonly isSpeaking: boolean;
 };
 
 /** The merged reports of the servers that list an address but receive no gossip from it. */
-export type Unheard = {
+export type SilentPeerReport = {
   /** This peer's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
   /** When any reporting server last saw the peer, in RFC 3339. Null if none has seen it since starting. */
@@ -163,16 +163,16 @@ export type Unheard = {
   /** The earliest time since which a reporting server has not seen the peer, in Unix milliseconds. */
   readonly from: number;
   /** The servers that report the peer as silent, except for those that have only just started. */
-  readonly by: readonly Server[];
+  readonly by: readonly SurveyTarget[];
 };
 
-export type Asked =
+export type SurveyOperation =
   | { readonly kind: "resolve"; readonly name: string; readonly isDiscovered: boolean }
-  | PageRequest;
+  | SurveyPageRequest;
 
-export type PageRequest = {
+export type SurveyPageRequest = {
   readonly kind: "pages";
-  readonly server: Server;
+  readonly server: SurveyTarget;
   /** The requested pages. A direct request always has exactly one. */
   readonly pages: readonly string[];
   /** The relay's address, or null for a direct request. */
@@ -183,27 +183,27 @@ export type PageRequest = {
 
 export type SurveyState = {
   readonly config: SurveyConfig;
-  readonly servers: Map<Address, Server>;
+  readonly servers: Map<Address, SurveyTarget>;
   /** The addresses of the entry points that the user gave. */
   readonly initial: Set<Address>;
   /** The peer addresses that servers have reported, in their own notation. */
   readonly reportedAddresses: Set<string>;
-  readonly sightings: Map<string, Heard>;
+  readonly sightings: Map<string, PeerSighting>;
   /** The addresses that at least one server reports as silent. */
-  readonly silent: Map<string, Unheard>;
+  readonly silent: Map<string, SilentPeerReport>;
   /** The addresses of servers that share their machine ID with another server. */
   readonly duplicateIdAddresses: Set<string>;
   /** For each machine ID, the server that most recently responded with it. */
-  readonly byMachine: Map<MachineId, Server>;
+  readonly byMachine: Map<MachineId, SurveyTarget>;
   /** True once the final recheck of the peer lists has started. */
   hasRecheckedPeers: boolean;
   /** The top-level virtual paths (`/key`) that each machine is configured for, according to its peers. */
   readonly configured: Map<string, ReadonlySet<unknown>>;
   /** The number of servers from which `/cluster/configs/` has been requested. */
   configRequests: number;
-  readonly waiting: Map<OpId, Asked>;
+  readonly waiting: Map<OpId, SurveyOperation>;
   /** Some of the servers that can relay, in the order in which they responded. */
-  readonly relays: Server[];
+  readonly relays: SurveyTarget[];
   /** Whether any discovered server has responded directly, and whether any server has needed a relay. */
   hasDirectPeer: boolean;
   hasRelayedPeer: boolean;

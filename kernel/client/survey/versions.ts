@@ -1,6 +1,6 @@
 /** Parses the version history that a server reports for a path on its `/history/PATH/` status page. */
 import { type ImageId, parseImageId, type VPath } from "../../ids.ts";
-import { isPage, type Page, textIn } from "../../page.ts";
+import { isJsonObject, type JsonPage, stringFieldOf } from "../../page.ts";
 import { parseRfc3339 } from "../../rfc3339.ts";
 import { uploadPayload } from "../../signature/payload.ts";
 import { fromBase64 } from "../../text.ts";
@@ -28,31 +28,31 @@ export type ListedSigning = {
 
 const VERSIONS_MAX = 1_000; // a server retains at most 100
 
-export function versionsIn(page: Page, path: VPath): readonly ListedVersion[] {
+export function parseListedVersions(page: JsonPage, path: VPath): readonly ListedVersion[] {
   const { versions } = page;
-  const rows = Array.isArray(versions) ? versions.slice(0, VERSIONS_MAX).filter(isPage) : [];
+  const rows = Array.isArray(versions) ? versions.slice(0, VERSIONS_MAX).filter(isJsonObject) : [];
   return rows.flatMap((row) => {
-    const image = parseImageId(textIn(row, "image") ?? "");
+    const image = parseImageId(stringFieldOf(row, "image") ?? "");
     if (image === null) return [];
     const signingOf = (signatures: unknown, prefix: string): ListedSigning => {
-      const signed = (Array.isArray(signatures) ? signatures : []).filter(isPage);
-      const times = signed.map((each) => parseRfc3339(textIn(each, "timestamp") ?? "") ?? 0);
+      const signed = (Array.isArray(signatures) ? signatures : []).filter(isJsonObject);
+      const times = signed.map((each) => parseRfc3339(stringFieldOf(each, "timestamp") ?? "") ?? 0);
       const timestamp = Math.max(0, ...times);
       return {
         timestamp,
         signatures: signed.flatMap(
-          (each) => fromBase64(textIn(each, "signature")?.split(" ")[1] ?? "") ?? [],
+          (each) => fromBase64(stringFieldOf(each, "signature")?.split(" ")[1] ?? "") ?? [],
         ),
         payload: uploadPayload(path, image, timestamp),
-        key: textIn(row, `${prefix}key`),
-        comment: textIn(row, `${prefix}key_comment`),
+        key: stringFieldOf(row, `${prefix}key`),
+        comment: stringFieldOf(row, `${prefix}key_comment`),
       };
     };
     const { signatures, first, taken_back, after_failed } = row;
     return [
       {
         image,
-        isPresent: textIn(row, "state") === "present",
+        isPresent: stringFieldOf(row, "state") === "present",
         isTakenBack: taken_back === true,
         afterFailed: after_failed === true,
         first: Array.isArray(first) ? signingOf(first, "first_") : null,
@@ -65,8 +65,8 @@ export function versionsIn(page: Page, path: VPath): readonly ListedVersion[] {
 /** A version that the server's `check` hook has refused, with its signed timestamp. */
 export type RefusedVersion = { readonly image: ImageId; readonly timestamp: number };
 
-export function refusedIn({ refused }: Page): RefusedVersion | null {
-  const image = isPage(refused) ? parseImageId(textIn(refused, "image") ?? "") : null;
-  const timestamp = isPage(refused) ? parseRfc3339(textIn(refused, "timestamp") ?? "") : null;
+export function parseRefusedVersion({ refused }: JsonPage): RefusedVersion | null {
+  const image = isJsonObject(refused) ? parseImageId(stringFieldOf(refused, "image") ?? "") : null;
+  const timestamp = isJsonObject(refused) ? parseRfc3339(stringFieldOf(refused, "timestamp") ?? "") : null;
   return image === null || timestamp === null ? null : { image, timestamp };
 }

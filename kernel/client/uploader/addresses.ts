@@ -7,15 +7,15 @@
  */
 import { type Address, hostOf, type MachineId } from "../../ids.ts";
 import type { ServerName } from "../../report.ts";
-import { isIpAndPort, withoutNear } from "../near.ts";
-import { hostnameIn } from "../server-page.ts";
-import { plainName, type ToldName } from "../told-name.ts";
+import { isIpAndPort, withoutLocalAddresses } from "../near.ts";
+import { asHostname } from "../server-page.ts";
+import { unqualifiedPeerName, type ReportedPeerName } from "../told-name.ts";
 import type { HostDetails } from "../../wire/message.ts";
 import type { AddressBook } from "./cluster-view.ts";
-import type { Cluster, Transfer } from "./state.ts";
+import type { UploadCluster, UploadTransfer } from "./state.ts";
 
 /** The size of the largest supported cluster. */
-export const SERVERS_MAX = 10_000;
+export const CLUSTER_SERVERS_MAX = 10_000;
 
 export function createAddressBook(): AddressBook {
   return {
@@ -27,36 +27,42 @@ export function createAddressBook(): AddressBook {
   };
 }
 
-export function recordDetails(cluster: Cluster, dialled: Address, details: HostDetails): void {
+export function recordHostDetails(cluster: UploadCluster, dialled: Address, details: HostDetails): void {
   cluster.book.machineAt.set(dialled, details.machine);
   cluster.book.listenPort.set(dialled, details.port);
-  for (const [machine, address] of details.addresses) recordListed(cluster, machine, address);
+  for (const [machine, address] of details.addresses) recordListedAddress(cluster, machine, address);
 }
 
 /**
  * Records the address at which peers list a machine. `text` is untrusted, and is validated because we may connect to
  * it.
  */
-export function recordListed({ book, initial }: Cluster, machine: MachineId, text: string): void {
-  const [address] = isIpAndPort(text) ? withoutNear([text as Address], initial) : [];
+export function recordListedAddress(
+  { book, initial }: UploadCluster,
+  machine: MachineId,
+  text: string,
+): void {
+  const [address] = isIpAndPort(text) ? withoutLocalAddresses([text as Address], initial) : [];
   if (address === undefined) return;
-  if (book.listedAt.size < SERVERS_MAX || book.listedAt.has(machine)) book.listedAt.set(machine, address);
+  if (book.listedAt.size < CLUSTER_SERVERS_MAX || book.listedAt.has(machine))
+    book.listedAt.set(machine, address);
 }
 
 /** Returns true if the machine's name also resolves to other servers, as the name of a Kubernetes service does. */
-export function isSharedName(transfer: Transfer, machine: MachineId, name: ToldName): boolean {
+export function isSharedName(transfer: UploadTransfer, machine: MachineId, name: ReportedPeerName): boolean {
   const resolved = transfer.cluster.candidates.get(name) ?? [];
   if (resolved.length === 0) return false;
   if ((transfer.nameUses.get(name) ?? 0) > 1) return true;
   return (
-    resolved.length > 1 && resolved.some((each) => (identifiedAt(transfer, each) ?? machine) !== machine)
+    resolved.length > 1 &&
+    resolved.some((each) => (machineIdentifiedAt(transfer, each) ?? machine) !== machine)
   );
 }
 
 /**
  * Returns a machine's addresses from DNS or from peer lists, avoiding names that are known to lead to other servers.
  */
-export function addressesOf(transfer: Transfer, machine: MachineId): readonly Address[] {
+export function addressesOfMachine(transfer: UploadTransfer, machine: MachineId): readonly Address[] {
   const { cluster, discovered } = transfer;
   const name = discovered.get(machine);
   if (name !== undefined && !isSharedName(transfer, machine, name)) {
@@ -68,20 +74,23 @@ export function addressesOf(transfer: Transfer, machine: MachineId): readonly Ad
 }
 
 /** Returns the address and host name under which reports show a machine. */
-export function nameOf(transfer: Transfer, machine: MachineId): ServerName {
-  const { cluster, discovered, receipts: done } = transfer;
-  const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine);
-  const told = discovered.get(machine);
+export function serverNameOf(transfer: UploadTransfer, machine: MachineId): ServerName {
+  const { cluster, discovered, receipts } = transfer;
+  const surveyedServer = cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine);
+  const peerName = discovered.get(machine);
   const address = displayAddressOf(transfer, machine);
-  const listedAs = told === undefined ? null : plainName(told);
-  if (seen?.answered === true && seen.hostname !== null) cluster.book.hostnames.set(machine, seen.hostname);
+  const listedAs = peerName === undefined ? null : unqualifiedPeerName(peerName);
+  if (surveyedServer?.answered === true && surveyedServer.hostname !== null)
+    cluster.book.hostnames.set(machine, surveyedServer.hostname);
   const hostname =
-    cluster.book.hostnames.get(machine) ?? seen?.hostname ?? hostnameIn(done.get(machine) ?? null);
+    cluster.book.hostnames.get(machine) ??
+    surveyedServer?.hostname ??
+    asHostname(receipts.get(machine) ?? null);
   return { machine, address, hostname: hostname ?? (address === null ? listedAs : null) };
 }
 
 /** Returns the address to show for a machine, or null if no address is known to belong to it. */
-function displayAddressOf(transfer: Transfer, machine: MachineId): Address | null {
+function displayAddressOf(transfer: UploadTransfer, machine: MachineId): Address | null {
   const { book, candidates } = transfer.cluster;
   const shown = book.shownAt.get(machine);
   if (shown !== undefined && !hasWrongPort(transfer, machine, shown)) return shown;
@@ -99,12 +108,12 @@ function displayAddressOf(transfer: Transfer, machine: MachineId): Address | nul
  * Detects a wrongly guessed port. Older servers do not report theirs, so we assume the dialled one, which may be a
  * tunnel's.
  */
-function hasWrongPort(transfer: Transfer, machine: MachineId, address: Address): boolean {
+function hasWrongPort(transfer: UploadTransfer, machine: MachineId, address: Address): boolean {
   const listed = listedAddressOf(transfer, machine);
   if (listed === null || listed === address || portOf(listed) === portOf(address)) return false;
   const { accepted, rejected, confirmed } = transfer;
   return (
-    identifiedAt(transfer, address) === null &&
+    machineIdentifiedAt(transfer, address) === null &&
     ![accepted, rejected, confirmed].some((each) => each.has(address))
   );
 }
@@ -113,8 +122,8 @@ export function portOf(address: Address): string {
   return address.slice(hostOf(address).length + 1);
 }
 
-function namedAddressOf(transfer: Transfer, machine: MachineId): Address | null {
-  const own = addressesOf(transfer, machine);
+function namedAddressOf(transfer: UploadTransfer, machine: MachineId): Address | null {
+  const own = addressesOfMachine(transfer, machine);
   const listed = listedAddressOf(transfer, machine);
   if (listed !== null && own.includes(listed)) return listed;
   // If the name has several addresses of one IP family, they may belong to servers that we have not discovered.
@@ -122,21 +131,24 @@ function namedAddressOf(transfer: Transfer, machine: MachineId): Address | null 
   return ipv6 > 1 || own.length - ipv6 > 1 ? listed : (own[0] ?? null);
 }
 
-function listedAddressOf({ cluster, job }: Transfer, machine: MachineId): Address | null {
+function listedAddressOf({ cluster, job }: UploadTransfer, machine: MachineId): Address | null {
   const surveyed = cluster.surveys.seen.get(job.path)?.byMachine.get(machine);
   return cluster.book.listedAt.get(machine) ?? surveyed?.address ?? null;
 }
 
 /** Returns the machine that has identified itself on a connection to this address, if any. */
-export function identifiedAt({ machineAt, cluster }: Transfer, address: Address): MachineId | null {
+export function machineIdentifiedAt(
+  { machineAt, cluster }: UploadTransfer,
+  address: Address,
+): MachineId | null {
   return machineAt.get(address) ?? cluster.book.machineAt.get(address) ?? null;
 }
 
 /** Returns the machine at an address, based on connections, DNS or peer lists. */
-export function machineAtAddress(transfer: Transfer, address: Address): MachineId | null {
-  const identified = identifiedAt(transfer, address);
+export function machineAtAddress(transfer: UploadTransfer, address: Address): MachineId | null {
+  const identified = machineIdentifiedAt(transfer, address);
   if (identified !== null) return identified;
   for (const machine of transfer.discovered.keys())
-    if (addressesOf(transfer, machine).includes(address)) return machine;
+    if (addressesOfMachine(transfer, machine).includes(address)) return machine;
   return null;
 }

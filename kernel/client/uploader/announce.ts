@@ -4,78 +4,100 @@
  * Peers that servers have reported as configured for the path are tried before the remaining entry points.
  */
 import { escapeBytes } from "../../index/escape.ts";
-import { fileWithoutText } from "../../index/text-names.ts";
+import { findNonUtf8File } from "../../index/text-names.ts";
 import type { Effect } from "../../effect.ts";
 import type { Address, ConnId, ImageId, MachineId, MonoMs, Now } from "../../ids.ts";
 import { shuffle } from "../../prng.ts";
 import type { ServerName } from "../../report.ts";
-import { ask, closed, connectionTo, mayDial, send, speaks } from "../../rpc/links.ts";
-import { INDEX_SENT_BYTES_MAX } from "../../wire/limits.ts";
-import { machineAtAddress, nameOf } from "./addresses.ts";
-import { saysBehind } from "./behind.ts";
-import { FUTURE } from "./clocks.ts";
+import {
+  sendRpcRequest,
+  handleConnClosed,
+  connectionTo,
+  mayDial,
+  sendRpcMessage,
+  connSupports,
+} from "../../rpc/links.ts";
+import { PUSHED_INDEX_BYTES_MAX } from "../../wire/limits.ts";
+import { machineAtAddress, serverNameOf } from "./addresses.ts";
+import { isLaggingRejection } from "./behind.ts";
+import { TIMESTAMP_IN_FUTURE } from "./clocks.ts";
 import { DIRECT_OFFERS_MAX, directOfferTargets } from "./direct-offers.ts";
-import { waitingFor } from "./verdict.ts";
+import { outstandingServerNames } from "./verdict.ts";
 import type { Notification, Request, Response } from "../../wire/message.ts";
-import { discover, discoverHosts, lookUp, qualifiedName } from "./names.ts";
-import { connectionsFor, dialled, divide, knows } from "./sharing.ts";
-import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
+import { discoverServer, discoverHosts, resolveCandidate, qualifiedName } from "./names.ts";
+import { connectionLimitFor, usableConnections, assignShares, isClusterAddress } from "./sharing.ts";
+import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "./state.ts";
 
 /** Rejection reasons that apply to one server only, so that another server may still accept the upload. */
-const ELSEWHERE = ["no_config"];
+const TRY_ELSEWHERE_REASONS = ["no_config"];
 /** Rejection reasons that mean another version has superseded ours. Every server will eventually report the same. */
-const OVERTAKEN = ["superseded_by_newer", "older_than_present", "taken_back", "canary_failed"];
+const SUPERSEDED_REASONS = ["superseded_by_newer", "older_than_present", "taken_back", "canary_failed"];
 /** Rejection reasons that concern our signature, and so hold even if the server already has the image. */
-const OF_SIGNATURE = ["signature_mismatch", "already_removed", "dir_is_append_only", FUTURE];
+const SIGNATURE_REASONS = [
+  "signature_mismatch",
+  "already_removed",
+  "dir_is_append_only",
+  TIMESTAMP_IN_FUTURE,
+];
 /** Rejection reasons that a weak append tolerates: the path already has an image, or one is being downloaded there. */
-const EXISTS = "already_exists";
-const ARRIVES = "already_uploading_different_version";
-const OCCUPIED_MS = 5_000;
+const ALREADY_EXISTS = "already_exists";
+const DOWNLOAD_IN_PROGRESS = "already_uploading_different_version";
+const BUSY_RETRY_MS = 5_000;
 /** Reason code for a server whose release does not support canary uploads. */
-const NO_CANARY = "canary_unknown";
+const CANARY_UNSUPPORTED = "canary_unknown";
 
 /** Dials servers until the transfer has enough connections, preferring reported peers to entry points. */
-export function connect(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
+export function connectTransfer(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): void {
   const { cluster } = transfer;
-  for (const name of cluster.candidates.keys()) lookUp(state, cluster, name, out);
-  const connections = connectionsFor(state, transfer);
+  for (const name of cluster.candidates.keys()) resolveCandidate(state, cluster, name, out);
+  const connections = connectionLimitFor(state, transfer);
   if (transfer.conns.size >= connections) return;
-  let left = connections - dialled(state, transfer).length;
+  let left = connections - usableConnections(state, transfer).length;
   if (left <= 0) return;
   // Filter before shuffling, because in a large cluster there is usually no server left to dial.
-  const isFree = (address: Address): boolean =>
+  const isDialable = (address: Address): boolean =>
     !transfer.rejected.has(address) &&
     !state.links.dialled.has(address) &&
     mayDial(state.links, address, now.mono);
-  const named: Address[] = [];
+  const reported: Address[] = [];
   for (const addresses of cluster.candidates.values())
-    for (const address of addresses ?? []) if (isFree(address)) named.push(address);
-  const initial = [...cluster.initial].filter(isFree);
-  for (const address of new Set([...shuffle(state.prng, named), ...shuffle(state.prng, initial)])) {
+    for (const address of addresses ?? []) if (isDialable(address)) reported.push(address);
+  const initial = [...cluster.initial].filter(isDialable);
+  for (const address of new Set([...shuffle(state.prng, reported), ...shuffle(state.prng, initial)])) {
     if (left === 0) break;
     if (connectionTo(state.links, address, now.mono, out) !== null) left -= 1;
   }
 }
 
-export function announce(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
-  const connections = connectionsFor(state, transfer);
+export function announceTransfer(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): void {
+  const connections = connectionLimitFor(state, transfer);
   for (const address of directOfferTargets(transfer)) {
     if (transfer.conns.size >= connections + DIRECT_OFFERS_MAX) break;
     transfer.cluster.named.add(address); // notifications are accepted only from known addresses
     const conn = connectionTo(state.links, address, now.mono, out);
-    if (conn !== null) offer(state, transfer, { conn, oldImage: null }, now, out);
+    if (conn !== null) sendOffer(state, transfer, { conn, oldImage: null }, now, out);
   }
   if (transfer.conns.size >= connections) return;
-  for (const conn of dialled(state, transfer)) {
+  for (const conn of usableConnections(state, transfer)) {
     if (transfer.conns.size >= connections) return;
-    offer(state, transfer, { conn, oldImage: transfer.job.oldImage }, now, out);
+    sendOffer(state, transfer, { conn, oldImage: transfer.job.oldImage }, now, out);
   }
 }
 
 /** Sends the upload request, if the connection is open and does not carry this transfer yet. */
-function offer(
+function sendOffer(
   state: UploaderState,
-  transfer: Transfer,
+  transfer: UploadTransfer,
   { conn, oldImage }: { readonly conn: ConnId; readonly oldImage: ImageId | null },
   now: Now,
   out: Effect[],
@@ -83,22 +105,27 @@ function offer(
   const { job, signed, source } = transfer;
   const image = source.index?.image;
   if (signed === null || image === undefined) return;
-  const line = state.links.conns.get(conn);
-  if (transfer.conns.has(conn) || line?.open !== true) return;
-  if (now.mono < (transfer.busyUntil.get(line.address) ?? 0)) return;
+  const connection = state.links.conns.get(conn);
+  if (transfer.conns.has(conn) || connection?.open !== true) return;
+  if (now.mono < (transfer.busyUntil.get(connection.address) ?? 0)) return;
   // Do not retry a superseded upload: 0.6.12 does not compare timestamps, so it would replace the newer version.
-  if (transfer.supersededAt !== null && transfer.busyUntil.has(line.address)) return;
+  if (transfer.supersededAt !== null && transfer.busyUntil.has(connection.address)) return;
   const upload = { path: job.path, image, ...signed };
-  if (signed.canary !== undefined && !speaks(state.links, conn, "canary")) {
-    refuseCanary(transfer, line.address, out);
+  if (signed.canary !== undefined && !connSupports(state.links, conn, "canary")) {
+    refuseCanary(transfer, connection.address, out);
     return;
   }
   const request: Request =
     job.mode === "replace" ? { type: "ReplaceDir", oldImage, ...upload } : { type: "AppendDir", ...upload };
-  send(state.links, conn, { kind: "notification", notification: { type: "PublishImage", image } }, out);
+  sendRpcMessage(
+    state.links,
+    conn,
+    { kind: "notification", notification: { type: "PublishImage", image } },
+    out,
+  );
   const until = (now.mono + state.config.limits.requestMs * 3) as MonoMs;
   if (
-    ask(
+    sendRpcRequest(
       state.links,
       conn,
       request,
@@ -110,10 +137,15 @@ function offer(
     transfer.conns.set(conn, "asked");
     transfer.announced = true;
     // Must precede the index, so that the server knows its share before it requests blocks.
-    divide(state, transfer, out);
+    assignShares(state, transfer, out);
     const { text } = source;
-    if (text !== null && text.length <= INDEX_SENT_BYTES_MAX && speaks(state.links, conn, "follow"))
-      send(state.links, conn, { kind: "notification", notification: { type: "Index", image, text } }, out);
+    if (text !== null && text.length <= PUSHED_INDEX_BYTES_MAX && connSupports(state.links, conn, "follow"))
+      sendRpcMessage(
+        state.links,
+        conn,
+        { kind: "notification", notification: { type: "Index", image, text } },
+        out,
+      );
   }
 }
 
@@ -121,50 +153,63 @@ function offer(
  * Treats a server without canary support as rejecting the upload, because it would commit and spread the version at
  * once.
  */
-function refuseCanary(transfer: Transfer, host: Address, out: Effect[]): void {
-  const subject = subjectOf(transfer);
-  transfer.rejected.set(host, { reason: NO_CANARY, fatal: true });
-  if (subject !== null) report(out, { type: "rejected", host, reason: NO_CANARY, fatal: true, ...subject });
+function refuseCanary(transfer: UploadTransfer, host: Address, out: Effect[]): void {
+  const subject = reportSubjectOf(transfer);
+  transfer.rejected.set(host, { reason: CANARY_UNSUPPORTED, fatal: true });
+  if (subject !== null)
+    emitReport(out, { type: "rejected", host, reason: CANARY_UNSUPPORTED, fatal: true, ...subject });
 }
 
 /**
  * Returns true if the upload stops a release. 0.6.12 cannot cancel a download, so it rejects this until the download
  * ends.
  */
-function stopsRelease({ job }: Transfer): boolean {
+function stopsRelease({ job }: UploadTransfer): boolean {
   return job.signedAt !== undefined && job.oldImage === null;
 }
 
 /** Handles a server's response to an upload request. */
-export function response(
+export function handleUploadResponse(
   state: UploaderState,
-  transfer: Transfer,
+  transfer: UploadTransfer,
   conn: ConnId,
   message: Response,
   now: Now,
   out: Effect[],
 ): void {
   const address = state.links.conns.get(conn)?.address;
-  const subject = subjectOf(transfer);
+  const subject = reportSubjectOf(transfer);
   if (address === undefined || subject === null) return;
   if (message.type === "Error") {
     transfer.conns.delete(conn);
     transfer.rejected.set(address, { reason: message.text, fatal: true });
-    return report(out, { type: "rejected", host: address, reason: message.text, fatal: true, ...subject });
+    return emitReport(out, {
+      type: "rejected",
+      host: address,
+      reason: message.text,
+      fatal: true,
+      ...subject,
+    });
   }
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir") return;
   discoverHosts(transfer, address, message.hosts, message.details);
   const isWeak = transfer.job.mode === "append_weak";
-  if (message.reason === ARRIVES && (isWeak || stopsRelease(transfer))) {
+  if (message.reason === DOWNLOAD_IN_PROGRESS && (isWeak || stopsRelease(transfer))) {
     // The server is downloading another image. Retry until it has committed or aborted that download.
     if (!transfer.busyUntil.has(address))
-      report(out, { type: "rejected", host: address, reason: ARRIVES, fatal: false, ...subject });
-    transfer.busyUntil.set(address, (now.mono + OCCUPIED_MS) as MonoMs);
+      emitReport(out, {
+        type: "rejected",
+        host: address,
+        reason: DOWNLOAD_IN_PROGRESS,
+        fatal: false,
+        ...subject,
+      });
+    transfer.busyUntil.set(address, (now.mono + BUSY_RETRY_MS) as MonoMs);
     transfer.conns.delete(conn);
     return;
   }
   transfer.busyUntil.delete(address);
-  const weak = isWeak && message.reason === EXISTS;
+  const weak = isWeak && message.reason === ALREADY_EXISTS;
   if (message.accepted || weak) {
     transfer.conns.set(conn, "accepted");
     transfer.accepted.add(address);
@@ -172,20 +217,20 @@ export function response(
       transfer.doneAt.add(address);
       transfer.foundExistingImage = true;
     }
-    return report(out, { type: "accepted", host: address, ...subject });
+    return emitReport(out, { type: "accepted", host: address, ...subject });
   }
   const reason = message.reason ?? "unknown";
-  const isBehind = saysBehind(transfer, reason);
-  const fatal = !ELSEWHERE.includes(reason) && !isBehind;
-  if (OVERTAKEN.includes(reason)) transfer.supersededAt ??= now.mono;
-  if (reason === FUTURE && transfer.clocks === "alike") transfer.clocks = "wanted";
+  const isBehind = isLaggingRejection(transfer, reason);
+  const fatal = !TRY_ELSEWHERE_REASONS.includes(reason) && !isBehind;
+  if (SUPERSEDED_REASONS.includes(reason)) transfer.supersededAt ??= now.mono;
+  if (reason === TIMESTAMP_IN_FUTURE && transfer.clocks === "alike") transfer.clocks = "wanted";
   transfer.conns.delete(conn);
   transfer.rejected.set(address, { reason, fatal });
-  if (!isBehind) report(out, { type: "rejected", host: address, reason, fatal, ...subject });
+  if (!isBehind) emitReport(out, { type: "rejected", host: address, reason, fatal, ...subject });
 }
 
 /** Handles a receipt or an abort notification, which the sender may have forwarded for a peer. */
-export function notification(
+export function handleUploadNotification(
   state: UploaderState,
   conn: ConnId,
   message: Notification,
@@ -195,9 +240,9 @@ export function notification(
   if (message.type !== "ReceivedImage" && message.type !== "AbortedImage") return;
   const address = state.links.conns.get(conn)?.address;
   for (const transfer of state.transfers) {
-    const subject = subjectOf(transfer);
+    const subject = reportSubjectOf(transfer);
     if (subject === null || transfer.job.path !== message.path || address === undefined) continue;
-    if (!knows(transfer, address)) continue;
+    if (!isClusterAddress(transfer, address)) continue;
     if (message.image !== subject.image) {
       // A receipt for another image does not count for ours, but it means that a weak append can be retried now.
       if (transfer.job.mode === "append_weak") transfer.busyUntil.clear();
@@ -208,17 +253,17 @@ export function notification(
     if (message.type === "AbortedImage" && !message.forwarded && transfer.conns.get(conn) === "asked")
       continue;
     const { machine, hostname: host } = message;
-    if (!discover(transfer, machine, qualifiedName(transfer.cluster, address, host))) continue;
+    if (!discoverServer(transfer, machine, qualifiedName(transfer.cluster, address, host))) continue;
     if (!message.forwarded) transfer.machineAt.set(address, machine);
     if (message.type === "AbortedImage") {
       const detail = message.detail === undefined ? {} : { detail: message.detail };
-      if (OVERTAKEN.includes(message.reason)) transfer.supersededAt ??= now.mono;
+      if (SUPERSEDED_REASONS.includes(message.reason)) transfer.supersededAt ??= now.mono;
       if (!transfer.aborted.has(machine))
-        report(out, {
+        emitReport(out, {
           type: "aborted",
           host,
           machine,
-          ...placeOf(transfer, machine),
+          ...identityOf(transfer, machine),
           ...reasonOf(transfer, message.reason),
           ...detail,
           hooks: message.hooks ?? null,
@@ -238,24 +283,24 @@ export function notification(
     if (message.hooks?.after === "failed") transfer.hookFailed.add(machine);
     if (transfer.receipts.has(machine)) {
       if (message.hooks !== undefined)
-        report(out, { type: "hooks", machine, hooks: message.hooks, ...subject });
+        emitReport(out, { type: "hooks", machine, hooks: message.hooks, ...subject });
       continue;
     }
     transfer.receipts.set(machine, host);
     transfer.aborted.delete(machine);
-    if (message.forwarded) forgetRefusal(transfer, machine);
-    report(out, {
+    if (message.forwarded) clearRejection(transfer, machine);
+    emitReport(out, {
       type: "received",
       host,
       machine,
-      ...placeOf(transfer, machine),
+      ...identityOf(transfer, machine),
       forwarded: message.forwarded,
-      waitingFor: waitingFor(transfer),
+      waitingFor: outstandingServerNames(transfer),
       hooks: message.hooks ?? null,
       ...subject,
     });
     transfer.safe = true;
-    report(out, { type: "safe", servers: transfer.receipts.size, ...subject });
+    emitReport(out, { type: "safe", servers: transfer.receipts.size, ...subject });
   }
 }
 
@@ -263,45 +308,58 @@ export function notification(
  * Clears a server's rejection after a peer has forwarded its receipt. Rejections about a newer version or about our
  * signature stay, because the receipt may predate that version and does not cover the signature.
  */
-function forgetRefusal(transfer: Transfer, machine: MachineId): void {
+function clearRejection(transfer: UploadTransfer, machine: MachineId): void {
   const { rejected } = transfer;
   for (const [address, { reason }] of rejected) {
-    if (OVERTAKEN.includes(reason) || OF_SIGNATURE.includes(reason)) continue;
+    if (SUPERSEDED_REASONS.includes(reason) || SIGNATURE_REASONS.includes(reason)) continue;
     if (machineAtAddress(transfer, address) === machine) rejected.delete(address);
   }
 }
 
 /** Adds the offending file name to an `index_not_text` abort, because the server sends only the reason code. */
-function reasonOf({ source }: Transfer, reason: string): { readonly reason: string; readonly file?: string } {
-  const file = reason === "index_not_text" && source.index !== null ? fileWithoutText(source.index) : null;
+function reasonOf(
+  { source }: UploadTransfer,
+  reason: string,
+): { readonly reason: string; readonly file?: string } {
+  const file = reason === "index_not_text" && source.index !== null ? findNonUtf8File(source.index) : null;
   return file === null ? { reason } : { reason, file: escapeBytes(file) };
 }
 
 /**
  * Returns a machine's address and host name for a report. The `host` in a receipt may be just a name from a peer list.
  */
-function placeOf(transfer: Transfer, machine: MachineId): Pick<ServerName, "address" | "hostname"> {
-  const { address, hostname } = nameOf(transfer, machine);
+function identityOf(transfer: UploadTransfer, machine: MachineId): Pick<ServerName, "address" | "hostname"> {
+  const { address, hostname } = serverNameOf(transfer, machine);
   return { address, hostname };
 }
 
-export function connClosed(state: UploaderState, conn: ConnId, now: Now, out: Effect[]): void {
+export function handleUploadConnectionClosed(
+  state: UploaderState,
+  conn: ConnId,
+  now: Now,
+  out: Effect[],
+): void {
   const address = state.links.conns.get(conn)?.address;
   const wasOpen = state.links.conns.get(conn)?.open === true;
-  closed(state.links, conn, now.mono);
+  handleConnClosed(state.links, conn, now.mono);
   for (const transfer of state.transfers) {
     if (!transfer.conns.delete(conn) && wasOpen) continue;
-    if (!wasOpen && transfer.signed !== null && address !== undefined) reportFailed(transfer, address, out);
+    if (!wasOpen && transfer.signed !== null && address !== undefined)
+      reportUnreachable(transfer, address, out);
   }
 }
 
 /** Reports the entry points that could not be reached while the source was still being scanned and signed. */
-export function reportFailures(state: UploaderState, transfer: Transfer, out: Effect[]): void {
+export function reportUnreachableEntryPoints(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  out: Effect[],
+): void {
   for (const address of transfer.cluster.initial)
-    if (state.links.failures.has(address)) reportFailed(transfer, address, out);
+    if (state.links.failures.has(address)) reportUnreachable(transfer, address, out);
 }
 
-function reportFailed({ cluster }: Transfer, host: Address, out: Effect[]): void {
+function reportUnreachable({ cluster }: UploadTransfer, host: Address, out: Effect[]): void {
   if (!cluster.initial.has(host)) return;
-  report(out, { type: "unreachable", cluster: cluster.job.name, host, reason: "no connection" });
+  emitReport(out, { type: "unreachable", cluster: cluster.job.name, host, reason: "no connection" });
 }

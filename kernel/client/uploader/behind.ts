@@ -6,18 +6,22 @@
  * its peers. The rejection is reported only if no server receives the upload.
  */
 import type { Effect } from "../../effect.ts";
-import type { Subject } from "../../report.ts";
-import { report, type Transfer } from "./state.ts";
+import type { UploadSubject } from "../../report.ts";
+import { emitReport, type UploadTransfer } from "./state.ts";
 
-const BEHIND = "replace_doesnt_match_index";
+const OLD_IMAGE_MISMATCH = "replace_doesnt_match_index";
 
-export function saysBehind({ job }: Transfer, reason: string): boolean {
-  return reason === BEHIND && job.known !== undefined;
+export function isLaggingRejection({ job }: UploadTransfer, reason: string): boolean {
+  return reason === OLD_IMAGE_MISMATCH && job.known !== undefined;
 }
 
 /** Reports the suppressed rejections, once the upload has ended without any server receiving it. */
-export function reportBehind(transfer: Transfer, subject: Subject, out: Effect[]): void {
+export function reportLaggingRejections(
+  transfer: UploadTransfer,
+  subject: UploadSubject,
+  out: Effect[],
+): void {
   for (const [host, { reason }] of transfer.rejected)
-    if (saysBehind(transfer, reason))
-      report(out, { type: "rejected", host, reason, fatal: true, ...subject });
+    if (isLaggingRejection(transfer, reason))
+      emitReport(out, { type: "rejected", host, reason, fatal: true, ...subject });
 }

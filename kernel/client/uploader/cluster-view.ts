@@ -3,7 +3,7 @@
  * maintain.
  */
 import type { Address, MachineId, MonoMs } from "../../ids.ts";
-import type { Missing, WaitCause } from "../../report.ts";
+import type { OutstandingServer, WaitCause } from "../../report.ts";
 
 export type AddressBook = {
   /** The machine that last identified itself at each dialled address. */
@@ -21,7 +21,7 @@ export type AddressBook = {
 /** Identifies a cluster member by its machine ID, or by its address if the ID is unknown. */
 export type MemberKey = MachineId | Address;
 
-export type Member = {
+export type ClusterMember = {
   /** The member's machine ID, or null if no server has been seen at its address. */
   readonly machine: MachineId | null;
   /** The addresses at which peers list this member. */
@@ -37,17 +37,17 @@ export type Member = {
   hasLeft: boolean;
 };
 
-export type Membership = {
-  readonly members: Map<MemberKey, Member>;
+export type ClusterMembership = {
+  readonly members: Map<MemberKey, ClusterMember>;
   /** For each responding address, the server's process ID (`run`) and when this client first saw that process. */
   readonly runs: Map<Address, { readonly run: string | null; readonly since: MonoMs }>;
 };
 
-export type Poll = {
+export type DownloadPoll = {
   /** The number of consecutive polls without a valid response. */
   readonly failures: number;
   /** The state of the server's download of our image, or null if it has none. */
-  readonly download: Pick<Missing, "cause" | "waitsFor"> | null;
+  readonly download: Pick<OutstandingServer, "cause" | "waitsFor"> | null;
 };
 
 export type WaitLog = {

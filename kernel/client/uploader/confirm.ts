@@ -13,22 +13,28 @@
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, ConnId, MachineId, MonoMs, Now } from "../../ids.ts";
-import { ask, connectionTo, isOpen, speaks } from "../../rpc/links.ts";
+import { sendRpcRequest, connectionTo, isConnOpen, connSupports } from "../../rpc/links.ts";
 import { isIndexOf } from "./known-image.ts";
-import { isUndecided } from "../settle.ts";
-import type { Surveyed } from "../survey.ts";
+import { isUndecidedConflict } from "../settle.ts";
+import type { SurveyedServer } from "../survey.ts";
 import { MAY_NOT_READ } from "../../security.ts";
 import { equalBytes } from "../../text.ts";
 import type { Response } from "../../wire/message.ts";
 import { confirmerOf, recordConfirmation } from "./confirmations.ts";
-import { copiesOf, seenAt } from "./surveys.ts";
-import { addressesOf } from "./addresses.ts";
-import { discoverHosts, lookUp, sharedNames } from "./names.ts";
-import { type Confirm, report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
+import { duplicateIdServersOf, surveyedServerAt } from "./surveys.ts";
+import { addressesOfMachine } from "./addresses.ts";
+import { discoverHosts, resolveCandidate, sharedNames } from "./names.ts";
+import {
+  type ConfirmRequirement,
+  emitReport,
+  reportSubjectOf,
+  type UploadTransfer,
+  type UploaderState,
+} from "./state.ts";
 
-const AGAIN_MS = 2_000;
-const AGAIN_MS_MAX = 30_000; // matches the longest reconnection backoff
-const QUESTIONS_MAX = 8; // each response may be an index of several megabytes
+const POLL_BACKOFF_MS = 2_000;
+const POLL_BACKOFF_MS_MAX = 30_000; // matches the longest reconnection backoff
+const POLLS_IN_FLIGHT_MAX = 8; // each response may be an index of several megabytes
 /**
  * Number of surveys that try to read a confirming server's status pages before we give up, since a proxy may block
  * them.
@@ -39,31 +45,37 @@ const SURVEYS_MIN = 3;
  * Polls servers for confirmation: immediately after their receipt, and otherwise periodically, because a receipt can be
  * lost.
  */
-export function confirm(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
+export function pollForConfirmations(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): void {
   if (state.config.confirm === null || transfer.receipts.size === 0) return;
-  const { confirmPolls: questions, receipts: done, doneAt } = transfer;
-  for (const name of transfer.discovered.values()) lookUp(state, transfer.cluster, name, out);
-  let open = [...questions.values()].filter((question) => question.open && now.mono < question.until).length;
-  for (const [server, own] of serversOf(transfer)) {
-    const reported = done.has(server as MachineId) || own.some((address) => doneAt.has(address));
-    for (const address of own) {
-      if (open >= QUESTIONS_MAX) return;
+  const { confirmPolls, receipts, doneAt } = transfer;
+  for (const name of transfer.discovered.values()) resolveCandidate(state, transfer.cluster, name, out);
+  let inFlight = [...confirmPolls.values()].filter((poll) => poll.open && now.mono < poll.until).length;
+  for (const [server, serverAddresses] of serversToConfirm(transfer)) {
+    const reported =
+      receipts.has(server as MachineId) || serverAddresses.some((address) => doneAt.has(address));
+    for (const address of serverAddresses) {
+      if (inFlight >= POLLS_IN_FLIGHT_MAX) return;
       if (transfer.confirmed.has(address)) continue;
-      const before = questions.get(address) ?? {
+      const before = confirmPolls.get(address) ?? {
         open: false,
-        until: againAt(now, 1),
+        until: nextPollTime(now, 1),
         reported: false,
         tries: 0,
       };
-      questions.set(address, before);
-      const isNews = reported && !before.reported;
-      if (now.mono < before.until && (before.open || !isNews)) continue;
+      confirmPolls.set(address, before);
+      const hasNewReceipt = reported && !before.reported;
+      if (now.mono < before.until && (before.open || !hasNewReceipt)) continue;
       const conn = connectionTo(state.links, address, now.mono, out);
-      if (conn === null || !isOpen(state.links, conn)) continue;
+      if (conn === null || !isConnOpen(state.links, conn)) continue;
       const until = (now.mono + state.config.limits.requestMs * 3) as MonoMs;
       const tag = { kind: "confirm", at: state.transfers.indexOf(transfer), conn } as const;
       if (
-        !ask(
+        !sendRpcRequest(
           state.links,
           conn,
           { type: "GetIndexAt", path: transfer.job.path, idOnly: true },
@@ -73,8 +85,8 @@ export function confirm(state: UploaderState, transfer: Transfer, now: Now, out:
         )
       )
         continue;
-      questions.set(address, { open: true, until, reported, tries: isNews ? 1 : before.tries + 1 });
-      open += 1;
+      confirmPolls.set(address, { open: true, until, reported, tries: hasNewReceipt ? 1 : before.tries + 1 });
+      inFlight += 1;
     }
   }
 }
@@ -83,23 +95,23 @@ export function confirm(state: UploaderState, transfer: Transfer, now: Now, out:
  * Returns the time of the next poll. It backs off exponentially, because each response may be an index of several
  * megabytes.
  */
-function againAt(now: Now, tries: number): MonoMs {
-  return (now.mono + Math.min(AGAIN_MS_MAX, AGAIN_MS * 2 ** Math.min(tries - 1, 16))) as MonoMs;
+function nextPollTime(now: Now, tries: number): MonoMs {
+  return (now.mono + Math.min(POLL_BACKOFF_MS_MAX, POLL_BACKOFF_MS * 2 ** Math.min(tries - 1, 16))) as MonoMs;
 }
 
-export function confirmed(
+export function handleConfirmResponse(
   state: UploaderState,
-  transfer: Transfer,
+  transfer: UploadTransfer,
   conn: ConnId,
   message: Response,
   now: Now,
   out: Effect[],
 ): void {
   const address = state.links.conns.get(conn)?.address;
-  const subject = subjectOf(transfer);
+  const subject = reportSubjectOf(transfer);
   if (address === undefined || subject === null) return;
-  const question = transfer.confirmPolls.get(address);
-  if (question !== undefined) Object.assign(question, { open: false, until: againAt(now, question.tries) });
+  const poll = transfer.confirmPolls.get(address);
+  if (poll !== undefined) Object.assign(poll, { open: false, until: nextPollTime(now, poll.tries) });
   const responder = message.type === "GetIndexAt" ? (message.details?.machine ?? null) : null;
   if (responder !== null && !isMember(transfer, address, responder)) {
     transfer.cluster.book.machineAt.set(address, responder);
@@ -111,17 +123,22 @@ export function confirmed(
   discoverHosts(transfer, address, message.hosts, message.details);
   const { text } = transfer.source;
   if (message.data === null || message.isOwing === true) return;
-  const isId = text === null || speaks(state.links, conn, "index-differences");
+  const isId = text === null || connSupports(state.links, conn, "index-differences");
   if (isId ? !isIndexOf(message.data, subject.image) : !equalBytes(message.data, text)) return;
-  const isNews = responder === null || confirmerOf(transfer, responder, []) === null;
+  const isFirstConfirmation = responder === null || confirmerOf(transfer, responder, []) === null;
   recordConfirmation(transfer, address, responder);
-  if (isNews)
-    report(out, { type: "confirmed", host: address, servers: serversConfirmed(transfer), ...subject });
+  if (isFirstConfirmation)
+    emitReport(out, {
+      type: "confirmed",
+      host: address,
+      servers: countConfirmedServers(transfer),
+      ...subject,
+    });
 }
 
 /** Returns false for a server of another cluster, which a private address may lead to from the client's network. */
 function isMember(
-  { cluster, job, discovered, accepted }: Transfer,
+  { cluster, job, discovered, accepted }: UploadTransfer,
   address: Address,
   machine: MachineId,
 ): boolean {
@@ -133,57 +150,74 @@ function isMember(
  * Returns true if the required servers have confirmed the image, and no server has a conflicting upload that may
  * replace it.
  */
-export function isConfirmed(transfer: Transfer, wanted: Confirm): boolean {
-  const open = [...serversOf(transfer)].filter(([server, own]) => !says(transfer, server, own));
-  if (wanted === "all")
-    return transfer.confirmed.size > 0 && open.length === 0 && !transfer.hasTooManyServers && areAllSeen(transfer);
-  if (serversConfirmed(transfer) < wanted) return false;
-  return !open.some(([, own]) => own.some((address) => mayYetHold(transfer, address)));
+export function isUploadConfirmed(transfer: UploadTransfer, required: ConfirmRequirement): boolean {
+  const unconfirmed = [...serversToConfirm(transfer)].filter(
+    ([server, serverAddresses]) => !hasConfirmed(transfer, server, serverAddresses),
+  );
+  if (required === "all")
+    return (
+      transfer.confirmed.size > 0 &&
+      unconfirmed.length === 0 &&
+      !transfer.hasTooManyServers &&
+      haveAllListedConfirmed(transfer)
+    );
+  if (countConfirmedServers(transfer) < required) return false;
+  return !unconfirmed.some(([, serverAddresses]) =>
+    serverAddresses.some((address) => mayStillAdopt(transfer, address)),
+  );
 }
 
 /**
  * Returns true if every machine in the servers' peer lists has confirmed the image, including any that no peer has ever
  * seen.
  */
-function areAllSeen(transfer: Transfer): boolean {
-  const { seen, completedCount: looks } = transfer.cluster.surveys;
+function haveAllListedConfirmed(transfer: UploadTransfer): boolean {
+  const { seen, completedCount } = transfer.cluster.surveys;
   const machines = seen.get(transfer.job.path)?.machines ?? [];
-  const isAccountedFor = ({ machine, addresses, answered }: Surveyed): boolean =>
-    confirmerOf(transfer, machine, addresses) !== null && (answered || looks >= SURVEYS_MIN);
+  const isAccountedFor = ({ machine, addresses, answered }: SurveyedServer): boolean =>
+    confirmerOf(transfer, machine, addresses) !== null && (answered || completedCount >= SURVEYS_MIN);
   return machines.length > 0 && machines.every(isAccountedFor);
 }
 
 /** Returns true if so many servers deny this user read access to the path that confirmation cannot succeed. */
-export function isUnconfirmable(transfer: Transfer, wanted: Confirm): boolean {
+export function isUnconfirmable(transfer: UploadTransfer, required: ConfirmRequirement): boolean {
   const { unreadable } = transfer;
   if (unreadable.size === 0) return false;
-  const isClosed = (own: readonly Address[]): boolean => own.some((address) => unreadable.has(address));
+  const deniesRead = (serverAddresses: readonly Address[]): boolean =>
+    serverAddresses.some((address) => unreadable.has(address));
   return (
-    wanted === "all" || [...serversOf(transfer).values()].filter((own) => !isClosed(own)).length < wanted
+    required === "all" ||
+    [...serversToConfirm(transfer).values()].filter((serverAddresses) => !deniesRead(serverAddresses))
+      .length < required
   );
 }
 
 /** Returns true if every server has either confirmed the image, rejected it permanently or aborted its download. */
-export function isSettled(transfer: Transfer): boolean {
-  const { aborted, rejected, confirmed: who } = transfer;
+export function haveAllServersDecided(transfer: UploadTransfer): boolean {
+  const { aborted, rejected, confirmed: confirmedAddresses } = transfer;
   const refuses = (address: Address) =>
-    rejected.get(address)?.fatal === true && !mayYetHold(transfer, address);
-  const hasLeft = (server: string, own: readonly Address[]) =>
-    aborted.has(server as MachineId) || own.some(refuses);
+    rejected.get(address)?.fatal === true && !mayStillAdopt(transfer, address);
+  const hasFailed = (server: string, serverAddresses: readonly Address[]) =>
+    aborted.has(server as MachineId) || serverAddresses.some(refuses);
   return (
-    who.size > 0 &&
-    [...serversOf(transfer)].every(([server, own]) => says(transfer, server, own) || hasLeft(server, own))
+    confirmedAddresses.size > 0 &&
+    [...serversToConfirm(transfer)].every(
+      ([server, serverAddresses]) =>
+        hasConfirmed(transfer, server, serverAddresses) || hasFailed(server, serverAddresses),
+    )
   );
 }
 
 /**
  * Returns true if some server has permanently rejected or aborted the upload, and has not confirmed the image since.
  */
-export function isLost(transfer: Transfer): boolean {
+export function hasPermanentRejection(transfer: UploadTransfer): boolean {
   const { aborted, rejected } = transfer;
-  const holding = [...serversOf(transfer)].filter(([server, own]) => says(transfer, server, own));
+  const holding = [...serversToConfirm(transfer)].filter(([server, serverAddresses]) =>
+    hasConfirmed(transfer, server, serverAddresses),
+  );
   const machines = new Set(holding.map(([server]) => server));
-  const addresses = new Set(holding.flatMap(([, own]) => own));
+  const addresses = new Set(holding.flatMap(([, serverAddresses]) => serverAddresses));
   return (
     [...aborted.keys()].some((machine) => !machines.has(machine)) ||
     [...rejected].some(([address, { fatal }]) => fatal && !addresses.has(address))
@@ -191,31 +225,41 @@ export function isLost(transfer: Transfer): boolean {
 }
 
 /** Returns true if a server rejected the upload because of a conflict that we may still win through anti-entropy. */
-function mayYetHold({ rejected }: Transfer, address: Address): boolean {
-  return isUndecided(rejected.get(address)?.reason ?? "");
+function mayStillAdopt({ rejected }: UploadTransfer, address: Address): boolean {
+  return isUndecidedConflict(rejected.get(address)?.reason ?? "");
 }
 
-export function serversConfirmed(transfer: Transfer): number {
+export function countConfirmedServers(transfer: UploadTransfer): number {
   return new Set(
-    [...serversOf(transfer)].flatMap(([server, own]) => confirmerFor(transfer, server, own) ?? []),
+    [...serversToConfirm(transfer)].flatMap(
+      ([server, serverAddresses]) => confirmerFor(transfer, server, serverAddresses) ?? [],
+    ),
   ).size;
 }
 
-function says(transfer: Transfer, server: string, own: readonly Address[]): boolean {
-  return confirmerFor(transfer, server, own) !== null;
+function hasConfirmed(
+  transfer: UploadTransfer,
+  server: string,
+  serverAddresses: readonly Address[],
+): boolean {
+  return confirmerFor(transfer, server, serverAddresses) !== null;
 }
 
 /**
  * Returns the identity whose confirmation counts for a server, or null if it has not confirmed.
  *
- * @param server a key of `serversOf`: a machine ID or an address
+ * @param server a key of `serversToConfirm`: a machine ID or an address
  */
-function confirmerFor(transfer: Transfer, server: string, own: readonly Address[]): string | null {
-  if (transfer.discovered.has(server as MachineId)) return confirmerOf(transfer, server, own);
+function confirmerFor(
+  transfer: UploadTransfer,
+  server: string,
+  serverAddresses: readonly Address[],
+): string | null {
+  if (transfer.discovered.has(server as MachineId)) return confirmerOf(transfer, server, serverAddresses);
   // A server that we know only by address may have confirmed at another address, through a port forward.
-  const seen = seenAt(transfer, server as Address);
+  const seen = surveyedServerAt(transfer, server as Address);
   const elsewhere = seen === null || seen.isCopy ? null : confirmerOf(transfer, seen.machine, []);
-  return elsewhere ?? confirmerOf(transfer, null, own);
+  return elsewhere ?? confirmerOf(transfer, null, serverAddresses);
 }
 
 /**
@@ -225,32 +269,34 @@ function confirmerFor(transfer: Transfer, server: string, own: readonly Address[
  * Other servers that accepted the upload, or may still adopt it, are keyed by address. So are servers with a duplicate
  * machine ID, and the unidentified addresses of a shared name, so that one server cannot confirm on behalf of another.
  */
-function serversOf(transfer: Transfer): ReadonlyMap<string, readonly Address[]> {
+function serversToConfirm(transfer: UploadTransfer): ReadonlyMap<string, readonly Address[]> {
   const { cluster, discovered, machineAt, accepted, rejected } = transfer;
   const servers = new Map<string, Address[]>();
   const shared = sharedNames(transfer);
   for (const [machine, name] of discovered)
     servers.set(machine, [
-      ...(shared.has(name) ? addressesOf(transfer, machine) : (cluster.candidates.get(name) ?? [])),
+      ...(shared.has(name) ? addressesOfMachine(transfer, machine) : (cluster.candidates.get(name) ?? [])),
     ]);
   for (const [address, machine] of machineAt) servers.get(machine)?.push(address);
   for (const [machine, seen] of cluster.surveys.seen.get(transfer.job.path)?.byMachine ?? []) {
-    const own = servers.get(machine);
-    if (seen.answered && own?.includes(seen.address) === false) own.push(seen.address);
+    const serverAddresses = servers.get(machine);
+    if (seen.answered && serverAddresses?.includes(seen.address) === false)
+      serverAddresses.push(seen.address);
   }
   const named = new Set([...servers.values()].flat());
   const others = [
     ...accepted,
-    ...[...rejected.keys()].filter((address) => mayYetHold(transfer, address)),
+    ...[...rejected.keys()].filter((address) => mayStillAdopt(transfer, address)),
     ...[...shared].flatMap((name) => cluster.candidates.get(name) ?? []),
   ];
   for (const address of others) if (!named.has(address)) servers.set(address, [address]);
   if (shared.size > 0)
     for (const [machine, name] of discovered)
       if (shared.has(name) && servers.get(machine)?.length === 0) servers.delete(machine);
-  for (const { machine, address, addresses } of copiesOf(transfer)) {
-    for (const [server, own] of servers)
-      if (server === machine || own.some((each) => addresses.includes(each))) servers.delete(server);
+  for (const { machine, address, addresses } of duplicateIdServersOf(transfer)) {
+    for (const [server, serverAddresses] of servers)
+      if (server === machine || serverAddresses.some((each) => addresses.includes(each)))
+        servers.delete(server);
     servers.set(address, [...addresses]);
   }
   return servers;

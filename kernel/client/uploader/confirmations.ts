@@ -5,15 +5,19 @@
  * load balancer, several addresses may lead to one machine, and one address to several machines.
  */
 import type { Address, MachineId } from "../../ids.ts";
-import type { Transfer } from "./state.ts";
-import { seenAt } from "./surveys.ts";
+import type { UploadTransfer } from "./state.ts";
+import { surveyedServerAt } from "./surveys.ts";
 
 /**
  * Records a confirmation that arrived from `address`.
  *
  * @param responder the sender's machine ID, or null for an older server, which does not report it
  */
-export function recordConfirmation(transfer: Transfer, address: Address, responder: MachineId | null): void {
+export function recordConfirmation(
+  transfer: UploadTransfer,
+  address: Address,
+  responder: MachineId | null,
+): void {
   transfer.confirmed.add(address);
   if (responder === null) return;
   transfer.confirmedAt.set(address, responder);
@@ -27,21 +31,22 @@ export function recordConfirmation(transfer: Transfer, address: Address, respond
  * @param machine the server's machine ID, or null if it is known only by its addresses
  */
 export function confirmerOf(
-  transfer: Transfer,
+  transfer: UploadTransfer,
   machine: string | null,
   addresses: readonly Address[],
 ): string | null {
   const byMachine = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine;
-  const isCopy = machine !== null && byMachine?.get(machine)?.isCopy === true;
-  if (!isCopy && transfer.confirmedMachines.has(machine as MachineId)) return machine;
+  const hasDuplicateId = machine !== null && byMachine?.get(machine)?.isCopy === true;
+  if (!hasDuplicateId && transfer.confirmedMachines.has(machine as MachineId)) return machine;
   for (const address of addresses) {
     if (!transfer.confirmed.has(address)) continue;
     const responder = transfer.confirmedAt.get(address);
-    const seen = seenAt(transfer, address);
-    if (seen?.isMisrouted === true && responder !== seen.machine) continue;
+    const surveyedServer = surveyedServerAt(transfer, address);
+    if (surveyedServer?.isMisrouted === true && responder !== surveyedServer.machine) continue;
     if (responder === undefined) return address;
-    if (seen?.isCopy === true) return seen.address;
-    const wasReplaced = machine !== null && byMachine?.has(machine) === false && seen?.machine === responder;
+    if (surveyedServer?.isCopy === true) return surveyedServer.address;
+    const wasReplaced =
+      machine !== null && byMachine?.has(machine) === false && surveyedServer?.machine === responder;
     if (machine === null || machine === responder || wasReplaced) return responder;
   }
   return null;

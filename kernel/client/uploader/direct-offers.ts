@@ -10,24 +10,24 @@
  * previous version would report a conflict.
  */
 import type { Address, MachineId } from "../../ids.ts";
-import type { Surveyed } from "../survey.ts";
-import type { Transfer } from "./state.ts";
+import type { SurveyedServer } from "../survey.ts";
+import type { UploadTransfer } from "./state.ts";
 
 /** Number of connections that direct offers may use in addition to the regular ones. */
 export const DIRECT_OFFERS_MAX = 8;
 
-export function directOfferTargets(transfer: Transfer): readonly Address[] {
+export function directOfferTargets(transfer: UploadTransfer): readonly Address[] {
   if (transfer.receipts.size === 0) return [];
   const machines = transfer.cluster.surveys.seen.get(transfer.job.path)?.machines ?? [];
   return machines.filter((server) => needsOffer(transfer, server)).map(({ address }) => address);
 }
 
-function needsOffer(transfer: Transfer, server: Surveyed): boolean {
-  const { job, discovered, receipts: done, aborted, accepted, rejected, polls } = transfer;
+function needsOffer(transfer: UploadTransfer, server: SurveyedServer): boolean {
+  const { job, discovered, receipts, aborted, accepted, rejected, polls } = transfer;
   if (!server.problems.some(({ about }) => about === `download ${job.path}`)) return false;
   if (!server.answered || server.relayedBy !== undefined || server.isMisrouted === true) return false;
   const machine = server.machine as MachineId;
-  if (!discovered.has(machine) || done.has(machine) || aborted.has(machine)) return false;
+  if (!discovered.has(machine) || receipts.has(machine) || aborted.has(machine)) return false;
   const isDownloading = (address: Address): boolean => (polls.get(address)?.download ?? null) !== null;
   return !server.addresses.some((each) => accepted.has(each) || rejected.has(each) || isDownloading(each));
 }

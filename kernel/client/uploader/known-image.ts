@@ -9,7 +9,7 @@ import { BLOCK_BYTES, type PackedIndex } from "../../index/packed.ts";
 const FOOTER_BYTES = 65;
 
 /** Returns an empty placeholder index with the image's ID, so that this client offers none of its content. */
-export function indexOfKnown(image: ImageId): PackedIndex {
+export function placeholderIndexFor(image: ImageId): PackedIndex {
   return { ...build(createBuilder("blake2b/256", BLOCK_BYTES)), image, textBytes: 0 };
 }
 

@@ -9,15 +9,21 @@
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, Now } from "../../ids.ts";
 import type { ServerName } from "../../report.ts";
-import type { Surveyed, SurveyState } from "../survey.ts";
-import type { ToldName } from "../told-name.ts";
-import { addressesOf, identifiedAt, nameOf, portOf, recordListed } from "./addresses.ts";
-import type { Member } from "./cluster-view.ts";
+import type { SurveyedServer, SurveyState } from "../survey.ts";
+import type { ReportedPeerName } from "../told-name.ts";
+import {
+  addressesOfMachine,
+  machineIdentifiedAt,
+  serverNameOf,
+  portOf,
+  recordListedAddress,
+} from "./addresses.ts";
+import type { ClusterMember } from "./cluster-view.ts";
 import { updateMembership } from "./membership.ts";
-import { discover, setName } from "./names.ts";
-import { type Cluster, report, type Transfer, type UploaderState } from "./state.ts";
+import { discoverServer, setServerName } from "./names.ts";
+import { type UploadCluster, emitReport, type UploadTransfer, type UploaderState } from "./state.ts";
 
-function runningOn({ transfers }: UploaderState, cluster: Cluster): readonly Transfer[] {
+function runningTransfersOf({ transfers }: UploaderState, cluster: UploadCluster): readonly UploadTransfer[] {
   return transfers.filter((each) => each.cluster === cluster && each.finished === null);
 }
 
@@ -28,41 +34,41 @@ function runningOn({ transfers }: UploaderState, cluster: Cluster): readonly Tra
  */
 export function dropDepartedServers(
   state: UploaderState,
-  cluster: Cluster,
+  cluster: UploadCluster,
   survey: SurveyState,
   now: Now,
   out: Effect[],
 ): boolean {
-  const transfers = runningOn(state, cluster);
+  const transfers = runningTransfersOf(state, cluster);
   const machineAt = (address: Address): MachineId | null =>
-    transfers.flatMap((transfer) => identifiedAt(transfer, address) ?? [])[0] ?? null;
+    transfers.flatMap((transfer) => machineIdentifiedAt(transfer, address) ?? [])[0] ?? null;
   const { left, isUndecided } = updateMembership(cluster.membership, survey, machineAt, now);
   const reported = new Set<string | null>();
   for (const member of left) {
     const [server] = transfers.flatMap((transfer) => knownNameOf(transfer, member) ?? []);
     if (server === undefined || reported.has(server.address)) continue;
     reported.add(server.address);
-    report(out, { type: "membership", cluster: cluster.job.name, change: "left", server });
+    emitReport(out, { type: "membership", cluster: cluster.job.name, change: "left", server });
   }
   // Drop departed servers again after every survey, because a delayed receipt can rediscover them.
   for (const member of cluster.membership.members.values())
-    if (member.hasLeft) for (const transfer of transfers) drop(state, transfer, member, survey, out);
-  followMoves(state, cluster, survey);
+    if (member.hasLeft) for (const transfer of transfers) dropMember(state, transfer, member, survey, out);
+  updateMovedAddresses(state, cluster, survey);
   return isUndecided;
 }
 
 /** Returns a member's name for reports, or null if the upload was not waiting for it. */
-function knownNameOf(transfer: Transfer, { machine, addresses }: Member): ServerName | null {
-  if (machine !== null && transfer.discovered.has(machine)) return nameOf(transfer, machine);
+function knownNameOf(transfer: UploadTransfer, { machine, addresses }: ClusterMember): ServerName | null {
+  if (machine !== null && transfer.discovered.has(machine)) return serverNameOf(transfer, machine);
   const rows = transfer.cluster.surveys.seen.get(transfer.job.path)?.machines ?? [];
   const row = rows.find(({ address }) => addresses.has(address));
   return row === undefined ? null : { machine: row.machine, address: row.address, hostname: row.hostname };
 }
 
-function drop(
+function dropMember(
   state: UploaderState,
-  transfer: Transfer,
-  member: Member,
+  transfer: UploadTransfer,
+  member: ClusterMember,
   survey: SurveyState,
   out: Effect[],
 ): void {
@@ -71,7 +77,8 @@ function drop(
   const connected = [...transfer.machineAt, ...cluster.book.machineAt].flatMap(([address, each]) =>
     each === machine ? [address] : [],
   );
-  const named = machine !== null && transfer.discovered.has(machine) ? addressesOf(transfer, machine) : [];
+  const named =
+    machine !== null && transfer.discovered.has(machine) ? addressesOfMachine(transfer, machine) : [];
   // Keep addresses that are still in use: another server may have taken one over, or share it behind a load balancer.
   const vacated = [...member.addresses, ...named, ...connected].filter((each) => !isInUse(survey, each));
   for (const address of vacated) member.addresses.add(address);
@@ -86,14 +93,14 @@ function drop(
     if (address !== undefined && obsolete.has(address)) out.push({ kind: "close", conn });
   }
   forgetAddresses(cluster, vacated);
-  if (machine !== null) setName(transfer, machine, null);
+  if (machine !== null) setServerName(transfer, machine, null);
 }
 
-function isInUse({ reportedAddresses: told, servers }: SurveyState, address: string): boolean {
-  return told.has(address) || servers.get(address as Address)?.hasResponded === true;
+function isInUse({ reportedAddresses, servers }: SurveyState, address: string): boolean {
+  return reportedAddresses.has(address) || servers.get(address as Address)?.hasResponded === true;
 }
 
-function forgetAddresses({ candidates }: Cluster, addresses: readonly string[]): void {
+function forgetAddresses({ candidates }: UploadCluster, addresses: readonly string[]): void {
   for (const [name, resolved] of candidates)
     if (resolved?.some((address) => addresses.includes(address)) === true)
       candidates.set(
@@ -106,20 +113,20 @@ function forgetAddresses({ candidates }: Cluster, addresses: readonly string[]):
  * Updates the addresses of machines that have moved. A rescheduled container keeps its machine ID but gets a new
  * address.
  */
-function followMoves(state: UploaderState, cluster: Cluster, survey: SurveyState): void {
+function updateMovedAddresses(state: UploaderState, cluster: UploadCluster, survey: SurveyState): void {
   const { book } = cluster;
   for (const [address, { machine }] of survey.sightings) {
     if (machine === null) continue;
     const before = book.listedAt.get(machine);
     if (before !== undefined && isInUse(survey, before)) continue;
-    recordListed(cluster, machine, address);
+    recordListedAddress(cluster, machine, address);
     if (before === undefined) continue;
     // A server with several addresses may still be reachable at the previous one.
     if ([...state.links.conns.values()].some((conn) => conn.open && conn.address === before)) continue;
     forgetAddresses(cluster, [before]);
     if (book.shownAt.get(machine) === before) book.shownAt.delete(machine);
     if (book.machineAt.get(before) === machine) book.machineAt.delete(before);
-    for (const transfer of runningOn(state, cluster)) {
+    for (const transfer of runningTransfersOf(state, cluster)) {
       if (transfer.doneAt.has(before)) continue;
       transfer.accepted.delete(before);
       transfer.machineAt.delete(before);
@@ -132,21 +139,21 @@ function followMoves(state: UploaderState, cluster: Cluster, survey: SurveyState
  * as unreachable, if the survey missed it only because the servers that list it did not respond.
  */
 export function currentMembers(
-  { membership: { members } }: Cluster,
+  { membership: { members } }: UploadCluster,
   survey: SurveyState,
-  found: readonly Surveyed[],
-  previous: readonly Surveyed[],
-): readonly Surveyed[] {
+  found: readonly SurveyedServer[],
+  previous: readonly SurveyedServer[],
+): readonly SurveyedServer[] {
   const vacated = new Set(
     [...members.values()].flatMap(({ hasLeft, addresses }) => (hasLeft ? [...addresses] : [])),
   );
-  const hasLeft = ({ answered, address }: Surveyed): boolean =>
+  const hasLeft = ({ answered, address }: SurveyedServer): boolean =>
     !answered && vacated.has(address) && !survey.reportedAddresses.has(address);
   const machines = new Set(found.map(({ machine }) => machine));
   const remaining = new Set(
     [...members].flatMap(([key, { hasLeft: isGone, addresses }]) => (isGone ? [] : [key, ...addresses])),
   );
-  const isMissed = ({ machine, address, addresses }: Surveyed): boolean =>
+  const isMissed = ({ machine, address, addresses }: SurveyedServer): boolean =>
     remaining.has(machine ?? address) &&
     (machine === null || !machines.has(machine)) &&
     !addresses.some((each) => survey.servers.has(each));
@@ -160,36 +167,43 @@ export function currentMembers(
  */
 export function addJoinedServers(
   state: UploaderState,
-  cluster: Cluster,
+  cluster: UploadCluster,
   survey: SurveyState,
   out: Effect[],
 ): void {
   const joined = new Map<MachineId, ServerName>();
-  for (const transfer of runningOn(state, cluster)) {
+  for (const transfer of runningTransfersOf(state, cluster)) {
     const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine;
     for (const sender of transfer.accepted) {
       const port = String(cluster.book.listenPort.get(sender) ?? portOf(sender));
       const server =
-        survey.servers.get(sender) ?? survey.byMachine.get(identifiedAt(transfer, sender) as MachineId);
+        survey.servers.get(sender) ??
+        survey.byMachine.get(machineIdentifiedAt(transfer, sender) as MachineId);
       for (const machine of server?.peers ?? []) {
         const row = seen?.get(machine);
         if (transfer.discovered.has(machine) || row?.isConfigured !== true) continue;
         if (!row.answered && portOf(row.address) !== port) continue;
-        if (!discoverAt(transfer, machine, row.address)) break;
+        if (!discoverServerAt(transfer, machine, row.address)) break;
         // Servers found by the first survey were already members, so do not report them as having joined.
-        if (cluster.surveys.completedCount > 1) joined.set(machine, nameOf(transfer, machine));
+        if (cluster.surveys.completedCount > 1) joined.set(machine, serverNameOf(transfer, machine));
       }
     }
   }
   for (const server of joined.values())
-    report(out, { type: "membership", cluster: cluster.job.name, change: "joined", server });
+    emitReport(out, { type: "membership", cluster: cluster.job.name, change: "joined", server });
 }
 
 /**
  * Returns true if a canary release is waiting for a server that has left, and so can never finish: servers do not skip
  * canaries. They refer to a canary by its machine ID once it is no longer their peer.
  */
-export function isHeldForDepartedCanary({ signed, accepted, doneAt, polls, cluster }: Transfer): boolean {
+export function isHeldForDepartedCanary({
+  signed,
+  accepted,
+  doneAt,
+  polls,
+  cluster,
+}: UploadTransfer): boolean {
   if (signed?.canary === undefined) return false;
   const hasLeft = (name: string): boolean =>
     cluster.membership.members.get(name as MachineId)?.hasLeft === true;
@@ -199,9 +213,9 @@ export function isHeldForDepartedCanary({ signed, accepted, doneAt, polls, clust
 }
 
 /** Adds a discovered server, using its address as its name. Returns false if there are too many servers. */
-export function discoverAt(transfer: Transfer, machine: MachineId, address: Address): boolean {
-  const name = address as string as ToldName;
-  if (!discover(transfer, machine, name)) return false;
+export function discoverServerAt(transfer: UploadTransfer, machine: MachineId, address: Address): boolean {
+  const name = address as string as ReportedPeerName;
+  if (!discoverServer(transfer, machine, name)) return false;
   transfer.cluster.candidates.set(name, [address]);
   transfer.cluster.named.add(address);
   return true;

@@ -12,14 +12,14 @@
  * and a peer can move between them.
  */
 import type { Address, MachineId, Now } from "../../ids.ts";
-import type { ServerPage } from "../server-page.ts";
-import type { Server, SurveyState } from "../survey/state.ts";
-import { SERVERS_MAX } from "./addresses.ts";
-import type { Member, MemberKey, Membership } from "./cluster-view.ts";
+import type { ServerStatus } from "../server-page.ts";
+import type { SurveyTarget, SurveyState } from "../survey/state.ts";
+import { CLUSTER_SERVERS_MAX } from "./addresses.ts";
+import type { ClusterMember, MemberKey, ClusterMembership } from "./cluster-view.ts";
 
 export type MembershipUpdate = {
   /** The members that this survey found to have left. */
-  readonly left: readonly Member[];
+  readonly left: readonly ClusterMember[];
   /** True if a member was omitted from a peer list for the first time, which a second survey must confirm. */
   readonly isUndecided: boolean;
 };
@@ -32,13 +32,13 @@ const LISTERS_MAX = 16;
 /** After this uptime, a server reports each peer name that it could not resolve as a problem. */
 const RESOLVED_AFTER_MS = 15_000;
 
-export function createMembership(): Membership {
+export function createClusterMembership(): ClusterMembership {
   return { members: new Map(), runs: new Map() };
 }
 
 /** Records that `lister` has a server in its peer list. */
-export function recordListing(
-  { members }: Membership,
+export function recordPeerListEntry(
+  { members }: ClusterMembership,
   lister: MemberKey,
   listed: {
     readonly machine: MachineId | null;
@@ -48,8 +48,8 @@ export function recordListing(
 ): void {
   const { machine, address, name } = listed;
   const key = machine ?? (address as Address | null);
-  if (key === null || (!members.has(key) && members.size >= 2 * SERVERS_MAX)) return;
-  const member: Member = members.get(key) ?? {
+  if (key === null || (!members.has(key) && members.size >= 2 * CLUSTER_SERVERS_MAX)) return;
+  const member: ClusterMember = members.get(key) ?? {
     machine,
     addresses: new Set(),
     name,
@@ -66,9 +66,9 @@ export function recordListing(
 }
 
 /** The peer list of one server in one survey. */
-type PeerList = {
-  readonly server: Server;
-  readonly page: ServerPage;
+type SurveyedPeerList = {
+  readonly server: SurveyTarget;
+  readonly page: ServerStatus;
   /**
    * The addresses and names that the server lists but has no live peer for, and the machine IDs that are duplicated.
    */
@@ -83,13 +83,13 @@ type PeerList = {
  *   address
  */
 export function updateMembership(
-  membership: Membership,
+  membership: ClusterMembership,
   survey: SurveyState,
   machineAt: (address: Address) => MachineId | null,
   now: Now,
 ): MembershipUpdate {
   const lists = [...survey.servers.values()].flatMap((server) => peerListOf(membership, server, now) ?? []);
-  const listOf = new Map<MemberKey | null, PeerList>();
+  const listOf = new Map<MemberKey | null, SurveyedPeerList>();
   for (const list of lists)
     listOf.set(list.server.address, list).set(list.page.machine ?? list.server.address, list);
   // Once a server has been seen at an address, it is tracked by its machine ID instead.
@@ -109,7 +109,7 @@ export function updateMembership(
         member.isRemoved ||= canProveRemoval(list.page, member);
       }
     }
-  recordListings(membership, survey, lists);
+  recordPeerLists(membership, survey, lists);
   return { left: markDepartures(membership, presentIn(membership, survey), machineAt), isUndecided };
 }
 
@@ -117,27 +117,27 @@ export function updateMembership(
  * Returns true if an omission is reliable. Older releases report no silent peers, or no count to check `/peers/`
  * against.
  */
-function canProveRemoval({ silent, knownPeers }: ServerPage, { machine }: Member): boolean {
+function canProveRemoval({ silent, knownPeers }: ServerStatus, { machine }: ClusterMember): boolean {
   return silent !== null && (machine === null || knownPeers !== null);
 }
 
-function peerListOf({ runs }: Membership, server: Server, now: Now): PeerList | null {
+function peerListOf({ runs }: ClusterMembership, server: SurveyTarget, now: Now): SurveyedPeerList | null {
   const { page, address } = server;
   if (server.phase !== "done" || page === null) return null;
   if (server.peers.size + page.copies.length < (page.knownPeers ?? 0)) return null; // `/status/` and `/peers/` disagree
   const before = runs.get(address);
   const since = before?.run === page.run ? before.since : now.mono;
-  if (runs.size < SERVERS_MAX || before !== undefined) runs.set(address, { run: page.run, since });
+  if (runs.size < CLUSTER_SERVERS_MAX || before !== undefined) runs.set(address, { run: page.run, since });
   const unresolved = page.problems.flatMap(({ about }) => /^peer (.*)$/.exec(about)?.[1] ?? []);
   // An older server reports its peers without their addresses, so a member may be known only by name.
   const silent = (page.silent ?? []).flatMap(({ addr, name }) => [addr, silentName(name)]);
   const copies = page.copies.flatMap(({ addr, machine }) => [addr, machine ?? addr]);
   // A closed cluster hides unresolved names from most users, and a hidden name could belong to any member.
-  const namesUnresolved = page.isListResolved === null || unresolved.length > 0;
+  const reportsUnresolved = page.isListResolved === null || unresolved.length > 0;
   const isStarted = (page.upMs ?? now.mono - since) >= RESOLVED_AFTER_MS;
   // If a release reports neither its uptime nor its process ID, we cannot detect restarts and assume that its list is
   // resolved.
-  const isResolved = page.isListResolved === true || (namesUnresolved && (isStarted || page.run === null));
+  const isResolved = page.isListResolved === true || (reportsUnresolved && (isStarted || page.run === null));
   return { server, page, others: new Set([...silent, ...copies, ...unresolved]), isResolved };
 }
 
@@ -145,14 +145,21 @@ function silentName(name: string): string {
   return `silent ${name}`;
 }
 
-function hasMember({ server, others }: PeerList, { machine, addresses, name }: Member): boolean {
+function hasMember(
+  { server, others }: SurveyedPeerList,
+  { machine, addresses, name }: ClusterMember,
+): boolean {
   if (machine !== null && (server.peers.has(machine) || others.has(machine))) return true;
   if (name !== null && addresses.size === 0 && others.has(silentName(name))) return true;
   return (name !== null && others.has(name)) || [...addresses].some((address) => others.has(address));
 }
 
-function recordListings(membership: Membership, survey: SurveyState, lists: readonly PeerList[]): void {
-  const heard = new Map(
+function recordPeerLists(
+  membership: ClusterMembership,
+  survey: SurveyState,
+  lists: readonly SurveyedPeerList[],
+): void {
+  const sightings = new Map(
     [...survey.sightings].map(([address, { machine, name }]) => [machine, { address, name }]),
   );
   const machinesAt = new Map<string, MachineId>();
@@ -161,33 +168,41 @@ function recordListings(membership: Membership, survey: SurveyState, lists: read
   for (const { server, page } of lists) {
     const lister = page.machine ?? server.address;
     for (const machine of server.peers)
-      recordListing(membership, lister, { machine, address: null, name: null, ...heard.get(machine) });
+      recordPeerListEntry(membership, lister, {
+        machine,
+        address: null,
+        name: null,
+        ...sightings.get(machine),
+      });
     // After a restart, a server knows a peer that is down only by its address.
     for (const { addr: address, name } of page.silent ?? [])
-      recordListing(membership, lister, { machine: machinesAt.get(address) ?? null, address, name });
+      recordPeerListEntry(membership, lister, { machine: machinesAt.get(address) ?? null, address, name });
   }
 }
 
 /**
  * Returns the machines and addresses that responded to the survey or appear in any peer list, even an incomplete one.
  */
-function presentIn({ members }: Membership, { servers, sightings: heard, silent }: SurveyState): ReadonlySet<string> {
+function presentIn(
+  { members }: ClusterMembership,
+  { servers, sightings, silent }: SurveyState,
+): ReadonlySet<string> {
   const present = new Set<string>(silent.keys());
-  for (const { machine } of heard.values()) if (machine !== null) present.add(machine);
-  for (const { page, address, hasResponded: hasAnswered } of servers.values()) {
-    if (hasAnswered) present.add(page?.machine ?? address);
+  for (const { machine } of sightings.values()) if (machine !== null) present.add(machine);
+  for (const { page, address, hasResponded } of servers.values()) {
+    if (hasResponded) present.add(page?.machine ?? address);
     // A server that has just started may respond at an address that its peers still report as silent.
-    if (hasAnswered && members.has(address)) present.add(address);
+    if (hasResponded && members.has(address)) present.add(address);
   }
   return present;
 }
 
 function markDepartures(
-  { members }: Membership,
+  { members }: ClusterMembership,
   present: ReadonlySet<string>,
   machineAt: (address: Address) => MachineId | null,
-): readonly Member[] {
-  const leaving = new Set<Member>();
+): readonly ClusterMember[] {
+  const leaving = new Set<ClusterMember>();
   for (const [key, member] of members) {
     if (present.has(key) || [...member.addresses].some((address) => present.has(address)))
       member.hasLeft = false;

@@ -8,114 +8,130 @@
  *   per server:  newest versions of our paths -----------------------> verify far-future timestamps -> done | failed
  *                 \-> page missing: base directories -> listings -/
  */
-import { freeMoment, versionOf, WAY_BACK_MS } from "../../catalog/version.ts";
+import { nextUploadTimestamp, versionOf, ROLLBACK_OFFSET_MS } from "../../catalog/version.ts";
 import type { Effect } from "../../effect.ts";
 import { joinVPath, type MonoMs, type Now, parentOf, type VPath } from "../../ids.ts";
-import { operation } from "../../operations.ts";
-import { isPage, listPagePath, newestPagePaths, type Page, pageOf, textIn } from "../../page.ts";
+import { registerOperation } from "../../operations.ts";
+import {
+  isJsonObject,
+  listPagePath,
+  newestPagePaths,
+  type JsonPage,
+  parseJsonPage,
+  stringFieldOf,
+} from "../../page.ts";
 import { parseRfc3339 } from "../../rfc3339.ts";
 import { uploadPayload } from "../../signature/payload.ts";
-import { checksBy, signedBy, type Signers } from "../../signature/signers.ts";
-import { signedStateIn } from "../arriving.ts";
-import type { Cluster, Look, Transfer, UploaderState, Waiting } from "./state.ts";
+import { signatureChecksFor, findSigners, type TrustedSigners } from "../../signature/signers.ts";
+import { parseSignedStateEntry } from "../arriving.ts";
+import type {
+  UploadCluster,
+  TimestampQuery,
+  UploadTransfer,
+  UploaderState,
+  UploaderOperation,
+} from "./state.ts";
 
 /** Number of servers to query per cluster. It equals the default number of upload connections. */
-const LOOKS_MAX = 3;
+const QUERIES_MAX = 3;
 /** How far ahead of its own clock a server allows a signature to be. */
-const AHEAD_MS_MAX = 300_000;
+const FUTURE_TOLERANCE_MS = 300_000;
 /** How long we wait for the other servers after the first one has responded. */
-const LOOK_ON_MS = 250;
+const STRAGGLER_WAIT_MS = 250;
 /** The last millisecond of the year 9999. A 0.6.12 server crashes when it prints a later time on a status page. */
-const SIGNED_MS_MAX = 253_402_300_799_999;
-const NO_SIGNERS: Signers = { keys: [] };
+const TIMESTAMP_MS_MAX = 253_402_300_799_999;
+const NO_SIGNERS: TrustedSigners = { keys: [] };
 
-type PageAsked = Extract<Waiting, { kind: "page" }>;
+type TimestampPageRequest = Extract<UploaderOperation, { kind: "page" }>;
 
 /**
  * Queries the first few entry points of each cluster, replacing any that fail. Waits until every source is known to
  * exist.
  */
-export function look(state: UploaderState, now: Now, out: Effect[]): void {
+export function queryLatestTimestamps(state: UploaderState, now: Now, out: Effect[]): void {
   if (state.config.lookMs === 0) return;
   for (const source of state.sources.values()) if (source.phase === "walking") return;
   state.timestampQueryDeadline ??= (now.mono + state.config.lookMs) as MonoMs;
   if (now.mono >= state.timestampQueryDeadline) return;
   for (const cluster of state.clusters) {
     for (const address of cluster.initial) {
-      if ([...cluster.timestampQueries.values()].filter(({ phase }) => phase !== "failed").length >= LOOKS_MAX) break;
+      if (
+        [...cluster.timestampQueries.values()].filter(({ phase }) => phase !== "failed").length >= QUERIES_MAX
+      )
+        break;
       if (cluster.timestampQueries.has(address)) continue;
       const pages = newestPagePaths(pathsOf(state, cluster, now));
       if (pages.length === 0) break;
-      const own: Look = { phase: "asked", open: 0, isOlder: false, newest: new Map() };
-      cluster.timestampQueries.set(address, own);
+      const query: TimestampQuery = { phase: "asked", open: 0, isOlder: false, newest: new Map() };
+      cluster.timestampQueries.set(address, query);
       for (const page of pages)
-        askPage(state, { kind: "page", cluster, address, query: own, about: "paths" }, page, out);
+        requestPage(state, { kind: "page", cluster, address, query, about: "paths" }, page, out);
     }
   }
 }
 
 /** Returns true if signing should wait, because an outstanding query could still change the transfer's timestamp. */
-export function isLooking(state: UploaderState, transfer: Transfer, now: Now): boolean {
+export function awaitsTimestampQuery(state: UploaderState, transfer: UploadTransfer, now: Now): boolean {
   const { cluster } = transfer;
-  if (now.mono >= (state.timestampQueryDeadline ?? 0) || !isUnknown(state, transfer, now)) return false;
+  if (now.mono >= (state.timestampQueryDeadline ?? 0) || !needsTimestamp(state, transfer, now)) return false;
   if (cluster.resolving > 0) return true;
-  const { firstResponseAt: answeredAt } = cluster;
-  if (answeredAt !== null && now.mono >= answeredAt + LOOK_ON_MS) return false;
+  const { firstResponseAt } = cluster;
+  if (firstResponseAt !== null && now.mono >= firstResponseAt + STRAGGLER_WAIT_MS) return false;
   return [...cluster.timestampQueries.values()].some(({ phase }) => phase === "asked");
 }
 
 /** Handles the response to a timestamp query, or its failure. */
-export function looked(
+export function handleTimestampPage(
   state: UploaderState,
-  waiting: PageAsked,
+  pending: TimestampPageRequest,
   body: Uint8Array | null,
   now: Now,
   out: Effect[],
 ): void {
-  const { cluster, query: own, about } = waiting;
-  const page = pageOf(body);
+  const { cluster, query, about } = pending;
+  const page = parseJsonPage(body);
   if (page === null && about === "paths") {
     // Fall back on listings for an older server, unless the request failed by using up the available time.
-    if (!own.isOlder && now.mono < (state.timestampQueryDeadline ?? 0))
-      askPage(state, { ...waiting, about: "bases" }, "/base-dirs/", out);
-    own.isOlder = true;
-  } else if (page === null) own.phase = "failed";
+    if (!query.isOlder && now.mono < (state.timestampQueryDeadline ?? 0))
+      requestPage(state, { ...pending, about: "bases" }, "/base-dirs/", out);
+    query.isOlder = true;
+  } else if (page === null) query.phase = "failed";
   else if (about === "bases") {
     for (const base of new Set(pathsOf(state, cluster, now).map(parentOf)))
       if (base !== null && Object.hasOwn(page, base))
-        askPage(state, { ...waiting, about: { base } }, listPagePath(base), out);
+        requestPage(state, { ...pending, about: { base } }, listPagePath(base), out);
   } else {
     const pathOf = (name: string): string | null => (about === "paths" ? name : joinVPath(about.base, name));
-    learn(
+    recordTimestamps(
       state,
-      waiting,
+      pending,
       new Map(Object.entries(page).map(([name, entry]) => [pathOf(name), entry])),
       now,
       out,
     );
   }
-  answered(cluster, own, now);
+  completeQueryStep(cluster, query, now);
 }
 
 /** Handles the verification of a far-future timestamp, which we accept only if a trusted key has signed it. */
-export function verified(
-  { transfer, query: own, timestamp }: Extract<Waiting, { kind: "verify" }>,
-  holds: readonly boolean[],
+export function handleTimestampVerified(
+  { transfer, query, timestamp }: Extract<UploaderOperation, { kind: "verify" }>,
+  validity: readonly boolean[],
   now: Now,
 ): void {
-  const { signers } = signedBy(transfer.job.trusted ?? NO_SIGNERS, timestamp, holds);
+  const { signers } = findSigners(transfer.job.trusted ?? NO_SIGNERS, timestamp, validity);
   if (signers.length > 0) transfer.verifiedTimestamp = Math.max(transfer.verifiedTimestamp, timestamp);
-  answered(transfer.cluster, own, now);
+  completeQueryStep(transfer.cluster, query, now);
 }
 
-function answered(cluster: Cluster, own: Look, now: Now): void {
-  own.open -= 1;
-  if (own.open > 0 || own.phase === "failed") return;
-  own.phase = "done";
+function completeQueryStep(cluster: UploadCluster, query: TimestampQuery, now: Now): void {
+  query.open -= 1;
+  if (query.open > 0 || query.phase === "failed") return;
+  query.phase = "done";
   cluster.firstResponseAt ??= now.mono;
 }
 
-export type Moment = {
+export type SigningTime = {
   /** The timestamp to sign with, in Unix milliseconds. */
   readonly timestamp: number;
   /** The latest reported timestamp that was ignored because no trusted key signed it, or 0 if there is none. */
@@ -128,28 +144,31 @@ export type Moment = {
  * A malicious server could report a far-future time, keep our signature, and make that version win when the date
  * arrives. Such a time is therefore honoured only if a trusted key has signed it.
  */
-export function momentOf(transfers: readonly Transfer[], now: Now): Moment {
-  const provedAt = Math.max(0, ...transfers.map((each) => each.verifiedTimestamp));
-  const counts = (time: number): boolean => time <= provedAt + WAY_BACK_MS || !isFar(time, now);
+export function chooseSigningTime(transfers: readonly UploadTransfer[], now: Now): SigningTime {
+  const verifiedTimestamp = Math.max(0, ...transfers.map((each) => each.verifiedTimestamp));
+  const isTrusted = (time: number): boolean =>
+    time <= verifiedTimestamp + ROLLBACK_OFFSET_MS || !isFarFuture(time, now);
   const wanted = transfers.find(({ job }) => job.signedAt !== undefined)?.job.signedAt;
-  if (wanted !== undefined && counts(wanted)) return { timestamp: wanted, ignoredTimestamp: 0 };
-  const told = [wanted ?? 0, ...transfers.flatMap(timesOf)].filter((time) => time < SIGNED_MS_MAX);
-  const timestamp = freeMoment(now.wall, Math.max(0, ...told.filter(counts)));
-  return { timestamp, ignoredTimestamp: Math.max(0, ...told.filter((time) => !counts(time))) };
+  if (wanted !== undefined && isTrusted(wanted)) return { timestamp: wanted, ignoredTimestamp: 0 };
+  const reported = [wanted ?? 0, ...transfers.flatMap(knownTimestampsOf)].filter(
+    (time) => time < TIMESTAMP_MS_MAX,
+  );
+  const timestamp = nextUploadTimestamp(now.wall, Math.max(0, ...reported.filter(isTrusted)));
+  return { timestamp, ignoredTimestamp: Math.max(0, ...reported.filter((time) => !isTrusted(time))) };
 }
 
-function timesOf({ job, cluster }: Transfer): readonly number[] {
-  const answers = [...cluster.timestampQueries.values()].filter(({ phase }) => phase !== "failed");
-  return [job.newest ?? 0, ...answers.map((each) => each.newest.get(job.path) ?? 0)];
+function knownTimestampsOf({ job, cluster }: UploadTransfer): readonly number[] {
+  const queries = [...cluster.timestampQueries.values()].filter(({ phase }) => phase !== "failed");
+  return [job.newest ?? 0, ...queries.map((each) => each.newest.get(job.path) ?? 0)];
 }
 
-function isFar(time: number, now: Now): boolean {
-  return time > now.wall + AHEAD_MS_MAX;
+function isFarFuture(time: number, now: Now): boolean {
+  return time > now.wall + FUTURE_TOLERANCE_MS;
 }
 
-function askPage(state: UploaderState, asked: PageAsked, path: string, out: Effect[]): void {
-  asked.query.open += 1;
-  out.push({ kind: "http_get", op: operation(state, asked), address: asked.address, path });
+function requestPage(state: UploaderState, request: TimestampPageRequest, path: string, out: Effect[]): void {
+  request.query.open += 1;
+  out.push({ kind: "http_get", op: registerOperation(state, request), address: request.address, path });
 }
 
 /**
@@ -157,9 +176,9 @@ function askPage(state: UploaderState, asked: PageAsked, path: string, out: Effe
  *
  * @param listed the server's entries, keyed by path
  */
-function learn(
+function recordTimestamps(
   state: UploaderState,
-  { cluster, query: own }: PageAsked,
+  { cluster, query }: TimestampPageRequest,
   listed: ReadonlyMap<string | null, unknown>,
   now: Now,
   out: Effect[],
@@ -167,31 +186,31 @@ function learn(
   for (const transfer of state.transfers) {
     const { path, trusted = NO_SIGNERS } = transfer.job;
     const entry = transfer.cluster === cluster ? listed.get(path) : undefined;
-    if (!isPage(entry)) continue;
-    own.newest.set(path, newestIn(entry));
-    const signed = signedStateIn(entry);
+    if (!isJsonObject(entry)) continue;
+    query.newest.set(path, newestTimestampIn(entry));
+    const signed = parseSignedStateEntry(entry);
     const version = signed === null ? null : versionOf(signed);
-    if (version === null || !isFar(version.timestamp, now)) continue;
+    if (version === null || !isFarFuture(version.timestamp, now)) continue;
     const { image, timestamp, signatures } = version;
-    own.open += 1;
+    query.open += 1;
     out.push({
       kind: "verify",
-      op: operation(state, { kind: "verify", transfer, query: own, timestamp }),
-      checks: checksBy(trusted, uploadPayload(path, image, timestamp), signatures),
+      op: registerOperation(state, { kind: "verify", transfer, query, timestamp }),
+      checks: signatureChecksFor(trusted, uploadPayload(path, image, timestamp), signatures),
     });
   }
 }
 
-function newestIn({ signatures }: Page): number {
+function newestTimestampIn({ signatures }: JsonPage): number {
   const times = (Array.isArray(signatures) ? signatures : []).map((each: unknown) =>
-    isPage(each) ? (parseRfc3339(textIn(each, "timestamp") ?? "") ?? 0) : 0,
+    isJsonObject(each) ? (parseRfc3339(stringFieldOf(each, "timestamp") ?? "") ?? 0) : 0,
   );
   return Math.max(0, ...times);
 }
 
-function pathsOf(state: UploaderState, cluster: Cluster, now: Now): readonly VPath[] {
+function pathsOf(state: UploaderState, cluster: UploadCluster, now: Now): readonly VPath[] {
   return state.transfers
-    .filter((transfer) => transfer.cluster === cluster && isUnknown(state, transfer, now))
+    .filter((transfer) => transfer.cluster === cluster && needsTimestamp(state, transfer, now))
     .map(({ job }) => job.path);
 }
 
@@ -199,7 +218,7 @@ function pathsOf(state: UploaderState, cluster: Cluster, now: Now): readonly VPa
  * Returns true if we must query the timestamp. One from the caller covers only the first cluster, and only if it is
  * plausible.
  */
-function isUnknown(state: UploaderState, { job, cluster, signed }: Transfer, now: Now): boolean {
-  const isTold = job.newest !== undefined && !isFar(Math.max(job.newest, job.signedAt ?? 0), now);
-  return signed === null && (!isTold || cluster !== state.clusters[0]);
+function needsTimestamp(state: UploaderState, { job, cluster, signed }: UploadTransfer, now: Now): boolean {
+  const isSupplied = job.newest !== undefined && !isFarFuture(Math.max(job.newest, job.signedAt ?? 0), now);
+  return signed === null && (!isSupplied || cluster !== state.clusters[0]);
 }

@@ -5,75 +5,79 @@
  * that have only some blocks of the tree.
  */
 import type { BlockHash } from "../../ids.ts";
-import { type BlockTable, findBlock, tableOf } from "../../index/block-table.ts";
+import { type BlockTable, findBlock, buildBlockTable } from "../../index/block-table.ts";
 import type { IndexBody } from "../../index/builder.ts";
-import { findHinted } from "../../index/hint.ts";
+import { findHintedBlock } from "../../index/hint.ts";
 import type { PackedIndex } from "../../index/packed.ts";
-import type { Gap } from "../../index/runs.ts";
-import { findFile, firstBlockOf, pathOf, placeOfBlock } from "../../index/view.ts";
+import type { IndexRange } from "../../index/runs.ts";
+import { findFile, firstBlockOf, pathOf, locateBlock } from "../../index/view.ts";
 import type { ByteString } from "../../text.ts";
 import type { BlockHint } from "../../wire/message.ts";
-import type { Run, Source } from "./state.ts";
+import type { SourceBlockRange, UploadSource } from "./state.ts";
 
 /** Returns the number of the source's block with this hash, or -1 if the source does not have it. */
-export function findOwn(source: Source, hash: BlockHash, hint: BlockHint | null = null): number {
+export function findSourceBlock(
+  source: UploadSource,
+  hash: BlockHash,
+  hint: BlockHint | null = null,
+): number {
   const { index } = source;
   if (index === null) return -1;
   // Try the hint first, so that an update of one small file does not have to build the hash table.
   const hinted =
-    source.blocks === null && hint !== null ? findHinted(index, hint.file, hint.offset, hash) : null;
+    source.blocks === null && hint !== null ? findHintedBlock(index, hint.file, hint.offset, hash) : null;
   if (hinted !== null) return hinted;
-  source.blocks ??= tableOf(index, [{ first: 0, end: index.blockCount }]);
+  source.blocks ??= buildBlockTable(index, [{ first: 0, end: index.blockCount }]);
   return findBlock(source.blocks, index, hash);
 }
 
 /**
  * Builds a hash table of the blocks that belong to files in the source.
  *
- * @param own the entries of the index that come from the source rather than from the base tree
+ * @param sourceTree the entries of the index that come from the source rather than from the base tree
  */
-export function blocksIn(index: PackedIndex, own: IndexBody): BlockTable {
-  const files: Gap[] = [];
-  for (let at = 0; at < own.entryCount; at++) {
-    const entry = findFile(index, pathOf(own, at));
+export function blockTableOfFiles(index: PackedIndex, sourceTree: IndexBody): BlockTable {
+  const files: IndexRange[] = [];
+  for (let at = 0; at < sourceTree.entryCount; at++) {
+    const entry = findFile(index, pathOf(sourceTree, at));
     if (entry >= 0) files.push({ first: firstBlockOf(index, entry), end: firstBlockOf(index, entry + 1) });
   }
-  return tableOf(index, files);
+  return buildBlockTable(index, files);
 }
 
-export function blocksOfRuns(index: PackedIndex, runs: readonly Run[]): BlockTable {
-  return tableOf(
+export function blockTableOfRanges(index: PackedIndex, ranges: readonly SourceBlockRange[]): BlockTable {
+  return buildBlockTable(
     index,
-    runs.map(({ block, count }) => ({ first: block, end: block + count })),
+    ranges.map(({ block, count }) => ({ first: block, end: block + count })),
   );
 }
 
-export type SourcePlace = { readonly file: ByteString; readonly offset: number; readonly length: number };
+export type SourceByteRange = { readonly file: ByteString; readonly offset: number; readonly length: number };
 
 /** Returns where the source stores `count` consecutive blocks of one file, or null if any of them is missing. */
-export function placeInSource(
-  { prepared }: Source,
+export function locateInSource(
+  { prepared }: UploadSource,
   index: PackedIndex,
   block: number,
   count = 1,
-): SourcePlace | null {
-  const { entry, offset } = placeOfBlock(index, block);
-  const last = placeOfBlock(index, block + count - 1);
+): SourceByteRange | null {
+  const { entry, offset } = locateBlock(index, block);
+  const last = locateBlock(index, block + count - 1);
   const length = last.offset + last.length - offset;
   if (prepared === null) return { file: pathOf(index, entry), offset, length };
-  const run = runOf(prepared.runs, block);
-  if (run === null || block + count > run.block + run.count) return null;
-  return { file: run.file, offset: run.offset + (block - run.block) * index.blockBytes, length };
+  const range = findRange(prepared.runs, block);
+  if (range === null || block + count > range.block + range.count) return null;
+  return { file: range.file, offset: range.offset + (block - range.block) * index.blockBytes, length };
 }
 
-function runOf(runs: readonly Run[], block: number): Run | null {
+function findRange(ranges: readonly SourceBlockRange[], block: number): SourceBlockRange | null {
   let low = 0;
-  let high = runs.length - 1;
+  let high = ranges.length - 1;
   while (low < high) {
     const middle = (low + high + 1) >> 1;
-    if ((runs[middle]?.block ?? 0) <= block) low = middle;
+    if ((ranges[middle]?.block ?? 0) <= block) low = middle;
     else high = middle - 1;
   }
-  const run = runs[low];
-  return run !== undefined && block >= run.block && block < run.block + run.count ? run : null;
+  const range = ranges[low];
+  return range !== undefined && block >= range.block && block < range.block + range.count ? range : null;
 }

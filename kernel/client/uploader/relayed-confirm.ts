@@ -7,26 +7,26 @@
  */
 import type { Effect } from "../../effect.ts";
 import { type Address, type MachineId, type MonoMs, type Now, parentOf } from "../../ids.ts";
-import { operation } from "../../operations.ts";
-import { isPage, listPagePath, machineIn, pageOf, textIn } from "../../page.ts";
+import { registerOperation } from "../../operations.ts";
+import { isJsonObject, listPagePath, machineIdFieldOf, parseJsonPage, stringFieldOf } from "../../page.ts";
 import {
   confirmationPagePath,
   type PageResponse,
   parseRelayResponse,
   printRelayRequest,
 } from "../../relay.ts";
-import { isOpen } from "../../rpc/links.ts";
-import type { Surveyed } from "../survey.ts";
-import { addressesOf, identifiedAt } from "./addresses.ts";
-import { serversConfirmed } from "./confirm.ts";
+import { isConnOpen } from "../../rpc/links.ts";
+import type { SurveyedServer } from "../survey.ts";
+import { addressesOfMachine, machineIdentifiedAt } from "./addresses.ts";
+import { countConfirmedServers } from "./confirm.ts";
 import { confirmerOf, recordConfirmation } from "./confirmations.ts";
 import {
   type RelayedPoll,
-  report,
-  subjectOf,
-  type Transfer,
+  emitReport,
+  reportSubjectOf,
+  type UploadTransfer,
   type UploaderState,
-  type Waiting,
+  type UploaderOperation,
 } from "./state.ts";
 
 /** How long we wait for a direct connection before using a relay, unless a survey has already needed one. */
@@ -35,9 +35,14 @@ const BACKOFF_MS = 500;
 const BACKOFF_MS_MAX = 10_000;
 const IN_FLIGHT_MAX = 16;
 
-type Request = Extract<Waiting, { kind: "relayed_confirm" }>;
+type RelayedConfirmRequest = Extract<UploaderOperation, { kind: "relayed_confirm" }>;
 
-export function pollThroughRelays(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
+export function pollThroughRelays(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): void {
   if (state.config.confirm === null || transfer.receipts.size === 0) return;
   const { cluster, job, relayedPolls } = transfer;
   let inFlight = [...relayedPolls.values()].filter(({ isInFlight }) => isInFlight).length;
@@ -52,7 +57,8 @@ export function pollThroughRelays(state: UploaderState, transfer: Transfer, now:
     }
     const poll = relayedPolls.get(address) ?? createPoll(server, now);
     relayedPolls.set(address, poll);
-    const hasNewReceipt = poll.attempts > 0 && !poll.hadReceipt && transfer.receipts.has(machine as MachineId);
+    const hasNewReceipt =
+      poll.attempts > 0 && !poll.hadReceipt && transfer.receipts.has(machine as MachineId);
     if (poll.isInFlight || (now.mono < poll.nextAt && !hasNewReceipt)) continue;
     poll.isInFlight = true;
     poll.hadReceipt = transfer.receipts.has(machine as MachineId);
@@ -62,14 +68,14 @@ export function pollThroughRelays(state: UploaderState, transfer: Transfer, now:
     const pages = poll.isOlderServer
       ? ["/status/", "/downloading/", listPagePath(parentOf(job.path) ?? job.path)]
       : [confirmationPagePath(job.path)];
-    const op = operation(state, { kind: "relayed_confirm", transfer, server, relay, poll, pages });
+    const op = registerOperation(state, { kind: "relayed_confirm", transfer, server, relay, poll, pages });
     const path = printRelayRequest({ ...target, pages, isRetry: poll.attempts > 1 });
     out.push({ kind: "http_get", op, address: relay, path, extendedTimeout: true });
   }
 }
 
-export function relayedPollAnswered(
-  request: Request,
+export function handleRelayedPollResponse(
+  request: RelayedConfirmRequest,
   body: Uint8Array | null,
   now: Now,
   out: Effect[],
@@ -78,9 +84,9 @@ export function relayedPollAnswered(
   poll.isInFlight = false;
   const backoffMs = Math.min(BACKOFF_MS_MAX, BACKOFF_MS * 2 ** Math.min(poll.attempts - 1, 16));
   poll.nextAt = (now.mono + backoffMs) as MonoMs;
-  const responses = parseRelayResponse(pageOf(body), pages.length) ?? [];
+  const responses = parseRelayResponse(parseJsonPage(body), pages.length) ?? [];
   const [first] = responses;
-  const subject = subjectOf(transfer);
+  const subject = reportSubjectOf(transfer);
   if (first === undefined || subject === null || transfer.finished !== null) return;
   if (first.status === 401 || first.status === 403) transfer.unreadable.add(server.address);
   if (first.status === 200) transfer.unreadable.delete(server.address);
@@ -92,38 +98,41 @@ export function relayedPollAnswered(
   if (first.machine !== undefined) poll.isOlderServer = false;
   if (image !== subject.image || confirmerOf(transfer, server.machine, server.addresses) !== null) return;
   recordConfirmation(transfer, server.address, server.machine as MachineId);
-  const servers = serversConfirmed(transfer);
-  report(out, { type: "confirmed", host: server.address, relayedBy: relay, servers, ...subject });
+  const servers = countConfirmedServers(transfer);
+  emitReport(out, { type: "confirmed", host: server.address, relayedBy: relay, servers, ...subject });
 }
 
-function createPoll({ relayedBy }: Surveyed, now: Now): RelayedPoll {
+function createPoll({ relayedBy }: SurveyedServer, now: Now): RelayedPoll {
   const nextAt = (now.mono + (relayedBy === undefined ? DIRECT_FIRST_MS : 0)) as MonoMs;
   return { isInFlight: false, nextAt, attempts: 0, hadReceipt: false, isOlderServer: false };
 }
 
 /** Returns true if `confirm.ts` is polling this same machine over an open connection. */
-function isConnected({ links }: UploaderState, transfer: Transfer, server: Surveyed): boolean {
+function isConnected({ links }: UploaderState, transfer: UploadTransfer, server: SurveyedServer): boolean {
   const machine = server.machine as MachineId;
   const reaches = (address: Address): boolean => {
     const conn = links.dialled.get(address);
-    if (conn === undefined || !isOpen(links, conn)) return false;
+    if (conn === undefined || !isConnOpen(links, conn)) return false;
     const isPolled = transfer.confirmPolls.has(address) && !transfer.confirmed.has(address);
-    return isPolled && (identifiedAt(transfer, address) ?? machine) === machine;
+    return isPolled && (machineIdentifiedAt(transfer, address) ?? machine) === machine;
   };
-  const own = server.isCopy ? [] : addressesOf(transfer, machine);
-  return server.isMisrouted !== true && [...server.addresses, ...own].some(reaches);
+  const machineAddresses = server.isCopy ? [] : addressesOfMachine(transfer, machine);
+  return server.isMisrouted !== true && [...server.addresses, ...machineAddresses].some(reaches);
 }
 
-function confirmedImage(server: Surveyed, { machine, page }: PageResponse): string | null {
-  return page !== null && machine === server.machine ? textIn(page, "image") : null;
+function confirmedImage(server: SurveyedServer, { machine, page }: PageResponse): string | null {
+  return page !== null && machine === server.machine ? stringFieldOf(page, "image") : null;
 }
 
-function listedImage({ transfer, server, poll }: Request, responses: readonly PageResponse[]): string | null {
+function listedImage(
+  { transfer, server, poll }: RelayedConfirmRequest,
+  responses: readonly PageResponse[],
+): string | null {
   const [status, downloading, listing] = responses.map(({ page }) => page ?? undefined);
   const { path } = transfer.job;
   if (status === undefined || downloading === undefined || listing === undefined) return null;
-  if (!poll.hadReceipt || machineIn(status) !== server.machine || Object.hasOwn(downloading, path))
+  if (!poll.hadReceipt || machineIdFieldOf(status) !== server.machine || Object.hasOwn(downloading, path))
     return null;
   const entry = listing[path.slice(path.lastIndexOf("/") + 1)];
-  return isPage(entry) ? textIn(entry, "image") : null;
+  return isJsonObject(entry) ? stringFieldOf(entry, "image") : null;
 }

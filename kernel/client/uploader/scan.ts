@@ -11,51 +11,57 @@ import type { Effect } from "../../effect.ts";
 import type { ImageId, Now, VPath } from "../../ids.ts";
 import type { IndexBody } from "../../index/builder.ts";
 import { KIND_LINK, type PackedIndex } from "../../index/packed.ts";
-import { overlaid } from "../../index/overlay.ts";
-import type { Printed } from "../../index/print.ts";
-import { chainedRuns } from "../../index/runs.ts";
+import { overlayWithRanges } from "../../index/overlay.ts";
+import type { ReusableIndexText } from "../../index/print.ts";
+import { composeRanges } from "../../index/runs.ts";
 import { fileCount } from "../../index/view.ts";
 import { uploadPayload } from "../../signature/payload.ts";
-import { WAY_BACK_MS } from "../../catalog/version.ts";
+import { ROLLBACK_OFFSET_MS } from "../../catalog/version.ts";
 import type { DiskResult } from "../../storage/request.ts";
 import { finishScanStep, planScan, type ScannedTree, scanProgress } from "../../storage/source-scan.ts";
 import { type ByteString, textOfByteString } from "../../text.ts";
-import { momentOf } from "./newest.ts";
-import { blocksIn, blocksOfRuns } from "./own-blocks.ts";
-import { report, type Source, type Transfer, type UploaderState, type Waiting } from "./state.ts";
-import { operation } from "../../operations.ts";
+import { chooseSigningTime } from "./newest.ts";
+import { blockTableOfFiles, blockTableOfRanges } from "./own-blocks.ts";
+import {
+  emitReport,
+  type UploadSource,
+  type UploadTransfer,
+  type UploaderState,
+  type UploaderOperation,
+} from "./state.ts";
+import { registerOperation } from "../../operations.ts";
 
 const NAMES_MAX = 100;
 /** Error code for a source that contains no file or symlink, if the upload requires at least one. */
 export const SOURCE_EMPTY = "source_empty";
 
 /** Starts the disk requests that the scan of a source needs next. */
-export function advanceScan(state: UploaderState, source: Source, now: Now, out: Effect[]): void {
+export function advanceScan(state: UploaderState, source: UploadSource, now: Now, out: Effect[]): void {
   if (source.phase !== "walking" && source.phase !== "digesting") return;
   if (source.prepared !== null) return beginSeal(state, source, source.prepared.tree, out);
   for (const { step, request } of planScan(source.scan, now.mono))
-    out.push({ kind: "disk", op: operation(state, { kind: "scan", source, step }), request });
+    out.push({ kind: "disk", op: registerOperation(state, { kind: "scan", source, step }), request });
 }
 
 function beginSeal(
   state: UploaderState,
-  source: Source,
+  source: UploadSource,
   tree: IndexBody,
   out: Effect[],
-  older?: Printed,
+  older?: ReusableIndexText,
 ): void {
   source.phase = "sealing";
   out.push({
     kind: "disk",
-    op: operation(state, { kind: "seal", source }),
+    op: registerOperation(state, { kind: "seal", source }),
     request: { kind: "seal_index", tree, ...(older === undefined ? {} : { older }) },
   });
 }
 
 /** Handles the result of a scan step. Returns the error if the source cannot be uploaded, and null otherwise. */
-export function scanStepDone(
+export function handleScanStep(
   state: UploaderState,
-  { source, step }: Extract<Waiting, { kind: "scan" }>,
+  { source, step }: Extract<UploaderOperation, { kind: "scan" }>,
   result: DiskResult,
   now: Now,
   out: Effect[],
@@ -63,32 +69,32 @@ export function scanStepDone(
   const outcome = finishScanStep(source.scan, step, result, now.mono);
   source.phase = "digesting";
   if (outcome.kind === "complete") sealScanned(state, source, outcome.scanned, out);
-  if (outcome.kind === "rescan") report(out, { type: "rescan", source: source.root, ...outcome.rescan });
+  if (outcome.kind === "rescan") emitReport(out, { type: "rescan", source: source.root, ...outcome.rescan });
   return outcome.kind === "failed" ? outcome : null;
 }
 
-function sealScanned(state: UploaderState, source: Source, scanned: ScannedTree, out: Effect[]): void {
-  const { tree, known = null } = scanned;
+function sealScanned(state: UploaderState, source: UploadSource, scanned: ScannedTree, out: Effect[]): void {
+  const { tree, known: digestCache = null } = scanned;
   source.tree = tree;
-  source.digestCache = known;
+  source.digestCache = digestCache;
   source.skipped = namesOf(scanned.skipped);
   // Skip the permission warnings for an overlay, whose files were prepared for the upload with their own modes.
-  const closed = source.base === null ? scanned.closed : [];
-  source.closed = namesOf(closed);
-  source.closedCount = closed.length;
+  const privateFiles = source.base === null ? scanned.closed : [];
+  source.closed = namesOf(privateFiles);
+  source.closedCount = privateFiles.length;
   source.privileged = source.base === null ? namesOf(scanned.privileged ?? []) : [];
-  if (source.base === null) return beginSeal(state, source, tree, out, known?.older);
-  const { tree: all, runs } = overlaid(source.base, tree);
+  if (source.base === null) return beginSeal(state, source, tree, out, digestCache?.older);
+  const { tree: merged, runs } = overlayWithRanges(source.base, tree);
   const { baseText } = source;
-  const older = baseText === null ? undefined : { ...baseText, runs: chainedRuns(baseText.runs, runs) };
-  beginSeal(state, source, all, out, older);
+  const older = baseText === null ? undefined : { ...baseText, runs: composeRanges(baseText.runs, runs) };
+  beginSeal(state, source, merged, out, older);
 }
 
-export function reportScan(source: Source, out: Effect[]): void {
+export function reportScan(source: UploadSource, out: Effect[]): void {
   const progress = scanProgress(source.scan);
   if (progress === null) return;
   const { tree, bytes } = progress;
-  report(out, {
+  emitReport(out, {
     type: "scan",
     source: source.root,
     bytes,
@@ -98,9 +104,9 @@ export function reportScan(source: Source, out: Effect[]): void {
 }
 
 /** Stores the finished index of a source, updates the digest cache, and reports the scan. */
-export function sealed(
+export function handleIndexSealed(
   state: UploaderState,
-  source: Source,
+  source: UploadSource,
   index: PackedIndex,
   text: Uint8Array,
   out: Effect[],
@@ -108,12 +114,14 @@ export function sealed(
   source.phase = "sealed";
   source.index = index;
   source.text = text;
-  if (source.prepared !== null) source.blocks = blocksOfRuns(index, source.prepared.runs);
-  else source.blocks = source.base === null || source.tree === null ? null : blocksIn(index, source.tree);
-  const { digestCache: known } = source;
-  if (known?.isStale === true && source.base === null) {
-    const op = operation(state, { kind: "keep" }); // the result is ignored
-    out.push({ kind: "disk", op, request: { kind: "keep_digests", known, tree: index, text } });
+  if (source.prepared !== null) source.blocks = blockTableOfRanges(index, source.prepared.runs);
+  else
+    source.blocks =
+      source.base === null || source.tree === null ? null : blockTableOfFiles(index, source.tree);
+  const { digestCache } = source;
+  if (digestCache?.isStale === true && source.base === null) {
+    const op = registerOperation(state, { kind: "keep" }); // the result is ignored
+    out.push({ kind: "disk", op, request: { kind: "keep_digests", known: digestCache, tree: index, text } });
   }
   source.tree = null;
   source.digestCache = null;
@@ -124,7 +132,7 @@ export function sealed(
   const transfers = state.transfers.filter((transfer) => transfer.source === source);
   for (const path of new Set(transfers.map(({ job }) => job.path))) {
     const { image, totalBytes: bytes } = index;
-    report(out, {
+    emitReport(out, {
       type: "scanned",
       source: source.root,
       path,
@@ -143,7 +151,7 @@ function namesOf(names: readonly ByteString[]): readonly string[] {
   return names.slice(0, NAMES_MAX).map((name) => textOfByteString(name) ?? name);
 }
 
-export function isRefusedAsEmpty(state: UploaderState, source: Source): boolean {
+export function isRefusedAsEmpty(state: UploaderState, source: UploadSource): boolean {
   const { index } = source;
   return (
     index !== null &&
@@ -153,31 +161,32 @@ export function isRefusedAsEmpty(state: UploaderState, source: Source): boolean 
 }
 
 /** Requests signatures for a sealed source, with a timestamp later than every known version of its paths. */
-export function planSign(state: UploaderState, source: Source, now: Now, out: Effect[]): void {
+export function requestSignatures(state: UploaderState, source: UploadSource, now: Now, out: Effect[]): void {
   const { index } = source;
   if (source.phase !== "sealed" || index === null) return;
   const transfers = state.transfers.filter((transfer) => transfer.source === source);
   source.phase = "ready";
-  const { timestamp, ignoredTimestamp: doubted } = momentOf(transfers, now);
-  if (doubted > 0) report(out, { type: "slow_clock", behindMs: doubted - now.wall, isDoubted: true });
-  else if (timestamp > now.wall) report(out, { type: "slow_clock", behindMs: timestamp - now.wall });
+  const { timestamp, ignoredTimestamp } = chooseSigningTime(transfers, now);
+  if (ignoredTimestamp > 0)
+    emitReport(out, { type: "slow_clock", behindMs: ignoredTimestamp - now.wall, isDoubted: true });
+  else if (timestamp > now.wall) emitReport(out, { type: "slow_clock", behindMs: timestamp - now.wall });
   out.push({
     kind: "sign",
-    op: operation(state, { kind: "sign", transfers }),
+    op: registerOperation(state, { kind: "sign", transfers }),
     timestamp,
     payloads: [
       ...transfers.map(({ job }) => uploadPayload(job.path, index.image, timestamp)),
-      ...retreatsOf(transfers).map(({ path, before }) =>
-        uploadPayload(path, before, timestamp + WAY_BACK_MS),
+      ...plannedRollbacksOf(transfers).map(({ path, before }) =>
+        uploadPayload(path, before, timestamp + ROLLBACK_OFFSET_MS),
       ),
     ],
   });
 }
 
-type Retreating = { readonly transfer: Transfer; readonly path: VPath; readonly before: ImageId };
+type PlannedRollback = { readonly transfer: UploadTransfer; readonly path: VPath; readonly before: ImageId };
 
 /** Returns the pre-signed rollbacks to sign along with the uploads: the images to restore if a canary release fails. */
-function retreatsOf(transfers: readonly Transfer[]): readonly Retreating[] {
+function plannedRollbacksOf(transfers: readonly UploadTransfer[]): readonly PlannedRollback[] {
   return transfers.flatMap((transfer) => {
     const { path, canary } = transfer.job;
     const before = canary?.before ?? null;
@@ -185,21 +194,21 @@ function retreatsOf(transfers: readonly Transfer[]): readonly Retreating[] {
   });
 }
 
-/** Attaches the signatures to their transfers. They arrive in the order of the payloads in `planSign`. */
-export function signed(
-  transfers: readonly Transfer[],
+/** Attaches the signatures to their transfers. They arrive in the order of the payloads in `requestSignatures`. */
+export function attachSignatures(
+  transfers: readonly UploadTransfer[],
   timestamp: number,
   signatures: readonly (readonly Uint8Array[])[],
 ): void {
-  const retreats = new Map(
-    retreatsOf(transfers).map(({ transfer, before }, at) => {
+  const rollbacks = new Map(
+    plannedRollbacksOf(transfers).map(({ transfer, before }, at) => {
       const own = signatures[transfers.length + at] ?? [];
-      return [transfer, { image: before, timestamp: timestamp + WAY_BACK_MS, signatures: own }];
+      return [transfer, { image: before, timestamp: timestamp + ROLLBACK_OFFSET_MS, signatures: own }];
     }),
   );
   for (const [at, transfer] of transfers.entries()) {
     const { canary } = transfer.job;
-    const plan = canary && { steps: canary.steps, retreat: retreats.get(transfer) ?? null };
+    const plan = canary && { steps: canary.steps, retreat: rollbacks.get(transfer) ?? null };
     const own = signatures[at] ?? [];
     transfer.signed = { timestamp, signatures: own, ...(plan === undefined ? {} : { canary: plan }) };
   }

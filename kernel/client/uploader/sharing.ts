@@ -8,19 +8,21 @@
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, ConnId } from "../../ids.ts";
-import { send, speaks } from "../../rpc/links.ts";
-import type { Transfer, UploaderState } from "./state.ts";
+import { sendRpcMessage, connSupports } from "../../rpc/links.ts";
+import type { UploadTransfer, UploaderState } from "./state.ts";
 
 /** Factor by which the number of connections is increased for a large image. */
-const MORE = 4;
+const LARGE_IMAGE_FACTOR = 4;
 
-export function connectionsFor(state: UploaderState, transfer: Transfer): number {
+export function connectionLimitFor(state: UploaderState, transfer: UploadTransfer): number {
   const { connections, limits } = state.config;
   const { cluster, source } = transfer;
-  const most = Math.min(connections * MORE, cluster.initial.size);
-  if (connections === 1 || most <= connections) return connections;
+  const limit = Math.min(connections * LARGE_IMAGE_FACTOR, cluster.initial.size);
+  if (connections === 1 || limit <= connections) return connections;
   if ((source.index?.blockCount ?? 0) <= limits.followBlocksMin) return connections;
-  return dialled(state, transfer).some((conn) => speaks(state.links, conn, "follow")) ? most : connections;
+  return usableConnections(state, transfer).some((conn) => connSupports(state.links, conn, "follow"))
+    ? limit
+    : connections;
 }
 
 /**
@@ -28,13 +30,18 @@ export function connectionsFor(state: UploaderState, transfer: Transfer): number
  * only once. Shares are reserved for servers that are still being dialled, and reassigned when the number of servers
  * changes.
  */
-export function divide(state: UploaderState, transfer: Transfer, out: Effect[]): void {
+export function assignShares(state: UploaderState, transfer: UploadTransfer, out: Effect[]): void {
   const image = transfer.source.index?.image;
   if (image === undefined) return;
-  const connections = connectionsFor(state, transfer);
-  const sharing = [...transfer.conns.keys()].filter((conn) => speaks(state.links, conn, "follow"));
-  const coming = dialled(state, transfer).filter((conn) => state.links.conns.get(conn)?.open === false);
-  const expected = Math.min(connections, transfer.conns.size + coming.length + transfer.cluster.resolving);
+  const connections = connectionLimitFor(state, transfer);
+  const sharing = [...transfer.conns.keys()].filter((conn) => connSupports(state.links, conn, "follow"));
+  const connecting = usableConnections(state, transfer).filter(
+    (conn) => state.links.conns.get(conn)?.open === false,
+  );
+  const expected = Math.min(
+    connections,
+    transfer.conns.size + connecting.length + transfer.cluster.resolving,
+  );
   const parts = sharing.length + Math.max(0, expected - transfer.conns.size);
   const before = transfer.sharing;
   if (
@@ -47,19 +54,19 @@ export function divide(state: UploaderState, transfer: Transfer, out: Effect[]):
   for (const [part, conn] of sharing.entries()) {
     if (parts === before.parts && before.conns[part] === conn) continue;
     const notification = { type: "PublishImage", image, part: { part, parts } } as const;
-    send(state.links, conn, { kind: "notification", notification }, out);
+    sendRpcMessage(state.links, conn, { kind: "notification", notification }, out);
   }
 }
 
 /** Returns the open or pending connections to servers of the cluster that have not rejected this transfer. */
-export function dialled(state: UploaderState, transfer: Transfer): readonly ConnId[] {
+export function usableConnections(state: UploaderState, transfer: UploadTransfer): readonly ConnId[] {
   const out: ConnId[] = [];
   for (const [id, { address }] of state.links.conns) {
-    if (knows(transfer, address) && !transfer.rejected.has(address)) out.push(id);
+    if (isClusterAddress(transfer, address) && !transfer.rejected.has(address)) out.push(id);
   }
   return out;
 }
 
-export function knows({ cluster }: Transfer, address: Address): boolean {
+export function isClusterAddress({ cluster }: UploadTransfer, address: Address): boolean {
   return cluster.initial.has(address) || cluster.named.has(address);
 }

@@ -8,21 +8,21 @@ import type { Features } from "../../features/feature.ts";
 import type { Address, BlockHash, ConnId, ImageId, MachineId, MonoMs, OpId, VPath } from "../../ids.ts";
 import type { CanaryPlan } from "../../canary-plan.ts";
 import type { BlockTable } from "../../index/block-table.ts";
-import type { Printed } from "../../index/print.ts";
+import type { ReusableIndexText } from "../../index/print.ts";
 import type { IndexBody } from "../../index/builder.ts";
 import type { PackedIndex } from "../../index/packed.ts";
 import type { Prng } from "../../prng.ts";
-import type { Report, Subject, Why } from "../../report.ts";
-import type { Links } from "../../rpc/links.ts";
-import type { Signers } from "../../signature/signers.ts";
+import type { UploaderReport, UploadSubject, UploadEndReason } from "../../report.ts";
+import type { ConnectionTable } from "../../rpc/links.ts";
+import type { TrustedSigners } from "../../signature/signers.ts";
 import type { RootName } from "../../storage/call.ts";
-import type { Known } from "../../storage/known-digests.ts";
+import type { DigestCacheLookup } from "../../storage/known-digests.ts";
 import type { ScanStep, SourceScan } from "../../storage/source-scan.ts";
 import type { ByteString } from "../../text.ts";
-import type { Surveyed, SurveyState } from "../survey.ts";
-import type { ToldName } from "../told-name.ts";
-import type { AddressBook, Membership, Poll, WaitLog } from "./cluster-view.ts";
-import type { Meter } from "./meter.ts";
+import type { SurveyedServer, SurveyState } from "../survey.ts";
+import type { ReportedPeerName } from "../told-name.ts";
+import type { AddressBook, ClusterMembership, DownloadPoll, WaitLog } from "./cluster-view.ts";
+import type { ThroughputMeter } from "./meter.ts";
 
 export type UploadMode = "append" | "append_weak" | "replace";
 
@@ -38,12 +38,12 @@ export type UploadJob = {
   /**
    * The index text that `base` was derived from, if available, so that unchanged lines need not be serialised again.
    */
-  readonly baseText?: Printed;
+  readonly baseText?: ReusableIndexText;
   /**
    * A tree whose hashes are already known, so no scan is needed. The source holds some of its blocks, under other file
    * names.
    */
-  readonly prepared?: Prepared;
+  readonly prepared?: PreparedTree;
   /** An image that the servers retain at the path. It is signed again, and no source is read. */
   readonly known?: ImageId;
   /**
@@ -57,18 +57,18 @@ export type UploadJob = {
    * Keys that can vouch for a far-future timestamp. Without their signature it is ignored, even in `signedAt` or
    * `newest`.
    */
-  readonly trusted?: Signers;
+  readonly trusted?: TrustedSigners;
   /** The canary servers for each step of the release, and the image to restore if one of them fails. */
   readonly canary?: { readonly steps: CanaryPlan["steps"]; readonly before: ImageId | null };
 };
 
-export type Prepared = {
+export type PreparedTree = {
   readonly tree: IndexBody;
   /** The block ranges that the source holds, sorted by first block. The servers already have all other blocks. */
-  readonly runs: readonly Run[];
+  readonly runs: readonly SourceBlockRange[];
 };
 /** A range of blocks that is stored contiguously in one source file. `file` is the path within the source. */
-export type Run = {
+export type SourceBlockRange = {
   readonly block: number;
   readonly count: number;
   readonly file: ByteString;
@@ -83,7 +83,7 @@ export type ClusterJob = {
 };
 
 /** How many servers must confirm an image to the client. */
-export type Confirm = "all" | number;
+export type ConfirmRequirement = "all" | number;
 
 export type UploaderConfig = {
   readonly uploads: readonly UploadJob[];
@@ -97,7 +97,7 @@ export type UploaderConfig = {
   readonly earlyHosts: number;
   readonly deadlineMs: number;
   /** The confirmations required, which replace the rules for early success. Null if receipts are enough. */
-  readonly confirm: Confirm | null;
+  readonly confirm: ConfirmRequirement | null;
   readonly progressMs: number;
   /** How long to wait for servers to report the latest timestamps before signing. Zero disables the query. */
   readonly lookMs: number;
@@ -106,17 +106,17 @@ export type UploaderConfig = {
   readonly limits: Limits;
 };
 
-export type Source = {
+export type UploadSource = {
   readonly root: RootName;
   readonly base: IndexBody | null;
-  readonly baseText: Printed | null;
-  readonly prepared: Prepared | null;
+  readonly baseText: ReusableIndexText | null;
+  readonly prepared: PreparedTree | null;
   phase: "walking" | "digesting" | "sealing" | "sealed" | "ready";
   readonly scan: SourceScan;
   /** The scanned tree, held from the end of the scan until the index is sealed. */
   tree: IndexBody | null;
   /** The digest cache left by an earlier upload, or null if no cache is used. */
-  digestCache: Known | null;
+  digestCache: DigestCacheLookup | null;
   skipped: readonly string[];
   closed: readonly string[];
   closedCount: number;
@@ -135,7 +135,7 @@ export type Source = {
 };
 
 /** The state of the repeated surveys of a cluster. See `surveys.ts`. */
-export type Surveys = {
+export type ClusterSurveys = {
   survey: SurveyState | null;
   /** The number of surveys that have finished. */
   completedCount: number;
@@ -145,42 +145,42 @@ export type Surveys = {
   /** True if no entry point responded to the last survey. The next one then also starts from the accepting servers. */
   areEntryPointsDown: boolean;
   /** The results of the latest survey, for each path that is being uploaded. */
-  readonly seen: Map<VPath, Seen>;
+  readonly seen: Map<VPath, PathSurveyResult>;
 };
-export type Seen = {
+export type PathSurveyResult = {
   /** The machines that are or may be configured for the path. */
-  readonly machines: readonly Surveyed[];
-  readonly byMachine: ReadonlyMap<string, Surveyed>;
+  readonly machines: readonly SurveyedServer[];
+  readonly byMachine: ReadonlyMap<string, SurveyedServer>;
 };
 
-export type Cluster = {
+export type UploadCluster = {
   readonly job: ClusterJob;
   resolving: number;
   readonly initial: Set<Address>;
   /**
    * The peer names that servers have reported, with their addresses. Null for a name that has not been resolved yet.
    */
-  readonly candidates: Map<ToldName, readonly Address[] | null>;
+  readonly candidates: Map<ReportedPeerName, readonly Address[] | null>;
   /** All addresses of discovered servers. */
   readonly named: Set<Address>;
   /** The peer names for which a DNS lookup is in flight. */
-  readonly resolvingNames: Set<ToldName>;
+  readonly resolvingNames: Set<ReportedPeerName>;
   /** The timestamp query to each server, followed by the time at which the first one completed. */
-  readonly timestampQueries: Map<Address, Look>;
+  readonly timestampQueries: Map<Address, TimestampQuery>;
   firstResponseAt: MonoMs | null;
-  readonly surveys: Surveys;
+  readonly surveys: ClusterSurveys;
   readonly book: AddressBook;
-  readonly membership: Membership;
+  readonly membership: ClusterMembership;
   /** Round-robin position of the next progress poll, within the list of servers that are missing an image. */
   pollCursor: number;
 };
 
 /** The batch of uploads that is currently being sent to a cluster, and the queue behind it. See `turns.ts`. */
-export type Turn = {
-  readonly cluster: Cluster;
+export type UploadBatch = {
+  readonly cluster: UploadCluster;
   /** The transfers in the current batch. Empty between batches. */
-  transfers: readonly Transfer[];
-  waiting: Transfer[];
+  transfers: readonly UploadTransfer[];
+  waiting: UploadTransfer[];
   /** The connections of the previous batch, which must close before the next batch starts. */
   closing: readonly ConnId[];
   /** True if the previous batch reached no server, so that the next one does not wait for the full timeout again. */
@@ -188,7 +188,7 @@ export type Turn = {
 };
 
 /** A query for one server's latest timestamps. `open` counts the outstanding page requests and signature checks. */
-export type Look = {
+export type TimestampQuery = {
   phase: "asked" | "done" | "failed";
   open: number;
   /** True if the server has no page for individual paths, so that we fetch its listings instead. */
@@ -201,7 +201,7 @@ export type Look = {
  * The `--confirm` poll of one server. `until` is the deadline while a request is in flight, and otherwise the next poll
  * time.
  */
-export type Question = {
+export type ConfirmPoll = {
   open: boolean;
   until: MonoMs;
   /** True if the server's receipt had already arrived when the last request was sent. */
@@ -222,10 +222,10 @@ export type RelayedPoll = {
 };
 
 /** The state of one upload to one cluster. */
-export type Transfer = {
+export type UploadTransfer = {
   readonly job: UploadJob;
-  readonly cluster: Cluster;
-  readonly source: Source;
+  readonly cluster: UploadCluster;
+  readonly source: UploadSource;
   /** The latest far-future timestamp that a trusted key has signed for the path, or 0 if there is none. */
   verifiedTimestamp: number;
   signed: {
@@ -242,9 +242,9 @@ export type Transfer = {
     { readonly reason: string; readonly fatal: boolean; readonly detail?: string }
   >;
   /** The servers that are known to be configured for the path, with their reported names. */
-  readonly discovered: Map<MachineId, ToldName>;
+  readonly discovered: Map<MachineId, ReportedPeerName>;
   /** The number of machines in `discovered` that have each name. Only `names.ts` modifies either map. */
-  readonly nameUses: Map<ToldName, number>;
+  readonly nameUses: Map<ReportedPeerName, number>;
   /** Servers that were busy downloading another image, each with the time at which the offer is repeated. */
   readonly busyUntil: Map<Address, MonoMs>;
   /** True if more servers were reported than we can track. */
@@ -259,7 +259,7 @@ export type Transfer = {
   /** The machine behind each connection address, learnt from the server's own receipt or abort, or from a survey. */
   readonly machineAt: Map<Address, MachineId>;
   /** The state of the `--confirm` poll of each server address. */
-  readonly confirmPolls: Map<Address, Question>;
+  readonly confirmPolls: Map<Address, ConfirmPoll>;
   /** The addresses of the servers that have confirmed the image. */
   readonly confirmed: Set<Address>;
   /**
@@ -278,12 +278,12 @@ export type Transfer = {
   /** The download progress of each server from 0 to 1, counting only the blocks that it has to fetch. */
   readonly serverProgress: Map<Address, number>;
   /** The result of the latest `/downloading/` poll of each server. */
-  readonly polls: Map<Address, Poll>;
+  readonly polls: Map<Address, DownloadPoll>;
   readonly waitLog: WaitLog;
   /** The overall progress that was last reported, in percent, or null until it is known. */
   percent: number | null;
   servedBytes: number;
-  readonly meter: Meter;
+  readonly meter: ThroughputMeter;
   safe: boolean;
   /** True if a server requested a block that the source no longer has, before any server had the whole image. */
   hasLostBlock: boolean;
@@ -303,27 +303,31 @@ export type Transfer = {
    */
   begunAt: MonoMs | null;
   batchStartedAt: MonoMs;
-  finished: { readonly ok: boolean; readonly why: Why } | null;
+  finished: { readonly ok: boolean; readonly why: UploadEndReason } | null;
   /** When the transfer finished, as long as that has not been reported. Otherwise null. */
   unreportedSince: MonoMs | null;
   /** When the outcome became known. All delays for gathering explanations count from this time. */
   decidedAt: MonoMs | null;
 };
 
-export type Tag = { readonly kind: "upload" | "confirm"; readonly at: number; readonly conn: ConnId };
+export type UploaderRequestTag = {
+  readonly kind: "upload" | "confirm";
+  readonly at: number;
+  readonly conn: ConnId;
+};
 
-export type Waiting =
-  | { readonly kind: "scan"; readonly source: Source; readonly step: ScanStep }
-  | { readonly kind: "seal"; readonly source: Source }
+export type UploaderOperation =
+  | { readonly kind: "scan"; readonly source: UploadSource; readonly step: ScanStep }
+  | { readonly kind: "seal"; readonly source: UploadSource }
   | { readonly kind: "keep" }
   | { readonly kind: "index"; readonly conn: ConnId; readonly request: number; readonly text: Uint8Array }
-  | { readonly kind: "resolve"; readonly cluster: Cluster; readonly name: string }
-  | { readonly kind: "look_up"; readonly cluster: Cluster; readonly name: ToldName }
+  | { readonly kind: "resolve"; readonly cluster: UploadCluster; readonly name: string }
+  | { readonly kind: "look_up"; readonly cluster: UploadCluster; readonly name: ReportedPeerName }
   | {
       readonly kind: "page";
-      readonly cluster: Cluster;
+      readonly cluster: UploadCluster;
       readonly address: Address;
-      readonly query: Look;
+      readonly query: TimestampQuery;
       /**
        * The page requested: the newest versions of our paths or, for an older server, its base directories and then a
        * listing.
@@ -333,13 +337,13 @@ export type Waiting =
   /** Verifies whether a trusted key has signed a timestamp that a server lists. */
   | {
       readonly kind: "verify";
-      readonly transfer: Transfer;
-      readonly query: Look;
+      readonly transfer: UploadTransfer;
+      readonly query: TimestampQuery;
       readonly timestamp: number;
     }
   | {
       readonly kind: "survey";
-      readonly cluster: Cluster;
+      readonly cluster: UploadCluster;
       readonly survey: SurveyState;
       /** The operation ID within the nested survey. */
       readonly op: OpId;
@@ -347,30 +351,30 @@ export type Waiting =
   /** Polls a server's download progress. `taken` holds the uploads that it had accepted when the poll was sent. */
   | {
       readonly kind: "share";
-      readonly cluster: Cluster;
+      readonly cluster: UploadCluster;
       readonly address: Address;
-      readonly taken: readonly Transfer[];
+      readonly taken: readonly UploadTransfer[];
       readonly isRelayed: boolean;
     }
   | {
       readonly kind: "relayed_confirm";
-      readonly transfer: Transfer;
-      readonly server: Surveyed;
+      readonly transfer: UploadTransfer;
+      readonly server: SurveyedServer;
       readonly relay: Address;
       readonly poll: RelayedPoll;
       readonly pages: readonly string[];
     }
-  | { readonly kind: "sign"; readonly transfers: readonly Transfer[] }
+  | { readonly kind: "sign"; readonly transfers: readonly UploadTransfer[] }
   | {
       readonly kind: "blocks";
       readonly conn: ConnId;
       readonly request: number;
-      readonly source: Source;
+      readonly source: UploadSource;
       readonly lengths: readonly number[];
     }
   | {
       readonly kind: "sums";
-      readonly source: Source;
+      readonly source: UploadSource;
       readonly block: number;
       readonly requesters: { readonly conn: ConnId; readonly id: number }[];
     }
@@ -380,18 +384,18 @@ export type Waiting =
       readonly request: number;
       readonly hash: BlockHash;
       /** The sources that have been tried for this block. The last one is being read now. */
-      readonly tried: readonly Source[];
+      readonly tried: readonly UploadSource[];
     };
 
 export type UploaderState = {
   readonly config: UploaderConfig;
   readonly prng: Prng;
-  readonly sources: Map<RootName, Source>;
-  readonly clusters: readonly Cluster[];
-  readonly transfers: Transfer[];
-  readonly batches: readonly Turn[];
-  readonly links: Links<Tag>;
-  readonly waiting: Map<OpId, Waiting>;
+  readonly sources: Map<RootName, UploadSource>;
+  readonly clusters: readonly UploadCluster[];
+  readonly transfers: UploadTransfer[];
+  readonly batches: readonly UploadBatch[];
+  readonly links: ConnectionTable<UploaderRequestTag>;
+  readonly waiting: Map<OpId, UploaderOperation>;
   nextOp: number;
   started: boolean;
   ended: boolean;
@@ -404,11 +408,11 @@ export type UploaderState = {
   timestampQueryDeadline: MonoMs | null;
 };
 
-export function report(out: Effect[], what: Report): void {
-  out.push({ kind: "report", report: what });
+export function emitReport(out: Effect[], uploadReport: UploaderReport): void {
+  out.push({ kind: "report", report: uploadReport });
 }
 
-export function subjectOf(transfer: Transfer): Subject | null {
+export function reportSubjectOf(transfer: UploadTransfer): UploadSubject | null {
   const image = transfer.source.index?.image;
   if (image === undefined) return null;
   return { cluster: transfer.cluster.job.name, path: transfer.job.path, image };

@@ -4,19 +4,19 @@
  */
 import type { Effect } from "../../effect.ts";
 import type { ConnId } from "../../ids.ts";
-import { firstBlockOf, placeOfBlock, sizeOf } from "../../index/view.ts";
-import { operation } from "../../operations.ts";
-import { send } from "../../rpc/links.ts";
+import { firstBlockOf, locateBlock, sizeOf } from "../../index/view.ts";
+import { registerOperation } from "../../operations.ts";
+import { sendRpcMessage } from "../../rpc/links.ts";
 import type { DiskResult } from "../../storage/request.ts";
-import { SUMS_BLOCKS } from "../../wire/limits.ts";
+import { CHECKSUMS_PER_RESPONSE } from "../../wire/limits.ts";
 import type { Request, Response } from "../../wire/message.ts";
-import { placeInSource } from "./own-blocks.ts";
-import type { UploaderState, Waiting } from "./state.ts";
+import { locateInSource } from "./own-blocks.ts";
+import type { UploaderState, UploaderOperation } from "./state.ts";
 
 /** Maximum number of cached responses, each of up to 64 KiB. */
-const KEPT_MAX = 256;
+const CACHED_RESPONSES_MAX = 256;
 
-export function serveSums(
+export function serveChecksums(
   state: UploaderState,
   conn: ConnId,
   id: number,
@@ -24,38 +24,39 @@ export function serveSums(
   out: Effect[],
 ): void {
   const reply = (response: Response): void =>
-    void send(state.links, conn, { kind: "response", id, response }, out);
+    void sendRpcMessage(state.links, conn, { kind: "response", id, response }, out);
   // An overlay source uses the same paths as the image. A file that comes from the base tree has no checksums.
   const source = [...state.sources.values()].find(({ index }) => index?.image === image);
   const index = source?.index ?? null;
   if (source === undefined || index === null || block >= index.blockCount)
     return reply({ type: "GetSums", data: null, isComing: false });
-  const known = source.sums.get(block);
-  if (known !== undefined) return reply({ type: "GetSums", data: known, isComing: false });
-  for (const waiting of state.waiting.values())
-    if (waiting.kind === "sums" && waiting.source === source && waiting.block === block)
-      return void waiting.requesters.push({ conn, id });
-  const { entry, offset } = placeOfBlock(index, block);
-  const length = Math.min(SUMS_BLOCKS * index.blockBytes, sizeOf(index, entry) - offset);
-  if ((block - firstBlockOf(index, entry)) % SUMS_BLOCKS !== 0)
+  const cached = source.sums.get(block);
+  if (cached !== undefined) return reply({ type: "GetSums", data: cached, isComing: false });
+  for (const pending of state.waiting.values())
+    if (pending.kind === "sums" && pending.source === source && pending.block === block)
+      return void pending.requesters.push({ conn, id });
+  const { entry, offset } = locateBlock(index, block);
+  const length = Math.min(CHECKSUMS_PER_RESPONSE * index.blockBytes, sizeOf(index, entry) - offset);
+  if ((block - firstBlockOf(index, entry)) % CHECKSUMS_PER_RESPONSE !== 0)
     return reply({ type: "Error", text: "no range begins there" });
-  const place = placeInSource(source, index, block, Math.ceil(length / index.blockBytes));
-  if (place === null) return reply({ type: "GetSums", data: null, isComing: false });
+  const location = locateInSource(source, index, block, Math.ceil(length / index.blockBytes));
+  if (location === null) return reply({ type: "GetSums", data: null, isComing: false });
   out.push({
     kind: "disk",
-    op: operation(state, { kind: "sums", source, block, requesters: [{ conn, id }] }),
-    request: { kind: "sum_source", root: source.root, ...place },
+    op: registerOperation(state, { kind: "sums", source, block, requesters: [{ conn, id }] }),
+    request: { kind: "sum_source", root: source.root, ...location },
   });
 }
 
-export function sumsRead(
+export function handleChecksumsRead(
   state: UploaderState,
-  { source, block, requesters: askers }: Extract<Waiting, { kind: "sums" }>,
+  { source, block, requesters }: Extract<UploaderOperation, { kind: "sums" }>,
   result: DiskResult,
   out: Effect[],
 ): void {
   const data = result.ok && result.value.kind === "sums" ? result.value.sums : null;
-  if (data !== null && source.sums.size < KEPT_MAX) source.sums.set(block, data);
+  if (data !== null && source.sums.size < CACHED_RESPONSES_MAX) source.sums.set(block, data);
   const response: Response = { type: "GetSums", data, isComing: false };
-  for (const { conn, id } of askers) send(state.links, conn, { kind: "response", id, response }, out);
+  for (const { conn, id } of requesters)
+    sendRpcMessage(state.links, conn, { kind: "response", id, response }, out);
 }

@@ -9,74 +9,78 @@
  */
 import type { Effect } from "../../effect.ts";
 import type { Now } from "../../ids.ts";
-import { knows } from "./sharing.ts";
-import type { Cluster, Transfer, Turn, UploaderConfig, UploaderState } from "./state.ts";
-import { judge } from "./verdict.ts";
+import { isClusterAddress } from "./sharing.ts";
+import type { UploadCluster, UploadTransfer, UploadBatch, UploaderConfig, UploaderState } from "./state.ts";
+import { finishIfDecided } from "./verdict.ts";
 
 /**
  * An upload that only awaits more receipts is requeued this long after its early-success time, and within a minute at
  * most.
  */
-const HOLD_MS = 1_000;
-const HOLD_MS_MAX = 60_000;
+const REQUEUE_DELAY_MS = 1_000;
+const BATCH_MS_MAX = 60_000;
 
 /**
  * Creates the first batch for a cluster and queues the rest.
  *
  * @param all all uploads to the cluster
  */
-export function firstTurn(cluster: Cluster, all: readonly Transfer[], { turnUploads }: UploaderConfig): Turn {
+export function createFirstBatch(
+  cluster: UploadCluster,
+  all: readonly UploadTransfer[],
+  { turnUploads }: UploaderConfig,
+): UploadBatch {
   const [transfers, waiting] = [all.slice(0, turnUploads), all.slice(turnUploads)];
   return { cluster, transfers, waiting, closing: [], isUnreachable: false };
 }
 
-export function underWay({ batches: turns }: UploaderState): readonly Transfer[] {
-  return turns.flatMap(({ transfers }) => transfers);
+export function activeTransfers({ batches }: UploaderState): readonly UploadTransfer[] {
+  return batches.flatMap(({ transfers }) => transfers);
 }
 
 /** Starts the next batch once the connections of the previous one have closed. */
-export function beginTurn({ links, config }: UploaderState, turn: Turn, now: Now): void {
-  if (turn.transfers.length > 0 || turn.closing.some((conn) => links.conns.has(conn))) return;
-  turn.transfers = turn.waiting.splice(0, config.turnUploads);
-  for (const transfer of turn.transfers) {
+export function beginBatch({ links, config }: UploaderState, batch: UploadBatch, now: Now): void {
+  if (batch.transfers.length > 0 || batch.closing.some((conn) => links.conns.has(conn))) return;
+  batch.transfers = batch.waiting.splice(0, config.turnUploads);
+  for (const transfer of batch.transfers) {
     transfer.begunAt ??= now.mono;
     transfer.batchStartedAt = now.mono;
-    if (!turn.isUnreachable) transfer.disconnectedSince = now.mono;
+    if (!batch.isUnreachable) transfer.disconnectedSince = now.mono;
   }
 }
 
 /** Ends the current batch if other uploads are queued and each of its transfers has finished or can be requeued. */
-export function endTurn(state: UploaderState, turn: Turn, now: Now, out: Effect[]): void {
-  endLate(state, turn, now, out);
-  const { transfers, waiting } = turn;
+export function endBatch(state: UploaderState, batch: UploadBatch, now: Now, out: Effect[]): void {
+  expireQueuedUploads(state, batch, now, out);
+  const { transfers, waiting } = batch;
   const [first] = transfers;
   if (first === undefined || waiting.length === 0) return;
-  if (!transfers.every((each) => givesWay(state, each, now))) return;
-  turn.closing = [...state.links.conns]
-    .filter(([, { address, open }]) => open && knows(first, address))
+  if (!transfers.every((each) => canLeaveBatch(state, each, now))) return;
+  batch.closing = [...state.links.conns]
+    .filter(([, { address, open }]) => open && isClusterAddress(first, address))
     .map(([conn]) => conn);
-  for (const conn of turn.closing) out.push({ kind: "close", conn });
-  turn.isUnreachable = transfers.every(({ finished }) => finished?.why === "unreachable");
+  for (const conn of batch.closing) out.push({ kind: "close", conn });
+  batch.isUnreachable = transfers.every(({ finished }) => finished?.why === "unreachable");
   waiting.push(...transfers.filter(({ finished }) => finished === null));
-  turn.transfers = [];
+  batch.transfers = [];
 }
 
-function givesWay(
+function canLeaveBatch(
   { config }: UploaderState,
-  { finished, unreportedSince: untoldSince, safe, batchStartedAt: turnAt }: Transfer,
+  { finished, unreportedSince, safe, batchStartedAt }: UploadTransfer,
   now: Now,
 ): boolean {
-  if (finished !== null) return untoldSince === null;
-  return safe && now.mono - turnAt >= Math.min(HOLD_MS_MAX, config.earlyMs + HOLD_MS);
+  if (finished !== null) return unreportedSince === null;
+  return safe && now.mono - batchStartedAt >= Math.min(BATCH_MS_MAX, config.earlyMs + REQUEUE_DELAY_MS);
 }
 
 /** Applies the deadline to the uploads that are still queued. */
-function endLate(state: UploaderState, turn: Turn, now: Now, out: Effect[]): void {
-  const late = turn.waiting.filter(({ startedAt }) => now.mono - startedAt >= state.config.deadlineMs);
-  if (late.length === 0) return;
-  for (const transfer of late) if (transfer.finished === null) judge(state, transfer, now, out);
+function expireQueuedUploads(state: UploaderState, batch: UploadBatch, now: Now, out: Effect[]): void {
+  const expired = batch.waiting.filter(({ startedAt }) => now.mono - startedAt >= state.config.deadlineMs);
+  if (expired.length === 0) return;
+  for (const transfer of expired) if (transfer.finished === null) finishIfDecided(state, transfer, now, out);
   // Keep a failed upload in the queue until it has been reported, which happens only within a batch.
-  turn.waiting = turn.waiting.filter(
-    ({ finished, unreportedSince: untoldSince }) => finished === null || untoldSince !== null,
+  batch.waiting = batch.waiting.filter(
+    ({ finished, unreportedSince }) => finished === null || unreportedSince !== null,
   );
 }

@@ -7,16 +7,16 @@
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, MonoMs, Now } from "../../ids.ts";
-import type { Missing } from "../../report.ts";
+import type { OutstandingServer } from "../../report.ts";
 import type { PendingHook } from "../server-page.ts";
-import type { Surveyed } from "../survey.ts";
-import { addressesOf, machineAtAddress } from "./addresses.ts";
-import type { Poll, WaitLog } from "./cluster-view.ts";
-import { serversConfirmed } from "./confirm.ts";
+import type { SurveyedServer } from "../survey.ts";
+import { addressesOfMachine, machineAtAddress } from "./addresses.ts";
+import type { DownloadPoll, WaitLog } from "./cluster-view.ts";
+import { countConfirmedServers } from "./confirm.ts";
 import { confirmerOf } from "./confirmations.ts";
-import { holdersOf, missingOf } from "./servers.ts";
-import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
-import { seenAt } from "./surveys.ts";
+import { serversWithImage, serversMissingImage } from "./servers.ts";
+import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "./state.ts";
+import { surveyedServerAt } from "./surveys.ts";
 
 /** Delay before the first evaluation. Most uploads finish sooner, and report no wait. */
 const FIRST_EVALUATION_MS = 2_000;
@@ -41,9 +41,9 @@ export function createWaitLog(): WaitLog {
   };
 }
 
-export function reportWait(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
+export function reportWait(state: UploaderState, transfer: UploadTransfer, now: Now, out: Effect[]): void {
   const { waitLog: log, begunAt, finished } = transfer;
-  const subject = subjectOf(transfer);
+  const subject = reportSubjectOf(transfer);
   if (subject === null || begunAt === null || finished !== null) return;
   if (now.mono < Math.max(begunAt + FIRST_EVALUATION_MS, log.evaluateAt)) return;
   log.evaluateAt = (now.mono + EVALUATION_INTERVAL_MS) as MonoMs;
@@ -54,7 +54,7 @@ export function reportWait(state: UploaderState, transfer: Transfer, now: Now, o
   const stable = awaited.filter((server) => log.previous.get(keyOf(server)) === server.cause);
   log.previous = new Map(awaited.map((server) => [keyOf(server), server.cause ?? "pending"]));
   // While the client is sending blocks, its progress report already accounts for servers that are simply not finished.
-  const isWorthReporting = ({ cause, address }: Missing): boolean =>
+  const isWorthReporting = ({ cause, address }: OutstandingServer): boolean =>
     cause === "pending"
       ? !isSending && (hasResponded(transfer, address) || now.mono >= begunAt + CAUSE_FOUND_MS)
       : cause !== "fetching" || !isSending;
@@ -69,38 +69,38 @@ export function reportWait(state: UploaderState, transfer: Transfer, now: Now, o
   log.reports += 1;
   log.reportAt = (now.mono +
     Math.min(REPORT_INTERVAL_MS_MAX, log.reports * EVALUATION_INTERVAL_MS)) as MonoMs;
-  report(out, { type: "waiting", servers: awaited, changed, shortfall, ...subject });
+  emitReport(out, { type: "waiting", servers: awaited, changed, shortfall, ...subject });
 }
 
 /**
  * Returns the key for detecting changes. It includes whether a survey found a download problem, so that this is
  * reported too.
  */
-function summaryOf({ job }: Transfer, { cause = "pending", problems }: Missing): string {
+function summaryOf({ job }: UploadTransfer, { cause = "pending", problems }: OutstandingServer): string {
   // A download that starts or ends normally does not count as a change of cause.
   const kind = cause === "fetching" ? "pending" : cause;
   return problems.some(({ about }) => about === `download ${job.path}`) ? `${kind} with problem` : kind;
 }
 
-function hasResponded({ polls }: Transfer, address: Address | null): boolean {
+function hasResponded({ polls }: UploadTransfer, address: Address | null): boolean {
   return address !== null && polls.get(address)?.failures === 0;
 }
 
-function keyOf({ machine, address }: Pick<Missing, "machine" | "address">): string {
+function keyOf({ machine, address }: Pick<OutstandingServer, "machine" | "address">): string {
   return address ?? machine ?? "";
 }
 
 /**
  * Returns the servers that can delay completion. Without `--confirm`, that excludes servers that no peer has ever seen.
  */
-function awaitedServers(state: UploaderState, transfer: Transfer): readonly Missing[] {
-  const isAwaited = ({ machine, address, cause }: Missing): boolean =>
+function awaitedServers(state: UploaderState, transfer: UploadTransfer): readonly OutstandingServer[] {
+  const isAwaited = ({ machine, address, cause }: OutstandingServer): boolean =>
     cause !== undefined &&
     (state.config.confirm !== null ||
       transfer.discovered.has(machine as MachineId) ||
       (address !== null &&
-        (transfer.accepted.has(address) || unansweredAt(state, transfer).includes(address))));
-  return [...explainMissing(state, transfer).filter(isAwaited), ...unconfirmedOf(state, transfer)];
+        (transfer.accepted.has(address) || offersInFlight(state, transfer).includes(address))));
+  return [...explainMissing(state, transfer).filter(isAwaited), ...unconfirmedServersOf(state, transfer)];
 }
 
 /**
@@ -109,25 +109,25 @@ function awaitedServers(state: UploaderState, transfer: Transfer): readonly Miss
  */
 function shortfallOf(
   { config: { confirm } }: UploaderState,
-  transfer: Transfer,
-  awaited: readonly Missing[],
+  transfer: UploadTransfer,
+  awaited: readonly OutstandingServer[],
 ): { readonly required: number; readonly confirmed: number } | null {
   if (typeof confirm !== "number" || awaited.length > 0) return null;
-  const confirmed = serversConfirmed(transfer);
+  const confirmed = countConfirmedServers(transfer);
   return confirmed > 0 && confirmed < confirm ? { required: confirm, confirmed } : null;
 }
 
 /** Returns the servers that have sent no receipt, with a cause for each one that has not rejected the upload. */
-export function explainMissing(state: UploaderState, transfer: Transfer): readonly Missing[] {
-  const missing = [...missingOf(transfer)];
-  const unanswered = unansweredAt(state, transfer);
+export function explainMissing(state: UploaderState, transfer: UploadTransfer): readonly OutstandingServer[] {
+  const missing = [...serversMissingImage(transfer)];
+  const inFlight = offersInFlight(state, transfer);
   // Add the entry points that have not responded yet, because nothing else knows about them.
-  for (const address of unanswered) {
+  for (const address of inFlight) {
     const machine = machineAtAddress(transfer, address);
-    const isKnown = (each: Missing): boolean =>
+    const isKnown = (each: OutstandingServer): boolean =>
       each.address === address || (machine !== null && each.machine === machine);
     if (missing.some(isKnown) || (machine !== null && transfer.receipts.has(machine))) continue;
-    if (seenAt(transfer, address) !== null) continue;
+    if (surveyedServerAt(transfer, address) !== null) continue;
     missing.push({
       machine,
       address,
@@ -139,28 +139,31 @@ export function explainMissing(state: UploaderState, transfer: Transfer): readon
     });
   }
   return missing.map((server) =>
-    server.refusal === null ? { ...server, ...explain(transfer, server, unanswered) } : server,
+    server.refusal === null ? { ...server, ...explain(transfer, server, inFlight) } : server,
   );
 }
 
 function explain(
-  transfer: Transfer,
-  { machine, address }: Missing,
-  unanswered: readonly Address[],
-): Pick<Missing, "cause" | "share" | "waitsFor"> {
+  transfer: UploadTransfer,
+  { machine, address }: OutstandingServer,
+  inFlight: readonly Address[],
+): Pick<OutstandingServer, "cause" | "share" | "waitsFor"> {
   if (address === null) return { cause: "pending" };
   const poll = transfer.polls.get(address);
   const known = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine ?? "");
-  const seen = known?.isCopy === false ? known : seenAt(transfer, address);
+  const surveyedServer = known?.isCopy === false ? known : surveyedServerAt(transfer, address);
   // Omit the progress of an unreachable server, because its last report may be stale.
-  if (isUnreachable(transfer, seen, poll)) return { cause: "unreachable" };
+  if (isUnreachable(transfer, surveyedServer, poll)) return { cause: "unreachable" };
   const share = transfer.serverProgress.get(address);
   const progress = share === undefined ? {} : { share };
   if (poll !== undefined && poll.download !== null) return { ...poll.download, ...progress };
-  if (unanswered.includes(address)) return { cause: "no_response", ...progress };
-  const isOurs = ({ path, image }: PendingHook): boolean =>
+  if (inFlight.includes(address)) return { cause: "no_response", ...progress };
+  const isForOurImage = ({ path, image }: PendingHook): boolean =>
     path === transfer.job.path && image === transfer.source.index?.image;
-  return { cause: seen?.afterPending?.some(isOurs) === true ? "after" : "pending", ...progress };
+  return {
+    cause: surveyedServer?.afterPending?.some(isForOurImage) === true ? "after" : "pending",
+    ...progress,
+  };
 }
 
 /**
@@ -168,38 +171,46 @@ function explain(
  */
 const POLL_FAILURES_MAX = 2;
 
-function isUnreachable(transfer: Transfer, seen: Surveyed | null, poll: Poll | undefined): boolean {
-  if (seen?.answered === false) return true;
+function isUnreachable(
+  transfer: UploadTransfer,
+  surveyedServer: SurveyedServer | null,
+  poll: DownloadPoll | undefined,
+): boolean {
+  if (surveyedServer?.answered === false) return true;
   if ((poll?.failures ?? 0) < POLL_FAILURES_MAX) return false;
   // Behind a tunnel every direct poll fails, which says nothing about the server until a survey has tried a relay.
   const { book } = transfer.cluster;
   const isDirect = (dialled: Address): boolean =>
     book.listedAt.get(book.machineAt.get(dialled) as MachineId) === dialled;
-  return seen !== null || [...transfer.accepted].some(isDirect);
+  return surveyedServer !== null || [...transfer.accepted].some(isDirect);
 }
 
 /** Returns the addresses at which the upload request is in flight. */
-function unansweredAt({ links }: UploaderState, { conns }: Transfer): readonly Address[] {
+function offersInFlight({ links }: UploaderState, { conns }: UploadTransfer): readonly Address[] {
   return [...conns].flatMap(([conn, phase]) =>
     phase === "asked" ? (links.conns.get(conn)?.address ?? []) : [],
   );
 }
 
 /** With `--confirm`, returns the servers that have sent a receipt but have not confirmed the image yet. */
-export function unconfirmedOf({ config }: UploaderState, transfer: Transfer): readonly Missing[] {
+export function unconfirmedServersOf(
+  { config }: UploaderState,
+  transfer: UploadTransfer,
+): readonly OutstandingServer[] {
   const { discovered, cluster, job } = transfer;
   if (config.confirm === null || transfer.foundExistingImage) return [];
   const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
-  return holdersOf(transfer).flatMap((name) => {
+  return serversWithImage(transfer).flatMap((name) => {
     const machine = name.machine as MachineId;
     if (!discovered.has(machine)) return [];
     const known = byMachine?.get(machine);
-    const seen = known?.isCopy === true && name.address !== null ? seenAt(transfer, name.address) : known;
-    const own = seen?.isCopy === true ? [] : addressesOf(transfer, machine);
-    const addresses = [name.address ?? [], seen?.addresses ?? [], own].flat();
+    const surveyedServer =
+      known?.isCopy === true && name.address !== null ? surveyedServerAt(transfer, name.address) : known;
+    const machineAddresses = surveyedServer?.isCopy === true ? [] : addressesOfMachine(transfer, machine);
+    const addresses = [name.address ?? [], surveyedServer?.addresses ?? [], machineAddresses].flat();
     if (confirmerOf(transfer, machine, addresses) !== null) return [];
-    const { problems = [], silence = null } = seen ?? {};
-    const unread = seen?.answered === true ? {} : ({ isUnread: true } as const);
+    const { problems = [], silence = null } = surveyedServer ?? {};
+    const unread = surveyedServer?.answered === true ? {} : ({ isUnread: true } as const);
     return [{ ...name, refusal: null, problems, silence, cause: "unconfirmed" as const, ...unread }];
   });
 }

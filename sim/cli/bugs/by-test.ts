@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 import { EXIT } from "../command.ts";
 import { type Mutant, mutate, type NamedTest } from "../mutant.ts";
 
-const PROJECT = fileURLToPath(new URL("../../..", import.meta.url));
+const PROJECT_ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 const SOURCES = [
   "kernel",
   "adapters",
@@ -22,11 +22,11 @@ const SOURCES = [
   "vitest.config.ts",
 ];
 /** Timeout for one run of a test file, because a mutant may cause an infinite loop. */
-const RUN_MS_MAX = 120_000;
+const TEST_TIMEOUT_MS = 120_000;
 
-export type Tested = Mutant & { readonly test: NamedTest };
+export type MutantWithTest = Mutant & { readonly test: NamedTest };
 
-export type Verdict =
+export type MutantVerdict =
   | "killed"
   | "SURVIVED"
   /** No test has the title that the mutant names. */
@@ -38,33 +38,36 @@ export type Verdict =
   /** Another process killed the test run, for example the out-of-memory killer. */
   | "DIED";
 
-type Ran = { readonly file: string; readonly fullName: string; readonly status: string };
-type Reported = {
+type TestCaseResult = { readonly file: string; readonly fullName: string; readonly status: string };
+type VitestReport = {
   readonly testResults: readonly {
     readonly name: string;
-    readonly assertionResults: readonly Omit<Ran, "file">[];
+    readonly assertionResults: readonly Omit<TestCaseResult, "file">[];
   }[];
 };
 
-export function isTested(bug: Mutant): bug is Tested {
+export function hasNamedTest(bug: Mutant): bug is MutantWithTest {
   return bug.test !== null;
 }
 
 /** Runs `work` in a temporary copy of the sources, and deletes the copy afterwards, even after SIGTERM. */
-export async function inCopy(work: (folder: string, stopped: AbortSignal) => Promise<void>): Promise<void> {
-  const folder = await realpath(await mkdtemp(join(tmpdir(), "ciruela-gaps-")));
-  const stopping = new AbortController();
-  const leave = (): never => process.exit(EXIT.interrupted);
+export async function withSourceCopy(
+  work: (directory: string, abortSignal: AbortSignal) => Promise<void>,
+): Promise<void> {
+  const directory = await realpath(await mkdtemp(join(tmpdir(), "ciruela-gaps-")));
+  const abortController = new AbortController();
+  const exitInterrupted = (): never => process.exit(EXIT.interrupted);
   const remove = (): void => {
-    process.off("SIGTERM", leave).off("exit", remove);
-    stopping.abort();
-    rmSync(folder, { recursive: true, maxRetries: 3 });
+    process.off("SIGTERM", exitInterrupted).off("exit", remove);
+    abortController.abort();
+    rmSync(directory, { recursive: true, maxRetries: 3 });
   };
-  process.on("SIGTERM", leave).on("exit", remove);
+  process.on("SIGTERM", exitInterrupted).on("exit", remove);
   try {
-    for (const each of SOURCES) await cp(join(PROJECT, each), join(folder, each), { recursive: true });
-    await symlink(join(PROJECT, "node_modules"), join(folder, "node_modules"));
-    await work(folder, stopping.signal);
+    for (const each of SOURCES)
+      await cp(join(PROJECT_ROOT, each), join(directory, each), { recursive: true });
+    await symlink(join(PROJECT_ROOT, "node_modules"), join(directory, "node_modules"));
+    await work(directory, abortController.signal);
   } finally {
     remove();
   }
@@ -73,54 +76,56 @@ export async function inCopy(work: (folder: string, stopped: AbortSignal) => Pro
 /**
  * Tests the mutants one at a time, and yields a verdict for each.
  *
- * @param folder a copy of the sources; each mutated file is restored afterwards
- * @param stopped kills the running test and makes this generator throw
- * @param runMs timeout for one test file with a mutant applied
+ * @param directory a copy of the sources; each mutated file is restored afterwards
+ * @param abortSignal kills the running test and makes this generator throw
+ * @param timeoutMs timeout for one test file with a mutant applied
  */
-export async function* tryMutants(
-  folder: string,
-  mutants: readonly Tested[],
-  stopped?: AbortSignal,
-  runMs = RUN_MS_MAX,
-): AsyncGenerator<readonly [Tested, Verdict]> {
+export async function* testMutants(
+  directory: string,
+  mutants: readonly MutantWithTest[],
+  abortSignal?: AbortSignal,
+  timeoutMs = TEST_TIMEOUT_MS,
+): AsyncGenerator<readonly [MutantWithTest, MutantVerdict]> {
   const files = new Set(mutants.map(({ test }) => test.file));
-  const healthy = await runTests(folder, mutants, RUN_MS_MAX * files.size, stopped);
-  for (const each of mutants) {
-    if (typeof healthy === "string") {
-      yield [each, healthy];
+  const baseline = await runTests(directory, mutants, TEST_TIMEOUT_MS * files.size, abortSignal);
+  for (const mutant of mutants) {
+    if (typeof baseline === "string") {
+      yield [mutant, baseline];
       continue;
     }
-    const before = healthy.filter((ran) => isOf(ran, each));
-    if (before.length === 0) yield [each, "NO TEST"];
-    else if (before.some(({ status }) => status !== "passed")) yield [each, "RED WITHOUT IT"];
-    else yield [each, await tryMutant(folder, each, runMs, stopped)];
+    const before = baseline.filter((result) => isNamedTestOf(result, mutant));
+    if (before.length === 0) yield [mutant, "NO TEST"];
+    else if (before.some(({ status }) => status !== "passed")) yield [mutant, "RED WITHOUT IT"];
+    else yield [mutant, await testMutant(directory, mutant, timeoutMs, abortSignal)];
   }
 }
 
-async function tryMutant(
-  folder: string,
-  each: Tested,
-  runMs: number,
-  stopped?: AbortSignal,
-): Promise<Verdict> {
-  const at = join(folder, each.file);
-  const text = await readFile(at, "utf8");
+async function testMutant(
+  directory: string,
+  mutant: MutantWithTest,
+  timeoutMs: number,
+  abortSignal?: AbortSignal,
+): Promise<MutantVerdict> {
+  const path = join(directory, mutant.file);
+  const text = await readFile(path, "utf8");
   try {
-    await writeFile(at, mutate(text, each));
-    const planted = await runTests(folder, [each], runMs, stopped);
-    if (typeof planted === "string") return planted;
-    return planted.some((ran) => isOf(ran, each) && ran.status === "failed") ? "killed" : "SURVIVED";
+    await writeFile(path, mutate(text, mutant));
+    const results = await runTests(directory, [mutant], timeoutMs, abortSignal);
+    if (typeof results === "string") return results;
+    return results.some((result) => isNamedTestOf(result, mutant) && result.status === "failed")
+      ? "killed"
+      : "SURVIVED";
   } finally {
-    await writeFile(at, text);
+    await writeFile(path, text);
   }
 }
 
-function isOf(ran: Ran, { test: { file, title } }: Tested): boolean {
-  return ran.file === file && new RegExp(patternOf(title)).test(ran.fullName);
+function isNamedTestOf(result: TestCaseResult, { test: { file, title } }: MutantWithTest): boolean {
+  return result.file === file && new RegExp(titlePattern(title)).test(result.fullName);
 }
 
 /** Converts a test title to a regular expression in which `test.each` and template placeholders match any text. */
-export function patternOf(title: string): string {
+export function titlePattern(title: string): string {
   const parts = title.split(/%[sdijf]|\$\{[^}]*\}|\$[a-z_]+/);
   return `(^| )${parts.map((part) => part.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join(".*")}$`;
 }
@@ -130,40 +135,44 @@ export function patternOf(title: string): string {
  * results.
  */
 async function runTests(
-  folder: string,
-  mutants: readonly Tested[],
-  runMs: number,
-  stopped?: AbortSignal,
-): Promise<readonly Ran[] | "TIMED OUT" | "DIED"> {
-  const out = join(folder, "result.json");
+  directory: string,
+  mutants: readonly MutantWithTest[],
+  timeoutMs: number,
+  abortSignal?: AbortSignal,
+): Promise<readonly TestCaseResult[] | "TIMED OUT" | "DIED"> {
+  const out = join(directory, "result.json");
   await rm(out, { force: true });
   const files = new Set(mutants.map(({ test }) => test.file));
-  const pattern = [...new Set(mutants.map(({ test }) => patternOf(test.title)))].join("|");
-  const words = ["run", ...files, "-t", pattern, "--maxWorkers=1", "--reporter=json", `--outputFile=${out}`];
-  const vitest = join(folder, "node_modules/vitest/vitest.mjs");
+  const pattern = [...new Set(mutants.map(({ test }) => titlePattern(test.title)))].join("|");
+  const args = ["run", ...files, "-t", pattern, "--maxWorkers=1", "--reporter=json", `--outputFile=${out}`];
+  const vitest = join(directory, "node_modules/vitest/vitest.mjs");
   // Start a new process group, so that we can also kill subprocesses that a mutant has left hanging.
-  const child = spawn(process.execPath, [vitest, ...words], { cwd: folder, stdio: "ignore", detached: true });
+  const child = spawn(process.execPath, [vitest, ...args], {
+    cwd: directory,
+    stdio: "ignore",
+    detached: true,
+  });
   let timedOut = false;
-  const late = setTimeout(() => {
+  const timer = setTimeout(() => {
     timedOut = true;
     killGroup(child);
-  }, runMs);
-  const end = (): void => killGroup(child);
-  stopped?.addEventListener("abort", end);
+  }, timeoutMs);
+  const kill = (): void => killGroup(child);
+  abortSignal?.addEventListener("abort", kill);
   await new Promise((resolve) => child.once("close", resolve));
-  stopped?.removeEventListener("abort", end);
-  clearTimeout(late);
+  abortSignal?.removeEventListener("abort", kill);
+  clearTimeout(timer);
   killGroup(child);
-  stopped?.throwIfAborted();
+  abortSignal?.throwIfAborted();
   if (timedOut) return "TIMED OUT";
   if (child.signalCode !== null) return "DIED";
   const text = await readFile(out, "utf8").catch(() => null);
   if (text === null) return [];
-  const reported = JSON.parse(text) as Reported;
-  return reported.testResults.flatMap(({ name, assertionResults }) =>
+  const report = JSON.parse(text) as VitestReport;
+  return report.testResults.flatMap(({ name, assertionResults }) =>
     assertionResults
       .filter(({ status }) => status === "passed" || status === "failed")
-      .map(({ fullName, status }) => ({ file: relative(folder, name), fullName, status })),
+      .map(({ fullName, status }) => ({ file: relative(directory, name), fullName, status })),
   );
 }
 

@@ -3,9 +3,15 @@
  * its format.
  */
 import { assert } from "../../../kernel/assert.ts";
-import { linesOf, mutantNames, type NamedTest, parseNamedTest, sourceOf } from "../mutant.ts";
+import {
+  linesWithPrefix,
+  mutantNames,
+  type NamedTest,
+  parseNamedTest,
+  readProjectSource,
+} from "../mutant.ts";
 
-export type Mistake = {
+export type LegacyBug = {
   readonly id: string;
   /** Description of the faulty behaviour of 0.6.12. */
   readonly description: string;
@@ -15,22 +21,24 @@ export type Mistake = {
   readonly accepted: readonly string[];
 };
 
-export function readMistakes(): readonly Mistake[] {
+export function readLegacyBugs(): readonly LegacyBug[] {
   const names = mutantNames();
-  const entries = sourceOf("test/mutants/mistakes.txt").matchAll(/^([A-Z]\d+) (.+)\n((?: {2}.+\n)*)/gm);
-  return Array.from(entries, ([, id = "", was = "", lines = ""]) => ({
+  const entries = readProjectSource("test/mutants/mistakes.txt").matchAll(
+    /^([A-Z]\d+) (.+)\n((?: {2}.+\n)*)/gm,
+  );
+  return Array.from(entries, ([, id = "", description = "", lines = ""]) => ({
     id,
-    description: was,
+    description,
     bugs: [
       ...names.filter((name) => name.startsWith(`${id}-`)),
-      ...linesOf(lines, "  bugs").flatMap((line) => line.split(" ")),
+      ...linesWithPrefix(lines, "  bugs").flatMap((line) => line.split(" ")),
     ],
-    tests: linesOf(lines, "  test").map((line) => {
+    tests: linesWithPrefix(lines, "  test").map((line) => {
       const test = parseNamedTest(line);
       assert(test !== null, `each test of ${id} has the form FILE > title`);
       return test;
     }),
-    see: linesOf(lines, "  see"),
-    accepted: linesOf(lines, "  accepted"),
+    see: linesWithPrefix(lines, "  see"),
+    accepted: linesWithPrefix(lines, "  accepted"),
   }));
 }

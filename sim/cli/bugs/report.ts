@@ -1,9 +1,9 @@
 /** Formats the results of mutant searches, and the table of known 0.6.12 bugs, for the terminal. */
 import type { Mutant } from "../mutant.ts";
-import type { Mistake } from "./mistakes.ts";
+import type { LegacyBug } from "./mistakes.ts";
 
 /** The outcome of the search for one mutant. */
-export type Result = {
+export type MutantSearchResult = {
   /** The first seed that found the mutant. */
   readonly seed: number | null;
   /** Number of seeds tried. */
@@ -16,35 +16,44 @@ export type Result = {
   readonly lines: number | null;
 };
 
-export function formatResult({ seed, tried, kept, oracle, lines }: Result): string {
+export function formatMutantResult({
+  seed,
+  tried,
+  kept: regressionScript,
+  oracle,
+  lines,
+}: MutantSearchResult): string {
   if (seed !== null) return `seed ${seed}, ${oracle}${lines === null ? "" : `, ${lines} lines`}`;
-  return `not found in ${tried} seeds${kept === null ? "" : `, but found by the script ${kept} (${oracle})`}`;
+  return `not found in ${tried} seeds${regressionScript === null ? "" : `, but found by the script ${regressionScript} (${oracle})`}`;
 }
 
-export function summaryOf(bugs: readonly Mutant[], results: ReadonlyMap<string, Result>): string {
-  const sought = bugs.flatMap(({ name }) => results.get(name) ?? []);
-  const seeds = sought.flatMap(({ seed }) => seed ?? []).toSorted((a, b) => a - b);
-  const kept = sought.filter((result) => result.kept !== null).length;
-  const lines = sought.flatMap((result) => result.lines ?? []);
+export function summariseMutantSearch(
+  bugs: readonly Mutant[],
+  results: ReadonlyMap<string, MutantSearchResult>,
+): string {
+  const searched = bugs.flatMap(({ name }) => results.get(name) ?? []);
+  const seeds = searched.flatMap(({ seed }) => seed ?? []).toSorted((a, b) => a - b);
+  const foundByScripts = searched.filter((result) => result.kept !== null).length;
+  const lines = searched.flatMap((result) => result.lines ?? []);
   return [
-    `Found: ${seeds.length} of ${sought.length} by seeds${kept === 0 ? "" : `, and ${kept} more by regression scripts`}.`,
+    `Found: ${seeds.length} of ${searched.length} by seeds${foundByScripts === 0 ? "" : `, and ${foundByScripts} more by regression scripts`}.`,
     ...(seeds.length === 0 ? [] : [`Median first failing seed: ${seeds[(seeds.length - 1) >> 1]}.`]),
     ...(lines.length === 0 ? [] : [`Longest reduced script: ${Math.max(...lines)} lines.`]),
-    ...(sought.length === bugs.length ? [] : [`Not searched for: ${bugs.length - sought.length}.`]),
+    ...(searched.length === bugs.length ? [] : [`Not searched for: ${bugs.length - searched.length}.`]),
   ].join(" ");
 }
 
 /** Formats one known bug of 0.6.12, followed by an indented line for each mutant or test that guards against it. */
-export function formatMistake(mistake: Mistake, bugs: readonly Mutant[]): string {
-  const planted = mistake.bugs.map((name) => {
+export function formatLegacyBug(legacyBug: LegacyBug, bugs: readonly Mutant[]): string {
+  const mutantLines = legacyBug.bugs.map((name) => {
     const test = bugs.find((bug) => bug.name === name)?.test ?? null;
     return `planted as ${name}, found by ${test === null ? "the simulator" : test.file}`;
   });
   return [
-    `${mistake.id}: 0.6.12 ${mistake.description}`,
-    ...mistake.accepted.map((reason) => `accepted: ${reason}`),
-    ...mistake.see.map((id) => `see ${id}`),
-    ...planted,
-    ...new Set(mistake.tests.map(({ file }) => `tested by ${file}`)),
+    `${legacyBug.id}: 0.6.12 ${legacyBug.description}`,
+    ...legacyBug.accepted.map((reason) => `accepted: ${reason}`),
+    ...legacyBug.see.map((id) => `see ${id}`),
+    ...mutantLines,
+    ...new Set(legacyBug.tests.map(({ file }) => `tested by ${file}`)),
   ].join("\n  ");
 }

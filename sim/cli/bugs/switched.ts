@@ -9,7 +9,7 @@ export const versions: number[] = [];
 export const memos: { clear(): void }[] = [];
 
 /** Activates the given function variants. Returns true if the selection changed. */
-export function setSwitches(wanted: readonly number[]): boolean {
+export function setActiveMutants(wanted: readonly number[]): boolean {
   if (wanted.join() === versions.join()) return false;
   versions.splice(0, versions.length, ...wanted);
   for (const memo of memos) memo.clear(); // a mutant may have corrupted the cache

@@ -9,72 +9,73 @@ import { type BlockCache, openBlockCache } from "../../../adapters/mount/block-c
 
 const MIB = 1024 * 1024;
 const blake2b = await createBlake2b();
-const folders: string[] = [];
+const directories: string[] = [];
 let parent = "";
 beforeEach(() => {
   parent = mkdtempSync(join(tmpdir(), "ciruela-cache-"));
-  folders.push(parent);
+  directories.push(parent);
 });
 afterAll(() => {
-  for (const folder of folders) rmSync(folder, { recursive: true, force: true });
+  for (const directory of directories) rmSync(directory, { recursive: true, force: true });
 });
 
 /** Returns random blocks and their hashes, concatenated as in an index. */
-function drawn(count: number, bytes = 32_768): { blocks: readonly Uint8Array[]; hashes: Uint8Array } {
+function randomBlocks(count: number, bytes = 32_768): { blocks: readonly Uint8Array[]; hashes: Uint8Array } {
   const blocks = Array.from({ length: count }, () => new Uint8Array(randomBytes(bytes)));
   const hashes = new Uint8Array(count * 32);
   for (const [at, block] of blocks.entries()) blake2b(block, hashes, at * 32);
   return { blocks, hashes };
 }
 
-async function opened(bytesMax = 64 * MIB): Promise<BlockCache> {
+async function openCache(bytesMax = 64 * MIB): Promise<BlockCache> {
   const cache = await openBlockCache(bytesMax, join(parent, "ciruela"));
   if (cache === null) throw new Error("no cache");
   return cache;
 }
 
-function take(cache: BlockCache, hashes: Uint8Array, block: number): Promise<Uint8Array | null> {
-  return new Promise((given) => {
-    if (!cache.read(hashes, block * 32, given)) given(null);
+function readBlock(cache: BlockCache, hashes: Uint8Array, block: number): Promise<Uint8Array | null> {
+  return new Promise((resolve) => {
+    if (!cache.read(hashes, block * 32, resolve)) resolve(null);
   });
 }
 
-const files = (end: string): readonly string[] => {
-  const folder = join(parent, "ciruela", "blocks");
-  const found = readdirSync(folder).filter((name) => name.endsWith(end));
-  return found.map((name) => join(folder, name));
+const cacheFiles = (suffix: string): readonly string[] => {
+  const directory = join(parent, "ciruela", "blocks");
+  const found = readdirSync(directory).filter((name) => name.endsWith(suffix));
+  return found.map((name) => join(directory, name));
 };
 
-async function filled(count: number): Promise<ReturnType<typeof drawn>> {
-  const all = drawn(count);
-  const cache = await opened();
+async function fillCache(count: number): Promise<ReturnType<typeof randomBlocks>> {
+  const all = randomBlocks(count);
+  const cache = await openCache();
   for (const [at, block] of all.blocks.entries()) cache.put(all.hashes, at * 32, block);
   await cache.close();
   return all;
 }
 
 test("returns blocks of any length that an earlier process stored", async () => {
-  const { blocks, hashes } = await filled(40);
-  const small = drawn(3, 5);
-  const cache = await opened();
+  const { blocks, hashes } = await fillCache(40);
+  const small = randomBlocks(3, 5);
+  const cache = await openCache();
   for (const [at, block] of small.blocks.entries()) cache.put(small.hashes, at * 32, block);
-  const all = await Promise.all(blocks.map((_, at) => take(cache, hashes, at)));
+  const all = await Promise.all(blocks.map((_, at) => readBlock(cache, hashes, at)));
   for (const [at, block] of blocks.entries()) expect(Buffer.compare(all[at] ?? Buffer.of(), block)).toBe(0);
-  expect(await take(cache, drawn(1).hashes, 0)).toBeNull();
+  expect(await readBlock(cache, randomBlocks(1).hashes, 0)).toBeNull();
   await cache.close();
-  const third = await opened();
-  expect(await take(third, small.hashes, 2)).toEqual(Buffer.from(small.blocks[2] ?? []));
+  const third = await openCache();
+  expect(await readBlock(third, small.hashes, 2)).toEqual(Buffer.from(small.blocks[2] ?? []));
   await third.close();
   expect(statSync(join(parent, "ciruela", "blocks")).mode & 0o777).toBe(0o700);
 });
 
 test("two concurrent processes see each other's blocks", async () => {
-  const { blocks, hashes } = drawn(2);
-  const [one, two] = [await opened(), await opened()];
+  const { blocks, hashes } = randomBlocks(2);
+  const [one, two] = [await openCache(), await openCache()];
   one.put(hashes, 0, blocks[0] ?? new Uint8Array());
   two.put(hashes, 32, blocks[1] ?? new Uint8Array());
   const found = async (cache: BlockCache, block: number): Promise<void> => {
-    while ((await take(cache, hashes, block)) === null) await new Promise((later) => setTimeout(later, 50));
+    while ((await readBlock(cache, hashes, block)) === null)
+      await new Promise((resolve) => setTimeout(resolve, 50));
   };
   await Promise.all([found(one, 1), found(two, 0)]);
   await one.close();
@@ -82,9 +83,9 @@ test("two concurrent processes see each other's blocks", async () => {
 });
 
 test("treats corrupted or missing blocks as cache misses, and still returns intact ones", async () => {
-  const { blocks, hashes } = await filled(3);
-  const [data = ""] = files(".data");
-  const [list = ""] = files(".list");
+  const { blocks, hashes } = await fillCache(3);
+  const [data = ""] = cacheFiles(".data");
+  const [list = ""] = cacheFiles(".list");
   const [, second] = blocks;
   writeFileSync(
     data,
@@ -93,30 +94,33 @@ test("treats corrupted or missing blocks as cache misses, and still returns inta
   truncateSync(list, 3 * 40 - 1);
   writeFileSync(join(parent, "ciruela", "blocks", "0123456789abcdef.list"), randomBytes(4_000));
   writeFileSync(join(parent, "ciruela", "blocks", "notes"), "not ours");
-  const cache = await opened();
-  expect(await take(cache, hashes, 0)).toBeNull();
-  expect(Buffer.compare((await take(cache, hashes, 1)) ?? Buffer.of(), second ?? Buffer.of())).toBe(0);
-  expect(await take(cache, hashes, 2)).toBeNull();
+  const cache = await openCache();
+  expect(await readBlock(cache, hashes, 0)).toBeNull();
+  expect(Buffer.compare((await readBlock(cache, hashes, 1)) ?? Buffer.of(), second ?? Buffer.of())).toBe(0);
+  expect(await readBlock(cache, hashes, 2)).toBeNull();
   rmSync(data);
   await cache.close();
-  const later = await opened();
-  expect(await take(later, hashes, 1)).toBeNull();
-  await later.close();
+  const reopened = await openCache();
+  expect(await readBlock(reopened, hashes, 1)).toBeNull();
+  await reopened.close();
 });
 
 test("stays within the size limit, and keeps the most recently used blocks", async () => {
-  const bound = 8 * MIB;
-  let last = drawn(1);
+  const limit = 8 * MIB;
+  let last = randomBlocks(1);
   for (let round = 0; round < 12; round++) {
-    const cache = await opened(bound);
-    last = drawn(40);
+    const cache = await openCache(limit);
+    last = randomBlocks(40);
     for (const [at, block] of last.blocks.entries()) cache.put(last.hashes, at * 32, block);
     await cache.close();
-    const bytes = [...files(".data"), ...files(".list")].reduce((sum, file) => sum + statSync(file).size, 0);
-    expect(bytes).toBeLessThanOrEqual(bound + MIB);
+    const bytes = [...cacheFiles(".data"), ...cacheFiles(".list")].reduce(
+      (sum, file) => sum + statSync(file).size,
+      0,
+    );
+    expect(bytes).toBeLessThanOrEqual(limit + MIB);
   }
-  const cache = await opened(bound);
-  expect(await take(cache, last.hashes, 39)).not.toBeNull();
+  const cache = await openCache(limit);
+  expect(await readBlock(cache, last.hashes, 39)).not.toBeNull();
   await cache.close();
 });
 

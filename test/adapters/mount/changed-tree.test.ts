@@ -9,11 +9,16 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Blake2b, createBlake2b } from "../../../adapters/blake2b.ts";
-import { changedTree } from "../../../adapters/mount/changed-tree.ts";
-import { isSameTree, runsIn, withMovedBlocks, withVersion } from "../../../adapters/mount/client-blocks.ts";
+import { computeChangedTree } from "../../../adapters/mount/changed-tree.ts";
+import {
+  isSameTree,
+  localRangesIn,
+  withMovedBlocks,
+  withVersionReads,
+} from "../../../adapters/mount/client-blocks.ts";
 import type { DraftEntry } from "../../../adapters/mount/draft.ts";
-import type { Version } from "../../../adapters/mount/version.ts";
-import type { Run } from "../../../kernel/client/uploader.ts";
+import type { VersionReader } from "../../../adapters/mount/version.ts";
+import type { SourceBlockRange } from "../../../kernel/client/uploader.ts";
 import {
   addDirectory,
   addFile,
@@ -21,12 +26,12 @@ import {
   createBuilder,
   type IndexBody,
 } from "../../../kernel/index/builder.ts";
-import { findFile, firstBlockOf, hashOfBlock, pathOf, placeOfBlock } from "../../../kernel/index/view.ts";
+import { findFile, firstBlockOf, hashOfBlock, pathOf, locateBlock } from "../../../kernel/index/view.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import type { DiskRequest, DiskResult } from "../../../kernel/storage/request.ts";
 import { type ByteString, toHex } from "../../../kernel/text.ts";
 
-const BLOCK = 16;
+const BLOCK_BYTES = 16;
 const top = mkdtempSync(join(tmpdir(), "ciruela-changed-"));
 afterAll(() => rmSync(top, { recursive: true, force: true }));
 let blake2b: Blake2b;
@@ -45,12 +50,12 @@ function hashOf(bytes: Uint8Array): Uint8Array {
 
 /** Builds an index. `files` must be sorted by name. */
 function indexOf(files: Files): IndexBody {
-  const builder = createBuilder("blake2b/256", BLOCK);
+  const builder = createBuilder("blake2b/256", BLOCK_BYTES);
   addDirectory(builder, root);
   for (const [name, bytes] of files) {
     const first = addFile(builder, name as ByteString, false, bytes.length);
-    for (let at = 0; at < bytes.length; at += BLOCK)
-      builder.hashes.set(hashOf(bytes.subarray(at, at + BLOCK)), (first + at / BLOCK) * 32);
+    for (let at = 0; at < bytes.length; at += BLOCK_BYTES)
+      builder.hashes.set(hashOf(bytes.subarray(at, at + BLOCK_BYTES)), (first + at / BLOCK_BYTES) * 32);
   }
   return build(builder);
 }
@@ -58,9 +63,9 @@ function indexOf(files: Files): IndexBody {
 const bytes = (seed: number, length: number): Uint8Array =>
   Uint8Array.from({ length }, (_, at) => 1 + ((seed * 31 + at * 7 + (at >> 4)) % 255));
 
-const OLD: Files = new Map([
+const BASE_FILES: Files = new Map([
   ["a", bytes(1, 100)],
-  ["b", bytes(2, 3 * BLOCK)],
+  ["b", bytes(2, 3 * BLOCK_BYTES)],
   ["c", bytes(3, 5)],
 ]);
 
@@ -70,21 +75,21 @@ const anyFile = fc.record({
   base: fc.option(fc.record({ file: fc.constantFrom("a", "b", "c"), size: fc.nat(120) })),
   cuts: fc.uniqueArray(fc.oneof(fc.nat(120), fc.constantFrom(0, 16, 32, 48, 64)), { maxLength: 8 }),
 });
-type DrawnFile = typeof anyFile extends fc.Arbitrary<infer T> ? T : never;
+type RandomFile = typeof anyFile extends fc.Arbitrary<infer T> ? T : never;
 
 /** Returns the draft entry for a random file, and the content that the user should see. */
-function made(name: string, { size, base, cuts }: DrawnFile, index: IndexBody, changes: string) {
+function createDraftFile(name: string, { size, base, cuts }: RandomFile, index: IndexBody, changes: string) {
   const data = bytes(name.charCodeAt(0), size);
-  const seen = new Uint8Array(size);
-  const old = base === null ? undefined : OLD.get(base.file);
-  const kept = Math.min(size, base?.size ?? 0, old?.length ?? 0);
-  if (old !== undefined) seen.set(old.subarray(0, kept));
+  const visible = new Uint8Array(size);
+  const old = base === null ? undefined : BASE_FILES.get(base.file);
+  const baseBytes = Math.min(size, base?.size ?? 0, old?.length ?? 0);
+  if (old !== undefined) visible.set(old.subarray(0, baseBytes));
   const ends = cuts.filter((each) => each <= size).toSorted((one, other) => one - other);
   const pieces = Array.from({ length: ends.length >> 1 }, (_, at) => ({
     from: ends[2 * at] ?? 0,
     to: ends[2 * at + 1] ?? 0,
   }));
-  for (const { from, to } of pieces) seen.set(data.subarray(from, to), from);
+  for (const { from, to } of pieces) visible.set(data.subarray(from, to), from);
   const file = join(changes, "data", name);
   writeFileSync(file, data);
   const entry: DraftEntry = {
@@ -93,15 +98,15 @@ function made(name: string, { size, base, cuts }: DrawnFile, index: IndexBody, c
     executable: false,
     size,
     base:
-      kept === 0 || base === null
+      baseBytes === 0 || base === null
         ? null
-        : { entry: findFile(index, `/${base.file}` as ByteString), size: kept },
+        : { entry: findFile(index, `/${base.file}` as ByteString), size: baseBytes },
     local: pieces.length === 0 ? null : { file, pieces },
   };
-  return { entry, visible: seen };
+  return { entry, visible };
 }
 
-function versionOf(index: IndexBody): Version {
+function versionOf(index: IndexBody): VersionReader {
   return {
     index: { ...index, image: "" as never, textBytes: 0 },
     text: new Uint8Array(),
@@ -109,22 +114,25 @@ function versionOf(index: IndexBody): Version {
     origin: {} as never,
     read: async (first, count) =>
       Array.from({ length: count }, (_, at) => {
-        const { entry, offset, length } = placeOfBlock(index, first + at);
-        return (OLD.get(pathOf(index, entry).slice(1)) ?? new Uint8Array()).slice(offset, offset + length);
+        const { entry, offset, length } = locateBlock(index, first + at);
+        return (BASE_FILES.get(pathOf(index, entry).slice(1)) ?? new Uint8Array()).slice(
+          offset,
+          offset + length,
+        );
       }),
     close: () => undefined,
   };
 }
 
 /** Reads one block of a range through the same path that serves a server's request. */
-async function given(
-  version: Version,
+async function readSuppliedBlock(
+  version: VersionReader,
   changes: string,
-  run: Run,
+  run: SourceBlockRange,
   at: number,
   length: number,
 ): Promise<Uint8Array> {
-  const offset = run.offset + at * BLOCK;
+  const offset = run.offset + at * BLOCK_BYTES;
   const disk = {
     run({ kind }: DiskRequest, done: (result: DiskResult) => void): void {
       const found = readFileSync(`${changes}${run.file}`).subarray(offset, offset + length);
@@ -139,49 +147,54 @@ async function given(
     length,
     hash: "" as never,
   } as const;
-  const result = await new Promise<DiskResult>((done) => withVersion(disk, version).run(request, done));
+  const result = await new Promise<DiskResult>((done) => withVersionReads(disk, version).run(request, done));
   if (!result.ok || result.value.kind !== "bytes") throw new Error("the block cannot be read");
   return result.value.bytes;
 }
 
 test("hashes the visible content of every file, and can supply every new block to the servers", async () => {
-  const index = indexOf(OLD);
+  const index = indexOf(BASE_FILES);
   const version = versionOf(index);
   const counts = { local: 0, moved: 0, same: 0 };
-  let folders = 0;
+  let directoryCount = 0;
   await fc.assert(
-    fc.asyncProperty(fc.array(anyFile, { minLength: 1, maxLength: 4 }), async (drawn) => {
-      const changes = join(top, String(folders++));
+    fc.asyncProperty(fc.array(anyFile, { minLength: 1, maxLength: 4 }), async (randomFiles) => {
+      const changes = join(top, String(directoryCount++));
       mkdirSync(join(changes, "data"), { recursive: true });
-      const files = drawn.map((file, at) => made("abcd".charAt(at), file, index, changes));
+      const files = randomFiles.map((file, at) => createDraftFile("abcd".charAt(at), file, index, changes));
       const entries: DraftEntry[] = [{ kind: "directory", path: root }, ...files.map(({ entry }) => entry)];
       const completed = join(changes, "completed");
-      const own = await changedTree(
+      const changed = await computeChangedTree(
         version,
         { entries, isChanged: true, privatePaths: [] },
         { changes, completed, onProgress: () => undefined },
       );
-      const wanted = indexOf(new Map(files.map(({ visible: seen }, at) => ["abcd".charAt(at), seen])));
-      expect(isSameTree(own.tree, wanted)).toBe(true);
+      const expected = indexOf(new Map(files.map(({ visible }, at) => ["abcd".charAt(at), visible])));
+      expect(isSameTree(changed.tree, expected)).toBe(true);
 
-      const runs = withMovedBlocks(own.tree, version.index, own, runsIn(own.tree, own));
-      const there = new Set<string>();
+      const runs = withMovedBlocks(
+        changed.tree,
+        version.index,
+        changed,
+        localRangesIn(changed.tree, changed),
+      );
+      const supplied = new Set<string>();
       let end = 0;
       for (const run of runs) {
         expect(run.block, "block ranges are sorted and do not overlap").toBeGreaterThanOrEqual(end);
         end = run.block + run.count;
         for (let at = 0; at < run.count; at++) {
-          const { length } = placeOfBlock(wanted, run.block + at);
-          const hash = hashOfBlock(wanted, run.block + at);
-          expect(toHex(hashOf(await given(version, changes, run, at, length)))).toBe(hash);
-          there.add(hash);
+          const { length } = locateBlock(expected, run.block + at);
+          const hash = hashOfBlock(expected, run.block + at);
+          expect(toHex(hashOf(await readSuppliedBlock(version, changes, run, at, length)))).toBe(hash);
+          supplied.add(hash);
           counts[run.file === "/version" ? "moved" : "local"] += 1;
         }
       }
-      for (let block = 0; block < wanted.blockCount; block++) {
-        const hash = hashOfBlock(wanted, block);
-        if (there.has(hash)) continue;
-        const before = findFile(index, pathOf(wanted, placeOfBlock(wanted, block).entry));
+      for (let block = 0; block < expected.blockCount; block++) {
+        const hash = hashOfBlock(expected, block);
+        if (supplied.has(hash)) continue;
+        const before = findFile(index, pathOf(expected, locateBlock(expected, block).entry));
         const blocks = Array.from(
           { length: firstBlockOf(index, before + 1) - firstBlockOf(index, before) },
           (_, at) => hashOfBlock(index, firstBlockOf(index, before) + at),

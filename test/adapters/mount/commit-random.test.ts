@@ -13,17 +13,24 @@ import fc from "fast-check";
 import { afterAll, expect, test } from "vitest";
 import { ErrnoError } from "../../../adapters/disk/libc.ts";
 import type { Ino } from "../../../adapters/mount/file-system.ts";
-import { Cluster, type Fault, type Files, Lineage, Mount, type Planted } from "./commit-world.ts";
+import {
+  InMemoryCluster,
+  type CommitFault,
+  type FileContents,
+  EditAncestry,
+  TestMount,
+  type CommitMutant,
+} from "./commit-world.ts";
 
-const MEMORY = "/dev/shm"; // tmpfs, so that fsync is instant
-const top = mkdtempSync(join(existsSync(MEMORY) ? MEMORY : tmpdir(), "ciruela-commits-"));
+const TMPFS_DIRECTORY = "/dev/shm"; // tmpfs, so that fsync is instant
+const top = mkdtempSync(join(existsSync(TMPFS_DIRECTORY) ? TMPFS_DIRECTORY : tmpdir(), "ciruela-commits-"));
 process.env["XDG_STATE_HOME"] = top;
 afterAll(() => rmSync(top, { recursive: true, force: true }));
 
 const NAMES = ["a", "b", "c", "d"];
 const mount = fc.nat({ max: 1 });
 const name = fc.constantFrom(...NAMES);
-const fault: fc.Arbitrary<Fault | null> = fc.option(
+const fault: fc.Arbitrary<CommitFault | null> = fc.option(
   fc.record({
     at: fc.integer({ min: 1, max: 14 }),
     kind: fc.constantFrom("kill" as const, "crash" as const, "full" as const, "offline" as const),
@@ -45,21 +52,21 @@ const action = fc.oneof(
 );
 type Action = typeof action extends fc.Arbitrary<infer T> ? T : never;
 
-type Open = { readonly name: string; readonly ino: Ino };
+type OpenFile = { readonly name: string; readonly ino: Ino };
 /** A local edit. `text` is null for a deletion, and `over` is the content that the author saw before the edit. */
 type Edit = { readonly text: string | null; readonly over: string | null };
 
-class Story {
-  readonly ancestry = new Lineage();
-  readonly cluster = new Cluster();
-  readonly mounts: readonly Mount[];
+class Scenario {
+  readonly ancestry = new EditAncestry();
+  readonly cluster = new InMemoryCluster();
+  readonly mounts: readonly TestMount[];
   /** Edits of each mount that are not known to have been uploaded. */
   readonly edits: readonly Map<string, Edit>[] = [new Map(), new Map()];
-  readonly open: (Open | null)[] = [null, null];
+  readonly open: (OpenFile | null)[] = [null, null];
 
-  constructor(planted: Planted) {
-    const folder = mkdtempSync(join(top, "story-"));
-    this.mounts = [0, 1].map((nth) => new Mount(this.cluster, join(folder, String(nth)), planted));
+  constructor(mutant: CommitMutant) {
+    const directory = mkdtempSync(join(top, "story-"));
+    this.mounts = [0, 1].map((nth) => new TestMount(this.cluster, join(directory, String(nth)), mutant));
   }
 
   async begin(): Promise<void> {
@@ -71,10 +78,14 @@ class Story {
     if (action.do === "upload") {
       const files = new Map(this.cluster.files);
       if (action.removes === 0) files.delete(action.name);
-      else files.set(action.name, this.ancestry.write(files.get(action.name) ?? this.lastContentOf(action.name)));
+      else
+        files.set(
+          action.name,
+          this.ancestry.write(files.get(action.name) ?? this.lastContentOf(action.name)),
+        );
       return this.cluster.put(files);
     }
-    const mounted = this.mounts[action.mount] as Mount;
+    const mounted = this.mounts[action.mount] as TestMount;
     const edits = this.edits[action.mount] as Map<string, Edit>;
     switch (action.do) {
       case "write": {
@@ -129,40 +140,40 @@ class Story {
     }
   }
 
-  async commit(nth: number, redo: boolean, broken: Fault | null): Promise<void> {
-    const mounted = this.mounts[nth] as Mount;
+  async commit(nth: number, redo: boolean, injected: CommitFault | null): Promise<void> {
+    const mounted = this.mounts[nth] as TestMount;
     const edits = this.edits[nth] as Map<string, Edit>;
     const before = this.cluster.files;
     const versions = this.cluster.history.length;
-    const end = await mounted.commit(redo, broken);
-    if (end === "faulted") this.open[nth] = null; // the mount process may have restarted
+    const outcome = await mounted.commit(redo, injected);
+    if (outcome === "faulted") this.open[nth] = null; // the mount process may have restarted
     if (this.cluster.history.length > versions) this.checkUpload(before, this.cluster.files, edits);
-    if (end === "conflict") {
+    if (outcome === "conflict") {
       // A conflict is genuine only if another author changed a file without seeing this mount's edit.
-      const isReal = [...edits].some(([name, { text, over }]) => {
-        const there = this.cluster.files.get(name) ?? null;
-        return there !== text && !(there !== null && this.ancestry.hasSeen(text ?? over, there));
+      const isGenuine = [...edits].some(([name, { text, over }]) => {
+        const remote = this.cluster.files.get(name) ?? null;
+        return remote !== text && !(remote !== null && this.ancestry.hasSeen(text ?? over, remote));
       });
-      expect(isReal, `a mount conflicts with its own upload: ${mounted.errors.join()}`).toBe(true);
+      expect(isGenuine, `a mount conflicts with its own upload: ${mounted.errors.join()}`).toBe(true);
       mounted.discard();
       edits.clear();
     }
-    if (end !== "made" && end !== "unchanged") return;
+    if (outcome !== "made" && outcome !== "unchanged") return;
     const { files } = this.cluster;
     for (const [name, { text }] of edits) {
-      const there = files.get(name) ?? null;
+      const remote = files.get(name) ?? null;
       // If a killed commit reached the servers, other authors may already have edited its content further.
-      const isThere =
-        there === text || (text !== null && there !== null && this.ancestry.hasSeen(there, text));
-      const isRemoved = text !== null && there === null && this.wasUploaded(name, text);
-      const isNewer = text === null && there !== null;
+      const isPresent =
+        remote === text || (text !== null && remote !== null && this.ancestry.hasSeen(remote, text));
+      const isRemoved = text !== null && remote === null && this.wasUploaded(name, text);
+      const isNewer = text === null && remote !== null;
       expect(
-        isThere || isRemoved || isNewer,
-        `${name}: ${text} was written, but the servers have ${there}`,
+        isPresent || isRemoved || isNewer,
+        `${name}: ${text} was written, but the servers have ${remote}`,
       ).toBe(true);
     }
     edits.clear();
-    if (end === "unchanged") return; // the mount stays on its current version
+    if (outcome === "unchanged") return; // the mount stays on its current version
     expect(Object.fromEntries(mounted.names().map((each) => [each, mounted.read(each)]))).toEqual(
       Object.fromEntries(files),
     );
@@ -180,12 +191,15 @@ class Story {
   }
 
   /** Checks that an upload overwrites only content that its author has seen. */
-  checkUpload(before: Files, after: Files, edits: ReadonlyMap<string, Edit>): void {
-    for (const [name, was] of before) {
-      const is = after.get(name) ?? null;
-      if (is === was) continue;
-      const seen = is ?? edits.get(name)?.over ?? null;
-      expect(this.ancestry.hasSeen(seen, was), `${name}: ${was} was overwritten unseen by ${is}`).toBe(true);
+  checkUpload(before: FileContents, after: FileContents, edits: ReadonlyMap<string, Edit>): void {
+    for (const [name, oldText] of before) {
+      const newText = after.get(name) ?? null;
+      if (newText === oldText) continue;
+      const seen = newText ?? edits.get(name)?.over ?? null;
+      expect(
+        this.ancestry.hasSeen(seen, oldText),
+        `${name}: ${oldText} was overwritten unseen by ${newText}`,
+      ).toBe(true);
     }
   }
 
@@ -200,34 +214,34 @@ class Story {
   }
 }
 
-async function tell(actions: readonly Action[], planted: Planted): Promise<void> {
-  const story = new Story(planted);
-  await story.begin();
+async function runScenario(actions: readonly Action[], mutant: CommitMutant): Promise<void> {
+  const scenario = new Scenario(mutant);
+  await scenario.begin();
   try {
-    for (const each of actions) await story.act(each);
-    await story.end();
+    for (const each of actions) await scenario.act(each);
+    await scenario.end();
   } finally {
-    for (const each of story.mounts) each.remove();
+    for (const each of scenario.mounts) each.remove();
   }
 }
 
 /** Set TREE_RUNS=5000 to run that many unseeded scenarios instead of the fixed set. */
-const MORE = process.env["TREE_RUNS"];
-const RUNS = MORE === undefined ? { seed: 46, numRuns: 200 } : { numRuns: Number(MORE) };
-const stories = fc.array(action, { minLength: 4, maxLength: 25 });
+const EXTRA_RUNS = process.env["TREE_RUNS"];
+const RUN_OPTIONS = EXTRA_RUNS === undefined ? { seed: 46, numRuns: 200 } : { numRuns: Number(EXTRA_RUNS) };
+const scenarios = fc.array(action, { minLength: 4, maxLength: 25 });
 
 test("interrupted commits never overwrite unseen content, lose a write or leave a mount stuck", async () => {
   await fc.assert(
-    fc.asyncProperty(stories, (actions) => tell(actions, null)),
-    RUNS,
+    fc.asyncProperty(scenarios, (actions) => runScenario(actions, null)),
+    RUN_OPTIONS,
   );
 }, 3_600_000);
 
-test.each<NonNullable<Planted>>(["kept_text", "forgotten_upload", "lost_write"])(
+test.each<NonNullable<CommitMutant>>(["kept_text", "forgotten_upload", "lost_write"])(
   "the random scenarios detect the reintroduced bug %s",
-  async (planted) => {
+  async (mutant) => {
     const found = await fc.check(
-      fc.asyncProperty(stories, (actions) => tell(actions, planted)),
+      fc.asyncProperty(scenarios, (actions) => runScenario(actions, mutant)),
       { seed: 46, numRuns: 200, endOnFailure: true },
     );
     expect(found.failed).toBe(true);

@@ -2,22 +2,26 @@
  * In-process harness for mount commits: real trees, state directories and commit code, running against an in-memory
  * cluster.
  *
- * Every disk write and server request of a commit is a numbered fault point, at which a test can inject a `Fault`.
+ * Every disk write and server request of a commit is a numbered fault point, at which a test can inject a `CommitFault`.
  */
 import { mkdirSync } from "node:fs";
 import { createSourceStorage } from "../../../adapters/cli/steps/source-storage.ts";
-import { indexOfText, printTree } from "../../../adapters/cli/steps/local-index.ts";
-import { settleTree, type Versions } from "../../../adapters/cli/mount/versions.ts";
-import { voiceWith } from "../../cli/told.ts";
+import { parseTrustedIndex, serialiseTree } from "../../../adapters/cli/steps/local-index.ts";
+import { rebaseTree, type MountVersionSource } from "../../../adapters/cli/mount/versions.ts";
+import { stubReporter } from "../../cli/told.ts";
 import { createBlake2b } from "../../../adapters/blake2b.ts";
 import { ErrnoError } from "../../../adapters/disk/libc.ts";
 import { commitChanges } from "../../../adapters/mount/commit.ts";
-import { type Ino, ROOT } from "../../../adapters/mount/file-system.ts";
-import { folderOf, type MountFolder, type MountRecord } from "../../../adapters/mount/folder.ts";
-import type { CommitOptions, Servers, serversOf } from "../../../adapters/mount/servers.ts";
+import { type Ino, ROOT_INO } from "../../../adapters/mount/file-system.ts";
+import {
+  stateDirectoryOf,
+  type MountStateDirectory,
+  type MountRecord,
+} from "../../../adapters/mount/folder.ts";
+import type { CommitOptions, CommitCluster, createCommitCluster } from "../../../adapters/mount/servers.ts";
 import { readDraft } from "../../../adapters/mount/tree/read-draft.ts";
-import { createTree, type Tree } from "../../../adapters/mount/tree/tree.ts";
-import type { Version } from "../../../adapters/mount/version.ts";
+import { createOverlayTree, type OverlayTree } from "../../../adapters/mount/tree/tree.ts";
+import type { VersionReader } from "../../../adapters/mount/version.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import {
   addDirectory,
@@ -32,31 +36,31 @@ import { type ByteString, toHex } from "../../../kernel/text.ts";
 import { FEATURES } from "../../../kernel/features/feature.ts";
 
 /** File contents by name. All files are in the root directory and have the same length. */
-export type Files = ReadonlyMap<string, string>;
+export type FileContents = ReadonlyMap<string, string>;
 
 const PATH = "/site/current" as VPath;
 const TEXT_BYTES = 12;
 /** Number of versions that the servers retain, including the current one. */
-const VERSIONS_KEPT = 3;
+const RETAINED_VERSIONS = 3;
 const SIGNED_MS = 1_700_000_000_000;
 const blake2b = await createBlake2b();
 
-export type Fault = {
+export type CommitFault = {
   /** Number of the fault point to fail at, counted from the start of the commit. */
   readonly at: number;
   /** `kill` ends the commit command. `crash` also ends the mount process. */
   readonly kind: "kill" | "crash" | "full" | "offline";
 };
 /** Bugs that can be reintroduced to prove that the test detects them. */
-export type Planted = "kept_text" | "forgotten_upload" | "lost_write" | null;
+export type CommitMutant = "kept_text" | "forgotten_upload" | "lost_write" | null;
 
 /** Thrown to simulate a kill. It does not extend `Error`, because the commit code handles those. */
-class Killed {
+class SimulatedKill {
   readonly isKilled = true;
 }
 
 /** Generates unique file contents, and records for each one the content that its author edited. */
-export class Lineage {
+export class EditAncestry {
   readonly #parents = new Map<string, string | null>();
 
   write(before: string | null): string {
@@ -73,10 +77,10 @@ export class Lineage {
   }
 }
 
-type Stored = { readonly files: Files; readonly version: Version };
+type StoredVersion = { readonly files: FileContents; readonly version: VersionReader };
 
-export class Cluster {
-  readonly #versions = new Map<ImageId, Stored>();
+export class InMemoryCluster {
+  readonly #versions = new Map<ImageId, StoredVersion>();
   readonly #texts = new Map<string, string>();
   /** All published versions in order. The last one is the current version. */
   readonly history: ImageId[] = [];
@@ -85,17 +89,17 @@ export class Cluster {
     return this.history.at(-1) as ImageId;
   }
 
-  get files(): Files {
+  get files(): FileContents {
     return this.stored(this.image).files;
   }
 
-  stored(image: ImageId): Stored {
+  stored(image: ImageId): StoredVersion {
     const found = this.#versions.get(image);
     if (found === undefined) throw new Error(`no version ${image}`);
     return found;
   }
 
-  async put(files: Files): Promise<void> {
+  async put(files: FileContents): Promise<void> {
     const builder = createBuilder("blake2b/256", BLOCK_BYTES);
     addDirectory(builder, "/" as ByteString);
     for (const [name, text] of [...files].toSorted(([a], [b]) => (a < b ? -1 : 1))) {
@@ -113,7 +117,7 @@ export class Cluster {
   }
 
   async publish(tree: IndexBody): Promise<ImageId> {
-    const { index, text } = await printTree(tree);
+    const { index, text } = await serialiseTree(tree);
     const files = new Map<string, string>();
     for (let entry = 0; entry < index.entryCount; entry++) {
       if (kindOf(index, entry) === KIND_DIRECTORY) continue;
@@ -126,7 +130,7 @@ export class Cluster {
     return index.image;
   }
 
-  #versionOf(index: Version["index"], text: Uint8Array): Version {
+  #versionOf(index: VersionReader["index"], text: Uint8Array): VersionReader {
     const origin = {
       address: "127.0.0.1:1",
       timestamp: SIGNED_MS,
@@ -150,25 +154,25 @@ export class Cluster {
   }
 }
 
-export class Mount {
-  readonly #cluster: Cluster;
-  readonly #stateDirectory: MountFolder;
-  readonly #mutant: Planted;
-  #tree!: Tree;
-  #version!: Version;
+export class TestMount {
+  readonly #cluster: InMemoryCluster;
+  readonly #stateDirectory: MountStateDirectory;
+  readonly #mutant: CommitMutant;
+  #tree!: OverlayTree;
+  #version!: VersionReader;
   /** Simulated page cache: the content of each file that has been read, by inode number. */
   #pageCache = new Map<Ino, string>();
   #known = new Map<string, Ino>();
-  #fault: Fault | null = null;
+  #fault: CommitFault | null = null;
   #faultPointCount = 0;
   /** True while the mount switches to the uploaded version. A kill in that phase hits the mount process. */
   #isSettling = false;
   readonly errors: string[] = [];
 
-  constructor(cluster: Cluster, directory: string, planted: Planted) {
+  constructor(cluster: InMemoryCluster, directory: string, mutant: CommitMutant) {
     this.#cluster = cluster;
-    this.#mutant = planted;
-    this.#stateDirectory = folderOf(directory) as MountFolder;
+    this.#mutant = mutant;
+    this.#stateDirectory = stateDirectoryOf(directory) as MountStateDirectory;
     mkdirSync(this.#stateDirectory.path, { recursive: true });
   }
 
@@ -179,7 +183,7 @@ export class Mount {
     this.#version = this.#cluster.stored(image).version;
     if (found === null) this.#prepareRecord(this.#version)();
     const times = new BigInt64Array(this.#version.index.entryCount);
-    this.#tree = createTree({ version: this.#version, times, changes: this.#stateDirectory.changes });
+    this.#tree = createOverlayTree({ version: this.#version, times, changes: this.#stateDirectory.changes });
     this.#pageCache = new Map();
     this.#known = new Map();
   }
@@ -199,12 +203,12 @@ export class Mount {
   }
 
   names(): readonly string[] {
-    return this.#tree.list(ROOT).map(({ name }) => name);
+    return this.#tree.list(ROOT_INO).map(({ name }) => name);
   }
 
   inoOf(name: string): Ino | null {
     try {
-      const { ino } = this.#tree.find(ROOT, name as ByteString);
+      const { ino } = this.#tree.find(ROOT_INO, name as ByteString);
       if (this.#known.get(name) !== ino) this.#tree.recordLookup(ino);
       this.#known.set(name, ino);
       return ino;
@@ -231,7 +235,7 @@ export class Mount {
   }
 
   write(name: string, text: string): void {
-    const ino = this.inoOf(name) ?? this.#changes.createFile(ROOT, name as ByteString, 0o644).ino;
+    const ino = this.inoOf(name) ?? this.#changes.createFile(ROOT_INO, name as ByteString, 0o644).ino;
     this.writeOpen(ino, text);
   }
 
@@ -246,10 +250,10 @@ export class Mount {
   }
 
   removeFile(name: string): void {
-    this.#changes.removeFile(ROOT, name as ByteString);
+    this.#changes.removeFile(ROOT_INO, name as ByteString);
   }
 
-  get #changes(): NonNullable<Tree["changes"]> {
+  get #changes(): NonNullable<OverlayTree["changes"]> {
     const { changes } = this.#tree;
     if (changes === null) throw new Error("the tree must be writable");
     return changes;
@@ -257,10 +261,10 @@ export class Mount {
 
   discard(): void {
     const { version } = this.#cluster.stored(this.#cluster.image);
-    const note = this.#prepareRecord(version);
+    const saveRecord = this.#prepareRecord(version);
     this.#tree.discard({ version, times: new BigInt64Array(version.index.entryCount) });
     this.#version = version;
-    note();
+    saveRecord();
     this.#stateDirectory.uploadLog.clear();
   }
 
@@ -269,7 +273,7 @@ export class Mount {
    */
   async commit(
     redo: boolean,
-    fault: Fault | null,
+    fault: CommitFault | null,
   ): Promise<"made" | "unchanged" | "conflict" | "again" | "faulted"> {
     [this.#fault, this.#faultPointCount, this.#isSettling] = [fault, 0, false];
     this.errors.length = 0;
@@ -277,10 +281,14 @@ export class Mount {
       const status = await this.#upload(redo);
       this.#fault = null;
       if (status !== "failed") return status;
-      const said = this.errors.at(-1) ?? "";
-      return said.startsWith("conflict") ? "conflict" : said.startsWith("superseded") ? "again" : "faulted";
+      const lastMessage = this.errors.at(-1) ?? "";
+      return lastMessage.startsWith("conflict")
+        ? "conflict"
+        : lastMessage.startsWith("superseded")
+          ? "again"
+          : "faulted";
     } catch (error) {
-      if (!(error instanceof Killed)) throw error;
+      if (!(error instanceof SimulatedKill)) throw error;
       this.#fault = null;
       if (fault?.kind === "crash" || this.#isSettling) {
         this.end();
@@ -292,7 +300,7 @@ export class Mount {
 
   async #upload(redo: boolean): Promise<"made" | "unchanged" | "failed"> {
     const { changes } = this.#stateDirectory;
-    const sent = this.#sent();
+    const uploadLog = this.#sent();
     const { index } = this.#version;
     const mounted = {
       directory: "./site",
@@ -300,22 +308,22 @@ export class Mount {
       version: this.#version,
       changes,
       draft: readDraft(index, changes),
-      uploadLog: sent,
+      uploadLog,
       cacheBytes: 0,
     };
     const options = { ...OPTIONS, redo: redo ? 10 : 0 };
-    const voice = voiceWith({ error: (code, message) => void this.errors.push(`${code}: ${message}`) });
-    const end = await commitChanges(options, mounted, voice, [], this.#serversFor);
+    const reporter = stubReporter({ error: (code, message) => void this.errors.push(`${code}: ${message}`) });
+    const end = await commitChanges(options, mounted, reporter, [], this.#serversFor);
     if (end.kind === "failed") return "failed";
     if (end.kind === "unchanged") return "unchanged";
     this.#isSettling = true;
     try {
       const settling = {
         ...this.#stateDirectory,
-        uploadLog: this.#mutant === "kept_text" ? { ...sent, read: async () => [] } : sent,
+        uploadLog: this.#mutant === "kept_text" ? { ...uploadLog, read: async () => [] } : uploadLog,
       };
       const versions = this.#versions();
-      const settled = await settleTree(
+      const settled = await rebaseTree(
         this.#tree,
         index.image,
         end.image,
@@ -325,7 +333,7 @@ export class Mount {
       );
       this.#version = settled.version;
     } catch (error) {
-      if (error instanceof Killed) throw error;
+      if (error instanceof SimulatedKill) throw error;
       this.errors.push(`unsettled: ${String(error)}`);
       return "failed";
     }
@@ -339,7 +347,7 @@ export class Mount {
     const { kind } = this.#fault;
     if (kind === "full") throw Object.assign(new Error("no space"), { code: "ENOSPC" });
     if (kind === "offline") throw new ErrnoError("ETIMEDOUT");
-    throw new Killed();
+    throw new SimulatedKill();
   }
 
   /** Fault point for a best-effort step: returns false on an I/O error, but still throws on a kill. */
@@ -348,13 +356,13 @@ export class Mount {
       this.#faultPoint();
       return true;
     } catch (error) {
-      if (error instanceof Killed) throw error;
+      if (error instanceof SimulatedKill) throw error;
       return false;
     }
   }
 
-  #sent(): MountFolder["uploadLog"] {
-    const { uploadLog: sent } = this.#stateDirectory;
+  #sent(): MountStateDirectory["uploadLog"] {
+    const { uploadLog } = this.#stateDirectory;
     if (this.#mutant === "forgotten_upload")
       return {
         hasAttempts: () => false,
@@ -365,56 +373,56 @@ export class Mount {
         clear: () => undefined,
       };
     return {
-      ...sent,
+      ...uploadLog,
       begin: (base, own) => {
         this.#faultPoint();
-        const noted = sent.begin(base, own);
+        const entry = uploadLog.begin(base, own);
         return {
           add: (image) => {
             this.#faultPoint();
-            noted.add(image);
+            entry.add(image);
             this.#faultPoint();
           },
           drop: (image) => {
             this.#faultPoint();
-            noted.drop(image);
+            entry.drop(image);
           },
         };
       },
       clear: () => {
-        if (this.#passesFaultPoint()) sent.clear();
+        if (this.#passesFaultPoint()) uploadLog.clear();
       },
     };
   }
 
-  readonly #prepareRecord = (version: Version): (() => void) => {
+  readonly #prepareRecord = (version: VersionReader): (() => void) => {
     this.#faultPoint();
     const record = { format: 1, path: PATH, image: version.index.image, isWritable: true } as MountRecord;
-    const note = this.#stateDirectory.prepare(record, version.text);
+    const saveRecord = this.#stateDirectory.prepare(record, version.text);
     return () => {
-      if (this.#passesFaultPoint()) note(); // on failure, the prepared files stay on disk
+      if (this.#passesFaultPoint()) saveRecord(); // on failure, the prepared files stay on disk
       this.#passesFaultPoint();
     };
   };
 
-  #versions(): Versions {
-    const known = async (image: ImageId, text?: Uint8Array) => {
+  #versions(): MountVersionSource {
+    const byImageId = async (image: ImageId, text?: Uint8Array) => {
       this.#faultPoint();
       const { version } = this.#cluster.stored(image);
       return {
         ok: true,
-        value: text === undefined ? version : { ...version, index: await indexOfText(text) },
+        value: text === undefined ? version : { ...version, index: await parseTrustedIndex(text) },
       } as const;
     };
     const times = {
-      timesOf: async (version: Version) => new BigInt64Array(version.index.entryCount),
+      timesOf: async (version: VersionReader) => new BigInt64Array(version.index.entryCount),
       wanted: true as const,
       store: () => undefined,
     };
-    return { byImageId: known, newest: () => known(this.#cluster.image), times };
+    return { byImageId, newest: () => byImageId(this.#cluster.image), times };
   }
 
-  readonly #serversFor: typeof serversOf = (_, { storage, changes }): Servers => {
+  readonly #serversFor: typeof createCommitCluster = (_, { storage, changes }): CommitCluster => {
     const disk = storageOf(storage);
     const cluster = this.#cluster;
     return {
@@ -427,13 +435,13 @@ export class Mount {
       replacedAt: async () => [], // `replace` detects a newer version instead
       wasCommitted: async (images) => {
         this.#faultPoint();
-        return images.some((image) => cluster.history.slice(-VERSIONS_KEPT).includes(image));
+        return images.some((image) => cluster.history.slice(-RETAINED_VERSIONS).includes(image));
       },
-      replace: async ({ tree, printed: { index }, runs, there }, left) => {
+      replace: async ({ tree, printed: { index }, runs, there: current }, retriesLeft) => {
         const { image } = index;
         this.#faultPoint();
-        if (cluster.image !== there.index.image)
-          return { kind: left > 0 ? "redo" : "superseded", by: cluster.image };
+        if (cluster.image !== current.index.image)
+          return { kind: retriesLeft > 0 ? "redo" : "superseded", by: cluster.image };
         for (const { block, count, file, offset } of runs)
           for (let at = 0; at < count; at++) {
             const hash = hashOfBlock(index, block + at);
@@ -455,7 +463,7 @@ export class Mount {
   };
 }
 
-function storageOf(storage: Parameters<typeof serversOf>[1]["storage"]) {
+function storageOf(storage: Parameters<typeof createCommitCluster>[1]["storage"]) {
   const opened = createSourceStorage(1).then(storage);
   return async (request: Parameters<Awaited<typeof opened>["run"]>[0]) => {
     const disk = await opened;

@@ -2,23 +2,23 @@
 import { constants } from "node:os";
 import { expect, test } from "vitest";
 import { ErrnoError } from "../../../adapters/disk/libc.ts";
-import type { FileSystem } from "../../../adapters/mount/file-system.ts";
-import { OPERATION, putNumber64, REQUEST_BYTES } from "../../../adapters/mount/fuse/protocol.ts";
-import { createRequests } from "../../../adapters/mount/fuse/requests.ts";
+import type { MountFileSystem } from "../../../adapters/mount/file-system.ts";
+import { OPERATION, putUint64, REQUEST_HEADER_BYTES } from "../../../adapters/mount/fuse/protocol.ts";
+import { createFuseDispatcher } from "../../../adapters/mount/fuse/requests.ts";
 
 const [FILE, OFFSET] = [7, 65_536];
 
 function readRequest(number: number, length: number): Buffer {
-  const request = Buffer.alloc(REQUEST_BYTES + 40);
+  const request = Buffer.alloc(REQUEST_HEADER_BYTES + 40);
   request.writeUInt32LE(OPERATION.read, 4);
-  putNumber64(request, 8, number);
-  putNumber64(request, 16, FILE);
-  putNumber64(request, REQUEST_BYTES + 8, OFFSET);
-  request.writeUInt32LE(length, REQUEST_BYTES + 16);
+  putUint64(request, 8, number);
+  putUint64(request, 16, FILE);
+  putUint64(request, REQUEST_HEADER_BYTES + 8, OFFSET);
+  request.writeUInt32LE(length, REQUEST_HEADER_BYTES + 16);
   return request;
 }
 
-function optionsFor(files: FileSystem): Parameters<typeof createRequests>[1] {
+function optionsFor(files: MountFileSystem): Parameters<typeof createFuseDispatcher>[1] {
   return {
     files,
     defaults: { uid: 0, gid: 0, validMs: 0 },
@@ -36,20 +36,23 @@ test("lists a directory from any offset on a newly opened handle", () => {
     name,
     attributes: { ino: 10 + at, kind: "file", size: 0, stored: 0, mode: 0o644, names: 1, modifiedNs: 0n },
   }));
-  const files = { list: () => names, learnt: () => {} } as unknown as FileSystem;
+  const files = { list: () => names, learnt: () => {} } as unknown as MountFileSystem;
   let listed = "";
-  const answer = (_request: number, _errno: number, pieces: readonly Uint8Array[]): void => {
+  const respond = (_request: number, _errno: number, pieces: readonly Uint8Array[]): void => {
     listed = Buffer.concat(pieces)
       .toString("latin1")
       .replace(/[^a-z.]/g, "");
   };
-  const requests = createRequests({ respond: answer, notify: async () => {}, end: () => {} }, optionsFor(files));
+  const requests = createFuseDispatcher(
+    { respond, notify: async () => {}, end: () => {} },
+    optionsFor(files),
+  );
   const list = (handle: number, from: number): string => {
-    const request = Buffer.alloc(REQUEST_BYTES + 40);
+    const request = Buffer.alloc(REQUEST_HEADER_BYTES + 40);
     request.writeUInt32LE(OPERATION.readdir, 4);
-    putNumber64(request, REQUEST_BYTES, handle);
-    putNumber64(request, REQUEST_BYTES + 8, from);
-    request.writeUInt32LE(4_096, REQUEST_BYTES + 16);
+    putUint64(request, REQUEST_HEADER_BYTES, handle);
+    putUint64(request, REQUEST_HEADER_BYTES + 8, from);
+    request.writeUInt32LE(4_096, REQUEST_HEADER_BYTES + 16);
     requests.handle(request);
     return listed;
   };
@@ -59,26 +62,26 @@ test("lists a directory from any offset on a newly opened handle", () => {
 });
 
 test("fails Linux's retry of a timed-out read immediately, but contacts the servers again on the next read", async () => {
-  const asked: number[] = [];
+  const requestedLengths: number[] = [];
   const files = {
     read: (_file: number, _offset: number, length: number) => {
-      asked.push(length);
+      requestedLengths.push(length);
       return Promise.reject(new ErrnoError("ETIMEDOUT"));
     },
-  } as unknown as FileSystem;
-  let answered = (_errno: number): void => {};
-  const requests = createRequests(
-    { respond: (_request, errno) => answered(errno), notify: async () => {}, end: () => {} },
+  } as unknown as MountFileSystem;
+  let onResponse = (_errno: number): void => {};
+  const requests = createFuseDispatcher(
+    { respond: (_request, errno) => onResponse(errno), notify: async () => {}, end: () => {} },
     optionsFor(files),
   );
   const errnoOfRead = (number: number, length: number): Promise<number> =>
     new Promise((done) => {
-      answered = done;
+      onResponse = done;
       requests.handle(readRequest(number, length));
     });
   // Linux reads ahead, then retries only the first page. The third read is a new one from the application.
   for (const [number, length] of [131_072, 4_096, 131_072].entries())
     expect(await errnoOfRead(number + 1, length)).toBe(constants.errno.ETIMEDOUT);
-  expect(asked).toEqual([131_072, 131_072]);
+  expect(requestedLengths).toEqual([131_072, 131_072]);
   requests.fail();
 });

@@ -7,19 +7,19 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { constants } from "node:os";
 import { afterEach, expect, test } from "vitest";
-import type { FileSystem } from "../../../adapters/mount/file-system.ts";
+import type { MountFileSystem } from "../../../adapters/mount/file-system.ts";
 import { signalIntentOf } from "../../../adapters/mount/fuse/interrupts.ts";
-import { OPERATION, putNumber64, REQUEST_BYTES } from "../../../adapters/mount/fuse/protocol.ts";
-import { createRequests } from "../../../adapters/mount/fuse/requests.ts";
+import { OPERATION, putUint64, REQUEST_HEADER_BYTES } from "../../../adapters/mount/fuse/protocol.ts";
+import { createFuseDispatcher } from "../../../adapters/mount/fuse/requests.ts";
 import { until } from "../../rig/process.ts";
 
 const { EINTR } = constants.errno;
-const REQUEST = 2;
+const REQUEST_ID = 2;
 let child: ChildProcess | undefined;
 afterEach(() => void child?.kill("SIGKILL"));
 
 /** Returns the PID of a stopped process that handles SIGUSR1 and SIGINT and has `signal` pending. */
-async function blockedWith(signal: NodeJS.Signals): Promise<number> {
+async function spawnWithPendingSignal(signal: NodeJS.Signals): Promise<number> {
   const shell = spawn("/bin/sh", ["-c", "trap : USR1 INT; echo; read line"]);
   child = shell;
   await once(shell.stdout, "data");
@@ -33,13 +33,13 @@ async function blockedWith(signal: NodeJS.Signals): Promise<number> {
 
 /** Sends a request that blocks, followed by a FUSE INTERRUPT for it. */
 function interrupt(operation: number, thread: number): { errnos: number[]; finish: () => void } {
-  const answers: number[] = [];
-  let arrive = (): void => {};
-  const block = new Promise<readonly Uint8Array[]>((done) => (arrive = () => done([])));
-  const requests = createRequests(
-    { respond: (_, errno) => void answers.push(errno), notify: async () => {}, end: () => {} },
+  const errnos: number[] = [];
+  let deliverBlock = (): void => {};
+  const block = new Promise<readonly Uint8Array[]>((done) => (deliverBlock = () => done([])));
+  const requests = createFuseDispatcher(
+    { respond: (_, errno) => void errnos.push(errno), notify: async () => {}, end: () => {} },
     {
-      files: { read: () => block, changes: { write: () => {} } } as unknown as FileSystem,
+      files: { read: () => block, changes: { write: () => {} } } as unknown as MountFileSystem,
       defaults: { uid: 0, gid: 0, validMs: 0 },
       usage: () => ({ totalBytes: 0, freeBytes: 0 }),
       deadlineMs: 60_000,
@@ -49,44 +49,44 @@ function interrupt(operation: number, thread: number): { errnos: number[]; finis
   );
   requests.hold();
   for (const each of [operation, OPERATION.interrupt]) {
-    const request = Buffer.alloc(REQUEST_BYTES + 40);
+    const request = Buffer.alloc(REQUEST_HEADER_BYTES + 40);
     request.writeUInt32LE(each, 4);
-    putNumber64(request, 8, each === operation ? REQUEST : REQUEST + 1);
+    putUint64(request, 8, each === operation ? REQUEST_ID : REQUEST_ID + 1);
     request.writeUInt32LE(each === operation ? thread : 0, 32);
-    putNumber64(request, REQUEST_BYTES, REQUEST);
+    putUint64(request, REQUEST_HEADER_BYTES, REQUEST_ID);
     requests.handle(request);
   }
   const finish = (): void => {
-    arrive();
+    deliverBlock();
     requests.release();
   };
-  return { errnos: answers, finish };
+  return { errnos, finish };
 }
 
 test.each(["open", "read", "write"] as const)(
   "%s succeeds when the caller receives a signal that it handles",
   async (name) => {
-    const { errnos: answers, finish } = interrupt(OPERATION[name], await blockedWith("SIGUSR1"));
+    const { errnos, finish } = interrupt(OPERATION[name], await spawnWithPendingSignal("SIGUSR1"));
     finish();
-    await until("the request is answered", () => answers.length > 0);
-    expect(answers).toEqual([0]);
+    await until("the request is answered", () => errnos.length > 0);
+    expect(errnos).toEqual([0]);
   },
 );
 
 test("a fatal signal cancels a request even though Linux sends no second INTERRUPT", async () => {
-  const { errnos: answers, finish } = interrupt(OPERATION.write, await blockedWith("SIGUSR1"));
-  expect(answers).toEqual([]);
+  const { errnos, finish } = interrupt(OPERATION.write, await spawnWithPendingSignal("SIGUSR1"));
+  expect(errnos).toEqual([]);
   child?.kill("SIGQUIT");
-  await until("the request is cancelled", () => answers.length > 0);
+  await until("the request is cancelled", () => errnos.length > 0);
   finish();
-  expect(answers).toEqual([EINTR]);
+  expect(errnos).toEqual([EINTR]);
 });
 
 test("a handled SIGINT cancels a blocked request, so that the handler can run", async () => {
-  const { errnos: answers } = interrupt(OPERATION.read, await blockedWith("SIGINT"));
-  expect(answers).toEqual([]);
-  await until("the request is cancelled", () => answers.length > 0);
-  expect(answers).toEqual([EINTR]);
+  const { errnos } = interrupt(OPERATION.read, await spawnWithPendingSignal("SIGINT"));
+  expect(errnos).toEqual([]);
+  await until("the request is cancelled", () => errnos.length > 0);
+  expect(errnos).toEqual([EINTR]);
 });
 
 test.each([

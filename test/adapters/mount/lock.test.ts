@@ -3,23 +3,23 @@ import { existsSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { openLock } from "../../../adapters/mount/lock.ts";
+import { openStateLock } from "../../../adapters/mount/lock.ts";
 
 const root = mkdtempSync(join(tmpdir(), "ciruela-lock-"));
 afterAll(() => rmSync(root, { recursive: true }));
 
 test("creates the state directory and its parents, and refuses a second owner", () => {
   const directory = join(root, "state", "mounts", "one");
-  expect(openLock(directory).lock()).toBe(true);
+  expect(openStateLock(directory).lock()).toBe(true);
   expect(existsSync(directory)).toBe(true);
-  expect(openLock(directory).lock()).toBe(false);
+  expect(openStateLock(directory).lock()).toBe(false);
 });
 
 test("returns false instead of throwing when the previous owner removes the directory during the attempt", () => {
   // A dangling link reproduces the race: mkdir(2) fails with EEXIST, and every later call with ENOENT.
   const directory = join(root, "removed");
   symlinkSync("nowhere", directory);
-  expect(openLock(directory).lock()).toBe(false);
+  expect(openStateLock(directory).lock()).toBe(false);
   rmSync(directory);
-  expect(openLock(directory).lock()).toBe(true);
+  expect(openStateLock(directory).lock()).toBe(true);
 });

@@ -5,14 +5,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { type Mounted, mountTree } from "../../../adapters/mount/mounted.ts";
-import { createTree, type Tree } from "../../../adapters/mount/tree/tree.ts";
+import { type MountSession, mountTree } from "../../../adapters/mount/mounted.ts";
+import { createOverlayTree, type OverlayTree } from "../../../adapters/mount/tree/tree.ts";
 import type { ByteString } from "../../../kernel/text.ts";
-import { dated, type Made, madeVersion } from "./made-version.ts";
+import { withSignatureTimes, type FixtureEntry, createInMemoryVersion } from "./made-version.ts";
 
 const canMount = fs.existsSync("/dev/fuse") && process.geteuid?.() === 0;
 const RECORDS = "r".repeat(8_000);
-const START: Readonly<Record<string, Made>> = {
+const INITIAL_FILES: Readonly<Record<string, FixtureEntry>> = {
   log: { bytes: "log\n" },
   records: { bytes: RECORDS },
   rates: { bytes: "1.08" },
@@ -22,12 +22,15 @@ const SIGNED_MS = 1_700_000_000_000;
 describe.runIf(canMount)("shell commands in a FUSE mount", () => {
   const top = fs.mkdtempSync(join(tmpdir(), "ciruela-mounted-"));
   const site = join(top, "site");
-  let tree: Tree;
-  let mounted: Mounted;
+  let tree: OverlayTree;
+  let mounted: MountSession;
 
   beforeAll(async () => {
     fs.chmodSync(top, 0o755);
-    tree = createTree({ ...dated(madeVersion(START, SIGNED_MS)), changes: join(top, "changes") });
+    tree = createOverlayTree({
+      ...withSignatureTimes(createInMemoryVersion(INITIAL_FILES, SIGNED_MS)),
+      changes: join(top, "changes"),
+    });
     const result = await mountTree({
       directory: site,
       isShared: true,
@@ -86,10 +89,10 @@ describe.runIf(canMount)("shell commands in a FUSE mount", () => {
       "umask 077; echo secret > site/key; mkdir site/private; echo x > site/open; chmod 644 site/open",
     );
     expect(await sh("stat -c %a site/key site/private site/open")).toBe("600\n700\n644");
-    const other = "setpriv --reuid 65534 --regid 65534 --clear-groups";
-    expect(await sh(`${other} cat site/open; ${other} cat site/key 2>/dev/null || echo refused`)).toBe(
-      "x\nrefused",
-    );
+    const asOtherUser = "setpriv --reuid 65534 --regid 65534 --clear-groups";
+    expect(
+      await sh(`${asOtherUser} cat site/open; ${asOtherUser} cat site/key 2>/dev/null || echo refused`),
+    ).toBe("x\nrefused");
   });
 
   test("cp -a and tar preserve hard links", async () => {
@@ -97,9 +100,9 @@ describe.runIf(canMount)("shell commands in a FUSE mount", () => {
       "mkdir links; echo one > links/a; ln links/a links/b; ln links/a links/c; ln -s a links/s; ln links/s links/t",
     );
     await sh("cp -a links site/copied; mkdir site/unpacked; tar c links | tar x -C site/unpacked");
-    for (const folder of ["site/copied", "site/unpacked/links"]) {
-      expect(await sh(`cd ${folder}; stat -c '%n %h' *`)).toBe("a 3\nb 3\nc 3\ns 2\nt 2");
-      expect(await sh(`cd ${folder}; echo two >> b; rm a; cat c; stat -c %h b c`)).toBe("one\ntwo\n2\n2");
+    for (const directory of ["site/copied", "site/unpacked/links"]) {
+      expect(await sh(`cd ${directory}; stat -c '%n %h' *`)).toBe("a 3\nb 3\nc 3\ns 2\nt 2");
+      expect(await sh(`cd ${directory}; echo two >> b; rm a; cat c; stat -c %h b c`)).toBe("one\ntwo\n2\n2");
     }
     expect(await sh("exec 3<> site/copied/b; rm site/copied/b site/copied/c; stat -L -c %h /dev/fd/3")).toBe(
       "0",
@@ -113,17 +116,20 @@ describe.runIf(canMount)("shell commands in a FUSE mount", () => {
 
   test("a write to an open file fails after a new version has replaced the file", async () => {
     const script = "exec 3>> site/log; echo open; read -r go; echo line >&3 || echo failed";
-    const program = execFile("/bin/sh", ["-c", script], { cwd: top });
-    let said = "";
-    const ended = new Promise((done) => program.once("close", done));
+    const writer = execFile("/bin/sh", ["-c", script], { cwd: top });
+    let output = "";
+    const ended = new Promise((done) => writer.once("close", done));
     await new Promise<void>((done) =>
-      program.stdout?.on("data", (text: string) => done(void (said += text))),
+      writer.stdout?.on("data", (text: string) => done(void (output += text))),
     );
-    const next = madeVersion({ ...START, log: { bytes: "log of others\n" } }, SIGNED_MS + 60_000);
-    await mounted.invalidateCaches(tree.discard(dated(next)));
-    program.stdin?.end("go\n");
+    const next = createInMemoryVersion(
+      { ...INITIAL_FILES, log: { bytes: "log of others\n" } },
+      SIGNED_MS + 60_000,
+    );
+    await mounted.invalidateCaches(tree.discard(withSignatureTimes(next)));
+    writer.stdin?.end("go\n");
     await ended;
-    expect(said).toBe("open\nfailed\n");
+    expect(output).toBe("open\nfailed\n");
     expect(await sh("cat site/log")).toBe("log of others");
   });
 });

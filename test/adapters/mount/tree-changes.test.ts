@@ -5,16 +5,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { ErrnoError } from "../../../adapters/disk/libc.ts";
-import { type Changes, type Ino, ROOT } from "../../../adapters/mount/file-system.ts";
+import { type WriteOperations, type Ino, ROOT_INO } from "../../../adapters/mount/file-system.ts";
 import { readDraft } from "../../../adapters/mount/tree/read-draft.ts";
-import { createTree, type Tree } from "../../../adapters/mount/tree/tree.ts";
+import { createOverlayTree, type OverlayTree } from "../../../adapters/mount/tree/tree.ts";
 import type { ByteString } from "../../../kernel/text.ts";
-import { dated, type Made, madeVersion } from "./made-version.ts";
+import { withSignatureTimes, type FixtureEntry, createInMemoryVersion } from "./made-version.ts";
 
 const SIGNED_MS = 1_700_000_000_000;
-const BIG = Uint8Array.from({ length: 1_000_000 }, (_, at) => (at * 7) % 251);
-const START: Readonly<Record<string, Made>> = {
-  big: { bytes: BIG },
+const LARGE_FILE = Uint8Array.from({ length: 1_000_000 }, (_, inRoot) => (inRoot * 7) % 251);
+const INITIAL_FILES: Readonly<Record<string, FixtureEntry>> = {
+  big: { bytes: LARGE_FILE },
   folder: { directory: { x: { bytes: "x" }, inner: { directory: { y: { bytes: "y" } } } } },
   text: { bytes: "text" },
 };
@@ -22,35 +22,42 @@ const START: Readonly<Record<string, Made>> = {
 const top = fs.mkdtempSync(join(tmpdir(), "ciruela-changes-"));
 const mounted: string[] = [];
 afterAll(() => {
-  for (const folder of mounted) spawnSync("umount", ["-l", folder]);
+  for (const directory of mounted) spawnSync("umount", ["-l", directory]);
   fs.rmSync(top, { recursive: true, force: true });
 });
 
-let folders = 0;
-const newFolder = (): string => join(top, String(folders++));
-const named = (text: string): ByteString => text as ByteString;
-const at = (name: string) => ({ directory: ROOT, name: named(name) });
+let directoryCount = 0;
+const newDirectory = (): string => join(top, String(directoryCount++));
+const toName = (text: string): ByteString => text as ByteString;
+const inRoot = (name: string) => ({ directory: ROOT_INO, name: toName(name) });
 
-function opened(folder: string, root = START): { readonly tree: Tree; readonly changes: Changes } {
-  const tree = createTree({ ...dated(madeVersion(root, SIGNED_MS)), changes: folder });
+function openTree(
+  directory: string,
+  root = INITIAL_FILES,
+): { readonly tree: OverlayTree; readonly changes: WriteOperations } {
+  const tree = createOverlayTree({
+    ...withSignatureTimes(createInMemoryVersion(root, SIGNED_MS)),
+    changes: directory,
+  });
   if (tree.changes === null) throw new Error("the tree must be writable");
   return { tree, changes: tree.changes };
 }
 
 /** Opens a copy of the changes directory, as a new process would find it after a kill. */
-function openedAfterKill(folder: string): Tree {
-  const left = newFolder();
-  fs.cpSync(folder, left, { recursive: true });
-  return opened(left).tree;
+function openAfterKill(directory: string): OverlayTree {
+  const copy = newDirectory();
+  fs.cpSync(directory, copy, { recursive: true });
+  return openTree(copy).tree;
 }
 
-async function textOf(tree: Tree, ino: Ino): Promise<string> {
+async function textOf(tree: OverlayTree, ino: Ino): Promise<string> {
   return Buffer.concat(await tree.read(ino, 0, 10_000_000)).toString("latin1");
 }
 
-const find = (tree: Tree, ...names: readonly string[]): Ino =>
-  names.reduce((ino, name) => tree.find(ino, named(name)).ino, ROOT);
-const namesOf = (tree: Tree, ino = ROOT): readonly string[] => tree.list(ino).map(({ name }) => name);
+const find = (tree: OverlayTree, ...names: readonly string[]): Ino =>
+  names.reduce((ino, name) => tree.find(ino, toName(name)).ino, ROOT_INO);
+const namesOf = (tree: OverlayTree, ino = ROOT_INO): readonly string[] =>
+  tree.list(ino).map(({ name }) => name);
 
 function errnoOf(run: () => unknown): string {
   try {
@@ -63,33 +70,35 @@ function errnoOf(run: () => unknown): string {
 }
 
 /** Returns the disk space allocated to the files in a directory, in bytes. */
-function roomOf(folder: string): number {
-  const files = fs.readdirSync(folder).map((name) => fs.statSync(join(folder, name)));
+function allocatedBytesOf(directory: string): number {
+  const files = fs.readdirSync(directory).map((name) => fs.statSync(join(directory, name)));
   return files.reduce((sum, { blocks }) => sum + blocks * 512, 0);
 }
 
 test("writes to and renames a large file without fetching any of its blocks", async () => {
-  const folder = newFolder();
-  const version = madeVersion(START, SIGNED_MS);
-  const tree = createTree({ ...dated(version), changes: folder });
+  const directory = newDirectory();
+  const version = createInMemoryVersion(INITIAL_FILES, SIGNED_MS);
+  const tree = createOverlayTree({ ...withSignatureTimes(version), changes: directory });
   const ino = find(tree, "big");
-  tree.changes?.write(ino, BIG.length, Buffer.from("end"));
+  tree.changes?.write(ino, LARGE_FILE.length, Buffer.from("end"));
   tree.changes?.write(ino, 5, Buffer.from("five"));
-  tree.changes?.rename(at("big"), at("renamed"), "replace");
+  tree.changes?.rename(inRoot("big"), inRoot("renamed"), "replace");
   tree.changes?.setMode(ino, 0o755);
   expect(version.blocksRead).toEqual([]);
-  expect(roomOf(join(folder, "data"))).toBeLessThan(50_000);
-  const wanted = Buffer.concat([BIG, Buffer.from("end")]);
-  wanted.write("five", 5);
-  expect(await textOf(tree, ino)).toBe(wanted.toString("latin1"));
-  expect(readDraft(version.index, folder).entries.find((entry) => entry.path === "/renamed")).toMatchObject({
+  expect(allocatedBytesOf(join(directory, "data"))).toBeLessThan(50_000);
+  const expected = Buffer.concat([LARGE_FILE, Buffer.from("end")]);
+  expected.write("five", 5);
+  expect(await textOf(tree, ino)).toBe(expected.toString("latin1"));
+  expect(
+    readDraft(version.index, directory).entries.find((entry) => entry.path === "/renamed"),
+  ).toMatchObject({
     executable: true,
-    size: BIG.length + 3,
-    base: { size: BIG.length },
+    size: LARGE_FILE.length + 3,
+    base: { size: LARGE_FILE.length },
     local: {
       pieces: [
         { from: 5, to: 9 },
-        { from: BIG.length, to: BIG.length + 3 },
+        { from: LARGE_FILE.length, to: LARGE_FILE.length + 3 },
       ],
     },
   });
@@ -97,46 +106,49 @@ test("writes to and renames a large file without fetching any of its blocks", as
 });
 
 test("a file that stays open across an upload continues on top of the new version", async () => {
-  const folder = newFolder();
-  const { tree, changes } = opened(folder);
-  const log = changes.createFile(ROOT, named("log"), 0o644).ino;
+  const directory = newDirectory();
+  const { tree, changes } = openTree(directory);
+  const log = changes.createFile(ROOT_INO, toName("log"), 0o644).ino;
   tree.recordLookup(log);
   changes.write(log, 0, Buffer.from("one "));
-  const gone = find(tree, "text");
-  tree.recordLookup(gone);
-  changes.write(gone, 0, Buffer.from("open"));
-  changes.removeFile(ROOT, named("text"));
-  const { text: _, ...others } = START;
+  const deleted = find(tree, "text");
+  tree.recordLookup(deleted);
+  changes.write(deleted, 0, Buffer.from("open"));
+  changes.removeFile(ROOT_INO, toName("text"));
+  const { text: _, ...others } = INITIAL_FILES;
   // With `--redo`, the merge may include another client's change that made the file executable.
-  const next = madeVersion({ ...others, log: { bytes: "one ", executable: true } }, SIGNED_MS + 60_000);
-  tree.settle(dated(next), next.index);
+  const next = createInMemoryVersion(
+    { ...others, log: { bytes: "one ", executable: true } },
+    SIGNED_MS + 60_000,
+  );
+  tree.settle(withSignatureTimes(next), next.index);
 
   expect(tree.isChanged).toBe(false);
-  expect(readDraft(next.index, folder).isChanged).toBe(false);
-  expect(tree.find(ROOT, named("log"))).toMatchObject({ ino: log, mode: 0o755 });
+  expect(readDraft(next.index, directory).isChanged).toBe(false);
+  expect(tree.find(ROOT_INO, toName("log"))).toMatchObject({ ino: log, mode: 0o755 });
   expect(next.blocksRead).toEqual([]);
   changes.write(log, 4, Buffer.from("two"));
   expect(await textOf(tree, find(tree, "log"))).toBe("one two");
   expect(next.blocksRead).toHaveLength(1);
   // The deleted file is still open and keeps its local content.
-  changes.write(gone, 4, Buffer.from("!"));
-  expect(await textOf(tree, gone)).toBe("open!");
+  changes.write(deleted, 4, Buffer.from("!"));
+  expect(await textOf(tree, deleted)).toBe("open!");
   expect(namesOf(tree)).toEqual(["big", "folder", "log"]);
-  tree.forget(gone, 1);
-  expect(errnoOf(() => tree.attributesOf(gone))).toBe("ENOENT");
+  tree.forget(deleted, 1);
+  expect(errnoOf(() => tree.attributesOf(deleted))).toBe("ENOENT");
   tree.close();
 });
 
 test("discarding changes restores the version, while open files keep their content", async () => {
-  const folder = newFolder();
-  const { tree, changes } = opened(folder);
+  const directory = newDirectory();
+  const { tree, changes } = openTree(directory);
   const [text, x] = [find(tree, "text"), find(tree, "folder", "x")];
   for (const ino of [text, x]) tree.recordLookup(ino);
   changes.write(text, 0, Buffer.from("TEXT"));
-  changes.rename(at("folder"), at("moved"), "replace");
+  changes.rename(inRoot("folder"), inRoot("moved"), "replace");
   expect(tree.isChanged).toBe(true);
   const outdated = tree.discard();
-  expect(outdated.names).toContainEqual({ directory: ROOT, name: "text" });
+  expect(outdated.names).toContainEqual({ directory: ROOT_INO, name: "text" });
   expect([tree.isChanged, namesOf(tree)]).toEqual([false, ["big", "folder", "text"]]);
   expect(find(tree, "text")).not.toBe(text);
   expect(await textOf(tree, find(tree, "text"))).toBe("text");
@@ -144,61 +156,63 @@ test("discarding changes restores the version, while open files keep their conte
   expect(await textOf(tree, x)).toBe("x");
   tree.forget(text, 1);
   tree.close();
-  const later = opened(folder).tree;
-  expect(fs.readdirSync(join(folder, "data"))).toEqual([]);
+  const later = openTree(directory).tree;
+  expect(fs.readdirSync(join(directory, "data"))).toEqual([]);
   later.close();
 });
 
 test("discarding changes for a new version drops them, even from a file of the same size", async () => {
-  const { tree, changes } = opened(newFolder());
+  const { tree, changes } = openTree(newDirectory());
   const text = find(tree, "text");
   tree.recordLookup(text);
   changes.write(text, 0, Buffer.from("TEXT"));
-  const before = tree.attributesOf(ROOT).modifiedNs;
-  tree.discard(dated(madeVersion({ ...START, more: { bytes: "more" } }, SIGNED_MS)));
+  const before = tree.attributesOf(ROOT_INO).modifiedNs;
+  tree.discard(
+    withSignatureTimes(createInMemoryVersion({ ...INITIAL_FILES, more: { bytes: "more" } }, SIGNED_MS)),
+  );
   expect(find(tree, "text")).not.toBe(text);
   expect(await textOf(tree, find(tree, "text"))).toBe("text");
   expect(namesOf(tree)).toEqual(["big", "folder", "more", "text"]);
-  expect(tree.attributesOf(ROOT).modifiedNs).not.toBe(before); // otherwise Linux would keep its cached listing
+  expect(tree.attributesOf(ROOT_INO).modifiedNs).not.toBe(before); // otherwise Linux would keep its cached listing
   tree.close();
 });
 
 test("opens an empty changes directory with any version, but pending changes only with their own", () => {
-  const folder = newFolder();
+  const directory = newDirectory();
   const other = { text: { bytes: "other" } };
-  const first = opened(folder);
-  first.changes.createDirectory(ROOT, named("dropped"), 0o755);
+  const first = openTree(directory);
+  first.changes.createDirectory(ROOT_INO, toName("dropped"), 0o755);
   first.tree.discard();
   first.tree.close();
-  const second = opened(folder, other);
+  const second = openTree(directory, other);
   expect(namesOf(second.tree)).toEqual(["text"]);
-  second.changes.createDirectory(ROOT, named("kept"), 0o755);
+  second.changes.createDirectory(ROOT_INO, toName("kept"), 0o755);
   second.tree.close();
-  expect(() => opened(folder)).toThrow("changes are shown over their own version");
+  expect(() => openTree(directory)).toThrow("changes are shown over their own version");
 });
 
 test("reports no changes after every change has been undone", () => {
-  const { tree, changes } = opened(newFolder());
-  changes.createFile(ROOT, named("lock"), 0o644);
-  changes.removeFile(ROOT, named("lock"));
-  changes.rename(at("text"), at("other"), "replace");
+  const { tree, changes } = openTree(newDirectory());
+  changes.createFile(ROOT_INO, toName("lock"), 0o644);
+  changes.removeFile(ROOT_INO, toName("lock"));
+  changes.rename(inRoot("text"), inRoot("other"), "replace");
   expect(tree.isChanged).toBe(true);
-  changes.rename(at("other"), at("text"), "keep");
+  changes.rename(inRoot("other"), inRoot("text"), "keep");
   changes.setModified(find(tree, "text"), 5_000n);
   expect(tree.isChanged).toBe(false);
   tree.close();
 });
 
 test("compacts the journal after many writes without losing any", async () => {
-  const folder = newFolder();
-  const { tree, changes } = opened(folder);
-  const { ino } = changes.createFile(ROOT, named("database"), 0o644);
-  changes.rename(at("folder"), at("moved"), "replace");
+  const directory = newDirectory();
+  const { tree, changes } = openTree(directory);
+  const { ino } = changes.createFile(ROOT_INO, toName("database"), 0o644);
+  changes.rename(inRoot("folder"), inRoot("moved"), "replace");
   const byte = Buffer.from("b");
   for (let round = 0; round < 70_000; round++) changes.write(ino, (round * 7_919) % 10_000, byte);
-  const { size } = fs.statSync(join(folder, "journal"));
+  const { size } = fs.statSync(join(directory, "journal"));
   expect(size).toBeLessThan(2_000_000); // 4.7 MB were appended in total
-  const after = openedAfterKill(folder);
+  const after = openAfterKill(directory);
   expect(await textOf(after, find(after, "database"))).toBe("b".repeat(10_000));
   expect(namesOf(after, find(after, "moved"))).toEqual(["inner", "x"]);
   after.close();
@@ -206,79 +220,80 @@ test("compacts the journal after many writes without losing any", async () => {
 });
 
 test("merges sequential writes into one journal line", () => {
-  const folder = newFolder();
-  const { tree, changes } = opened(folder);
-  const { ino } = changes.createFile(ROOT, named("log"), 0o644);
+  const directory = newDirectory();
+  const { tree, changes } = openTree(directory);
+  const { ino } = changes.createFile(ROOT_INO, toName("log"), 0o644);
   for (let round = 0; round < 1_000; round++) changes.write(ino, round * 10, Buffer.from("ten bytes\n"));
-  const lines = fs.readFileSync(join(folder, "journal"), "latin1").split("\n").length - 1;
+  const lines = fs.readFileSync(join(directory, "journal"), "latin1").split("\n").length - 1;
   expect(lines).toBe(3); // header, file creation and one write
   tree.close();
 });
 
 test.each(["torn", "damaged"])(
   "ignores a %s last journal line, and overwrites it with the next change",
-  async (how) => {
-    const folder = newFolder();
-    const { tree, changes } = opened(folder);
-    changes.createDirectory(ROOT, named("first"), 0o755);
-    changes.createDirectory(ROOT, named("last"), 0o755);
+  async (damage) => {
+    const directory = newDirectory();
+    const { tree, changes } = openTree(directory);
+    changes.createDirectory(ROOT_INO, toName("first"), 0o755);
+    changes.createDirectory(ROOT_INO, toName("last"), 0o755);
     tree.close();
-    const journal = join(folder, "journal");
+    const journal = join(directory, "journal");
     const text = fs.readFileSync(journal, "latin1").replace(/\0+$/, "");
-    fs.writeFileSync(journal, how === "torn" ? text.slice(0, -9) : text.replace("last", "lost"), "latin1");
-    const again = opened(folder);
+    fs.writeFileSync(journal, damage === "torn" ? text.slice(0, -9) : text.replace("last", "lost"), "latin1");
+    const again = openTree(directory);
     expect(namesOf(again.tree)).toEqual(["big", "first", "folder", "text"]);
-    again.changes.createDirectory(ROOT, named("next"), 0o755);
+    again.changes.createDirectory(ROOT_INO, toName("next"), 0o755);
     again.tree.close();
-    const third = opened(folder).tree;
+    const third = openTree(directory).tree;
     expect(namesOf(third)).toEqual(["big", "first", "folder", "next", "text"]);
     third.close();
   },
 );
 
 test("rejects names, link targets, paths and depths that exceed the limits of an index", () => {
-  const { tree, changes } = opened(newFolder());
-  const long = named("n".repeat(255));
-  const refused = (run: () => unknown): void => expect(errnoOf(run)).toBe("ENAMETOOLONG");
-  refused(() => changes.createFile(ROOT, named("n".repeat(256)), 0o644));
-  refused(() => changes.createLink(ROOT, named("link"), named("t".repeat(4_096))));
-  let directory: Ino = ROOT;
+  const { tree, changes } = openTree(newDirectory());
+  const long = toName("n".repeat(255));
+  const expectTooLong = (run: () => unknown): void => expect(errnoOf(run)).toBe("ENAMETOOLONG");
+  expectTooLong(() => changes.createFile(ROOT_INO, toName("n".repeat(256)), 0o644));
+  expectTooLong(() => changes.createLink(ROOT_INO, toName("link"), toName("t".repeat(4_096))));
+  let directory: Ino = ROOT_INO;
   for (let depth = 0; depth < 11; depth++) directory = changes.createDirectory(directory, long, 0o755).ino;
-  const place = { directory, name: named("n".repeat(250)) };
-  refused(() => changes.rename(at("folder"), place, "replace")); // the path of a descendant would be too long
-  changes.rename(at("text"), place, "replace");
-  refused(() => changes.rename(at("folder"), place, "exchange"));
+  const destination = { directory, name: toName("n".repeat(250)) };
+  expectTooLong(() => changes.rename(inRoot("folder"), destination, "replace")); // the path of a descendant would be too long
+  changes.rename(inRoot("text"), destination, "replace");
+  expectTooLong(() => changes.rename(inRoot("folder"), destination, "exchange"));
   expect(namesOf(tree)).toEqual(["big", "folder", long]);
 
-  let deep: Ino = ROOT;
-  for (let depth = 0; depth < 255; depth++) deep = changes.createDirectory(deep, named("d"), 0o755).ino;
-  refused(() => changes.rename(at("folder"), { directory: deep, name: named("d") }, "replace"));
-  deep = changes.createDirectory(deep, named("d"), 0o755).ino;
-  refused(() => changes.createDirectory(deep, named("d"), 0o755));
-  changes.createFile(deep, named("file"), 0o644);
+  let deep: Ino = ROOT_INO;
+  for (let depth = 0; depth < 255; depth++) deep = changes.createDirectory(deep, toName("d"), 0o755).ino;
+  expectTooLong(() => changes.rename(inRoot("folder"), { directory: deep, name: toName("d") }, "replace"));
+  deep = changes.createDirectory(deep, toName("d"), 0o755).ino;
+  expectTooLong(() => changes.createDirectory(deep, toName("d"), 0o755));
+  changes.createFile(deep, toName("file"), 0o644);
   tree.close();
 });
 
 test("locks the changes directory against a second tree", () => {
-  const folder = newFolder();
-  const { tree } = opened(folder);
-  expect(errnoOf(() => opened(folder))).toMatch(/^(EAGAIN|EWOULDBLOCK)$/);
+  const directory = newDirectory();
+  const { tree } = openTree(directory);
+  expect(errnoOf(() => openTree(directory))).toMatch(/^(EAGAIN|EWOULDBLOCK)$/);
   tree.close();
-  opened(folder).tree.close();
+  openTree(directory).tree.close();
 });
 
-const small = newFolder();
-fs.mkdirSync(small);
+const smallDisk = newDirectory();
+fs.mkdirSync(smallDisk);
 /** Mounting a tmpfs requires root, and some containers forbid it. */
-const isSmall = spawnSync("mount", ["-t", "tmpfs", "-o", "size=1m", "ciruela-full", small]).status === 0;
-if (isSmall) mounted.push(small);
+const hasSmallDisk =
+  spawnSync("mount", ["-t", "tmpfs", "-o", "size=1m", "ciruela-full", smallDisk]).status === 0;
+if (hasSmallDisk) mounted.push(smallDisk);
 
-test.runIf(isSmall)(
+test.runIf(hasSmallDisk)(
   "a full disk fails a write without changing the tree, and deleting files frees space",
   async () => {
-    const { tree, changes } = opened(small);
+    const { tree, changes } = openTree(smallDisk);
     const bytes = Buffer.alloc(100_000, "b");
-    const { ino } = changes.createFile(ROOT, named("full"), 0o644);
+    const { ino } = changes.createFile(ROOT_INO, toName("full"), 0o644);
     tree.recordLookup(ino);
     let size = 0;
     while (errnoOf(() => changes.write(ino, size, bytes)) === "done") size += bytes.length;
@@ -289,18 +304,19 @@ test.runIf(isSmall)(
     changes.write(ino, size + 20, Buffer.from("!"));
     expect((await textOf(tree, ino)).slice(size)).toBe(`${"\0".repeat(20)}!`);
 
-    const folder = find(tree, "folder");
-    let made = 0;
-    while (errnoOf(() => changes.createDirectory(folder, named(`d${made}`), 0o755)) === "done") made += 1;
-    expect(tree.list(folder)).toHaveLength(made + 2);
-    expect(made).toBeGreaterThan(500);
-    for (const name of ["big", "text"]) changes.removeFile(ROOT, named(name));
-    changes.removeFile(ROOT, named("full"));
+    const directory = find(tree, "folder");
+    let created = 0;
+    while (errnoOf(() => changes.createDirectory(directory, toName(`d${created}`), 0o755)) === "done")
+      created += 1;
+    expect(tree.list(directory)).toHaveLength(created + 2);
+    expect(created).toBeGreaterThan(500);
+    for (const name of ["big", "text"]) changes.removeFile(ROOT_INO, toName(name));
+    changes.removeFile(ROOT_INO, toName("full"));
     tree.forget(ino, 1);
-    const next = changes.createFile(ROOT, named("next"), 0o644);
+    const next = changes.createFile(ROOT_INO, toName("next"), 0o644);
     changes.write(next.ino, 0, bytes);
     changes.write(next.ino, bytes.length, bytes);
-    const after = openedAfterKill(small);
+    const after = openAfterKill(smallDisk);
     expect(namesOf(after)).toEqual(["folder", "next"]);
     expect(await textOf(after, find(after, "next"))).toBe("b".repeat(200_000));
     after.close();

@@ -10,33 +10,52 @@ import fc from "fast-check";
 import { afterAll, expect, test } from "vitest";
 import { ErrnoError, RENAME_EXCHANGE, RENAME_NOREPLACE, renameat2 } from "../../../adapters/disk/libc.ts";
 import type { Draft, DraftEntry } from "../../../adapters/mount/draft.ts";
-import { type Attributes, type Changes, type Ino, ROOT } from "../../../adapters/mount/file-system.ts";
-import { changesOver, openJournal, readJournal } from "../../../adapters/mount/tree/journal.ts";
-import { changesOf, replay } from "../../../adapters/mount/tree/replay.ts";
-import { createNodes, showing } from "../../../adapters/mount/tree/nodes.ts";
+import {
+  type InodeAttributes,
+  type WriteOperations,
+  type Ino,
+  ROOT_INO,
+} from "../../../adapters/mount/file-system.ts";
+import { journalChangesFor, openJournal, readJournal } from "../../../adapters/mount/tree/journal.ts";
+import { compactedRecordsOf, replayJournal } from "../../../adapters/mount/tree/replay.ts";
+import { createNodeTable, createMountedVersion } from "../../../adapters/mount/tree/nodes.ts";
 import { readDraft } from "../../../adapters/mount/tree/read-draft.ts";
-import { createTree, type Tree } from "../../../adapters/mount/tree/tree.ts";
+import { createOverlayTree, type OverlayTree } from "../../../adapters/mount/tree/tree.ts";
 import { entryOf, firstBlockOf } from "../../../kernel/index/view.ts";
 import type { ByteString } from "../../../kernel/text.ts";
-import { dated, type Made, madeVersion, type MadeVersion } from "./made-version.ts";
+import {
+  withSignatureTimes,
+  type FixtureEntry,
+  createInMemoryVersion,
+  type InMemoryVersion,
+} from "./made-version.ts";
 import {
   bytesOfPath,
-  type Directory,
-  marksInReal,
-  pathsIn,
-  readReal,
-  settleReal,
-  writeReal,
+  type FixtureDirectory,
+  readRealMetadata,
+  listRealPaths,
+  readRealDirectory,
+  settleRealDirectory,
+  writeRealDirectory,
 } from "./real-directory.ts";
-import { expectEqual, marksIn, pathOfNumber, readTree, textOf, timesIn } from "./seen-tree.ts";
+import {
+  expectEqual,
+  readTreeMetadata,
+  pathOfInode,
+  readTree,
+  readTreeFile,
+  readTreeTimes,
+} from "./seen-tree.ts";
 
 const BLOCK_BYTES = 16;
 const SIGNED_MS = 1_700_000_000_000;
-const MEMORY = "/dev/shm"; // tmpfs, so that fsync is instant
-const top = fs.mkdtempSync(join(fs.existsSync(MEMORY) ? MEMORY : tmpdir(), "ciruela-tree-"));
+const TMPFS_DIRECTORY = "/dev/shm"; // tmpfs, so that fsync is instant
+const top = fs.mkdtempSync(
+  join(fs.existsSync(TMPFS_DIRECTORY) ? TMPFS_DIRECTORY : tmpdir(), "ciruela-tree-"),
+);
 afterAll(() => fs.rmSync(top, { recursive: true, force: true }));
 
-const START: Directory = {
+const INITIAL_FILES: FixtureDirectory = {
   a: {
     directory: {
       a: { bytes: "0123456789abcdef0123456789ABCDEFxyz" },
@@ -89,24 +108,24 @@ const action = fc.oneof(
 type Action = typeof action extends fc.Arbitrary<infer T> ? T : never;
 
 /** A file that is open in both the tree (`ino`) and the real directory (`file`). */
-type Open = { readonly ino: Ino; readonly file: number; isReplaced: boolean };
-type Pair = {
-  tree: Tree;
-  version: MadeVersion;
+type OpenFile = { readonly ino: Ino; readonly file: number; isReplaced: boolean };
+type ModelPair = {
+  tree: OverlayTree;
+  version: InMemoryVersion;
   changesDirectory: string;
   readonly real: string;
-  readonly open: Map<number, Open>;
+  readonly open: Map<number, OpenFile>;
 };
 
-let folders = 0;
+let directoryCount = 0;
 /** Number of times that each kind of action has run. */
-const ended = new Map<string, number>();
-const newFolder = (): string => join(top, String(folders++));
-const roots = new WeakMap<MadeVersion, Directory>();
-const directoryOf = (version: MadeVersion): Directory => roots.get(version) ?? START;
+const actionCounts = new Map<string, number>();
+const newDirectory = (): string => join(top, String(directoryCount++));
+const roots = new WeakMap<InMemoryVersion, FixtureDirectory>();
+const directoryOf = (version: InMemoryVersion): FixtureDirectory => roots.get(version) ?? INITIAL_FILES;
 
-function made(root: Directory): MadeVersion {
-  const version = madeVersion(root, SIGNED_MS, false, BLOCK_BYTES);
+function createVersion(root: FixtureDirectory): InMemoryVersion {
+  const version = createInMemoryVersion(root, SIGNED_MS, false, BLOCK_BYTES);
   roots.set(version, root);
   return version;
 }
@@ -123,8 +142,8 @@ function errnoOf(run: () => void): string {
 }
 
 /** Resolves a path one component at a time, as Linux does. */
-function directoryAt(tree: Tree, names: readonly string[]): Ino {
-  let at: Ino = ROOT;
+function directoryAt(tree: OverlayTree, names: readonly string[]): Ino {
+  let at: Ino = ROOT_INO;
   for (const name of names) {
     const found = tree.find(at, name as ByteString);
     if (found.kind === "link") throw new ErrnoError("ENOENT"); // all symlinks in this test dangle
@@ -134,22 +153,22 @@ function directoryAt(tree: Tree, names: readonly string[]): Ino {
   return at;
 }
 
-function placeIn(tree: Tree, where: string): { directory: Ino; name: ByteString } {
+function resolveParent(tree: OverlayTree, where: string): { directory: Ino; name: ByteString } {
   const names = where.split("/");
   return { directory: directoryAt(tree, names.slice(0, -1)), name: (names.at(-1) ?? "") as ByteString };
 }
 
-function attributesAt(tree: Tree, where: string): Attributes {
-  const { directory, name } = placeIn(tree, where);
+function attributesAt(tree: OverlayTree, where: string): InodeAttributes {
+  const { directory, name } = resolveParent(tree, where);
   return tree.find(directory, name);
 }
 
-function changesIn(tree: Tree): Changes {
+function changesIn(tree: OverlayTree): WriteOperations {
   if (tree.changes === null) throw new Error("the tree must be writable");
   return tree.changes;
 }
 
-function closeAll(pair: Pair): void {
+function closeAll(pair: ModelPair): void {
   for (const { ino, file } of pair.open.values()) {
     pair.tree.forget(ino, 1);
     fs.closeSync(file);
@@ -158,120 +177,120 @@ function closeAll(pair: Pair): void {
 }
 
 /** Simulates SIGKILL and a restart by reopening a copy of the changes directory. */
-function killAndStart(pair: Pair, isShortened: boolean): void {
-  const [seen, times] = [timesIn(pair.tree), pair.tree.times.slice()];
-  const left = newFolder();
-  fs.cpSync(pair.changesDirectory, left, { recursive: true });
+function killAndRestart(pair: ModelPair, compactsJournal: boolean): void {
+  const [timesBefore, times] = [readTreeTimes(pair.tree), pair.tree.times.slice()];
+  const copy = newDirectory();
+  fs.cpSync(pair.changesDirectory, copy, { recursive: true });
   closeAll(pair);
   pair.tree.close();
-  pair.changesDirectory = left;
-  pair.version = made(directoryOf(pair.version)); // closing the tree also closed its version
+  pair.changesDirectory = copy;
+  pair.version = createVersion(directoryOf(pair.version)); // closing the tree also closed its version
   const { index } = pair.version;
-  if (isShortened) {
-    const nodes = createNodes(showing(index, null, 2, times));
-    const before = readJournal(left);
-    replay(nodes, changesOver(index.image, before));
-    const journal = openJournal(left, before?.bytes ?? 0);
-    journal.rewrite(index.image, changesOf(nodes));
+  if (compactsJournal) {
+    const nodes = createNodeTable(createMountedVersion(index, null, 2, times));
+    const before = readJournal(copy);
+    replayJournal(nodes, journalChangesFor(index.image, before));
+    const journal = openJournal(copy, before?.bytes ?? 0);
+    journal.rewrite(index.image, compactedRecordsOf(nodes));
     journal.close();
   }
-  pair.tree = createTree({ version: pair.version, times, changes: left });
-  expect(timesIn(pair.tree)).toEqual(seen);
+  pair.tree = createOverlayTree({ version: pair.version, times, changes: copy });
+  expect(readTreeTimes(pair.tree)).toEqual(timesBefore);
 }
 
-function startAgain(pair: Pair): void {
+function discardChanges(pair: ModelPair): void {
   closeAll(pair);
   pair.tree.discard();
   expect(pair.tree.isChanged).toBe(false);
   fs.rmSync(pair.real, { recursive: true });
-  writeReal(pair.real, directoryOf(pair.version));
+  writeRealDirectory(pair.real, directoryOf(pair.version));
 }
 
 /**
  * Simulates an upload, after which the tree switches to the new version.
  *
- * @param others If true, other clients have also replaced the content of every open file with `text`.
+ * @param withConcurrentEdits If true, other clients have also replaced the content of every open file with `text`.
  */
-function settle(pair: Pair, others: boolean, text: string): void {
-  const own = made(readReal(pair.real));
-  if (others) for (const each of pair.open.values()) replaceReal(pair, each, text);
-  const next = made(readReal(pair.real));
-  pair.tree.settle(dated(next), own.index);
+function settle(pair: ModelPair, withConcurrentEdits: boolean, text: string): void {
+  const own = createVersion(readRealDirectory(pair.real));
+  if (withConcurrentEdits) for (const each of pair.open.values()) replaceReal(pair, each, text);
+  const next = createVersion(readRealDirectory(pair.real));
+  pair.tree.settle(withSignatureTimes(next), own.index);
   // An open file with several hard links stays attached to only one of its paths.
-  const kept = new Map(
-    [...pair.open.values()].map(({ ino, file }) => [fs.fstatSync(file).ino, pathOfNumber(pair.tree, ino)]),
+  const openPaths = new Map(
+    [...pair.open.values()].map(({ ino, file }) => [fs.fstatSync(file).ino, pathOfInode(pair.tree, ino)]),
   );
-  settleReal(pair.real, (path, ino) => kept.get(ino) === path);
+  settleRealDirectory(pair.real, (path, ino) => openPaths.get(ino) === path);
   pair.version = next;
   expect(pair.tree.isChanged).toBe(false);
 }
 
 /** Replaces a file in the real directory. Open handles keep the old content. */
-function replaceReal({ real, open }: Pair, { file }: Open, text: string): void {
+function replaceReal({ real, open }: ModelPair, { file }: OpenFile, text: string): void {
   const { ino } = fs.fstatSync(file);
-  const path = pathsIn(real).find((each) => fs.lstatSync(each).ino === ino);
+  const path = listRealPaths(real).find((each) => fs.lstatSync(each).ino === ino);
   if (path === undefined) return; // the file has been deleted
   const isLast = fs.lstatSync(path).nlink === 1;
   for (const each of open.values()) each.isReplaced ||= isLast && fs.fstatSync(each.file).ino === ino;
   fs.unlinkSync(path);
   fs.writeFileSync(path, text);
-  ended.set("replaced", (ended.get("replaced") ?? 0) + 1);
+  actionCounts.set("replaced", (actionCounts.get("replaced") ?? 0) + 1);
 }
 
-function both(inTree: () => void, inReal: () => void): void {
+function expectSameErrno(inTree: () => void, inReal: () => void): void {
   expect(errnoOf(inTree)).toBe(errnoOf(inReal));
 }
 
-function run(pair: Pair, each: Action, mark: string): void {
+function run(pair: ModelPair, each: Action, fillCharacter: string): void {
   const { tree, real, open } = pair;
   const changes = changesIn(tree);
   const own = "path" in each ? bytesOfPath(real, each.path) : Buffer.alloc(0);
   switch (each.do) {
     case "create":
-      return both(
+      return expectSameErrno(
         () => {
-          const { directory, name } = placeIn(tree, each.path);
+          const { directory, name } = resolveParent(tree, each.path);
           changes.createFile(directory, name, each.mode);
         },
         () => fs.closeSync(fs.openSync(own, "wx", each.mode)),
       );
     case "make_directory":
-      return both(
+      return expectSameErrno(
         () => {
-          const { directory, name } = placeIn(tree, each.path);
+          const { directory, name } = resolveParent(tree, each.path);
           changes.createDirectory(directory, name, each.mode);
         },
         () => fs.mkdirSync(own, each.mode),
       );
     case "link":
-      return both(
+      return expectSameErrno(
         () => {
-          const { directory, name } = placeIn(tree, each.path);
+          const { directory, name } = resolveParent(tree, each.path);
           changes.createLink(directory, name, each.target as ByteString);
         },
         () => fs.symlinkSync(Buffer.from(each.target, "latin1"), own),
       );
     case "name":
-      return both(
+      return expectSameErrno(
         () => {
           const { ino } = attributesAt(tree, each.path);
-          const { directory, name } = placeIn(tree, each.to);
+          const { directory, name } = resolveParent(tree, each.to);
           changes.addName(ino, directory, name);
         },
         () => fs.linkSync(own, bytesOfPath(real, each.to)),
       );
     case "remove":
-      return both(
+      return expectSameErrno(
         () => {
-          const { directory, name } = placeIn(tree, each.path);
+          const { directory, name } = resolveParent(tree, each.path);
           changes.removeFile(directory, name);
         },
         () => fs.unlinkSync(own),
       );
     case "remove_directory":
-      return both(
+      return expectSameErrno(
         () => {
-          const { directory, name } = placeIn(tree, each.path);
+          const { directory, name } = resolveParent(tree, each.path);
           changes.removeDirectory(directory, name);
         },
         () => fs.rmdirSync(own),
@@ -279,8 +298,8 @@ function run(pair: Pair, each: Action, mark: string): void {
     case "rename": {
       const flags = { replace: 0, keep: RENAME_NOREPLACE, exchange: RENAME_EXCHANGE }[each.mode];
       const directory = fs.openSync(real, "r");
-      both(
-        () => changes.rename(placeIn(tree, each.path), placeIn(tree, each.to), each.mode),
+      expectSameErrno(
+        () => changes.rename(resolveParent(tree, each.path), resolveParent(tree, each.to), each.mode),
         () => renameat2(directory, each.path, directory, each.to, flags),
       );
       return fs.closeSync(directory);
@@ -293,7 +312,7 @@ function run(pair: Pair, each: Action, mark: string): void {
         open.delete(each.handle);
       }
       let [ino, file] = [0, 0];
-      both(
+      expectSameErrno(
         () => {
           const found = attributesAt(tree, each.path);
           if (found.kind === "link") throw new ErrnoError("ELOOP");
@@ -314,28 +333,28 @@ function run(pair: Pair, each: Action, mark: string): void {
       const opened = open.get(each.handle);
       if (opened === undefined) return;
       const { ino, file, isReplaced } = opened;
-      const inBoth = (inTree: () => void, inReal: () => void): void => {
+      const expectSameOrStale = (inTree: () => void, inReal: () => void): void => {
         expect(errnoOf(inTree)).toBe(isReplaced ? "ESTALE" : errnoOf(inReal));
       };
       if (each.do === "write") {
-        const bytes = Buffer.alloc(each.length, mark);
-        return inBoth(
+        const bytes = Buffer.alloc(each.length, fillCharacter);
+        return expectSameOrStale(
           () => changes.write(ino, each.offset, bytes),
           () => fs.writeSync(file, bytes, 0, bytes.length, each.offset),
         );
       }
       if (each.do === "resize")
-        return inBoth(
+        return expectSameOrStale(
           () => changes.resize(ino, each.size),
           () => fs.ftruncateSync(file, each.size),
         );
-      return inBoth(
+      return expectSameOrStale(
         () => changes.setMode(ino, each.bits),
         () => fs.fchmodSync(file, each.bits),
       );
     }
     case "mode_at":
-      return both(
+      return expectSameErrno(
         () => {
           const found = attributesAt(tree, each.path);
           if (found.kind === "link") throw new ErrnoError("ENOENT"); // all symlinks in this test dangle
@@ -351,18 +370,18 @@ function run(pair: Pair, each: Action, mark: string): void {
       return;
     }
     case "kill":
-      return killAndStart(pair, false);
+      return killAndRestart(pair, false);
     case "shorten":
-      return killAndStart(pair, true);
+      return killAndRestart(pair, true);
     case "settle":
-      return settle(pair, each.others, `of others ${mark}`);
+      return settle(pair, each.others, `of others ${fillCharacter}`);
     case "discard":
-      return startAgain(pair);
+      return discardChanges(pair);
   }
 }
 
 /** Assembles a draft file's content from its base file and its local ranges. */
-function bytesOfDraft(version: MadeVersion, entry: Extract<DraftEntry, { kind: "file" }>): string {
+function bytesOfDraft(version: InMemoryVersion, entry: Extract<DraftEntry, { kind: "file" }>): string {
   const bytes = Buffer.alloc(entry.size);
   const { index } = version;
   if (entry.base !== null) {
@@ -375,62 +394,64 @@ function bytesOfDraft(version: MadeVersion, entry: Extract<DraftEntry, { kind: "
   return bytes.toString("latin1");
 }
 
-function checkDraft(draft: Draft, version: MadeVersion, real: Directory): void {
-  const { index } = made(real);
-  const wanted = Array.from({ length: index.entryCount }, (_, entry) => entryOf(index, entry));
+function checkDraft(draft: Draft, version: InMemoryVersion, real: FixtureDirectory): void {
+  const { index } = createVersion(real);
+  const expected = Array.from({ length: index.entryCount }, (_, entry) => entryOf(index, entry));
   const found = draft.entries.map((entry) => {
     if (entry.kind !== "file") return entry;
     const { kind, path: own, executable, size: bytes } = entry;
     return { kind, path: own, executable, size: bytes };
   });
-  expect(found).toEqual(wanted);
+  expect(found).toEqual(expected);
   for (const entry of draft.entries) {
     if (entry.kind !== "file") continue;
-    let at: Made = { directory: real };
+    let at: FixtureEntry = { directory: real };
     for (const name of entry.path.split("/").slice(1))
-      at = (at as { directory: Directory }).directory[name] as Made;
+      at = (at as { directory: FixtureDirectory }).directory[name] as FixtureEntry;
     expect(bytesOfDraft(version, entry)).toBe((at as { bytes: string }).bytes);
   }
 }
 
 /** Set TREE_RUNS=20000 to run that many unseeded sequences instead of the fixed set. */
-const RUNS = process.env["TREE_RUNS"];
-const TEST_MS = RUNS === undefined ? 60_000 : 0;
+const EXTRA_RUNS = process.env["TREE_RUNS"];
+const TEST_TIMEOUT_MS = EXTRA_RUNS === undefined ? 60_000 : 0;
 
-test("behaves like a real directory under random operations, kills and uploads", { timeout: TEST_MS }, () => {
+test("behaves like a real directory under random operations, kills and uploads", {
+  timeout: TEST_TIMEOUT_MS,
+}, () => {
   const property = fc.property(fc.array(action, { minLength: 5, maxLength: 40, size: "max" }), (actions) => {
-    const [folder, real] = [newFolder(), newFolder()];
-    const version = made(START);
-    const pair: Pair = {
-      tree: createTree({ ...dated(version), changes: folder }),
+    const [changesDirectory, real] = [newDirectory(), newDirectory()];
+    const version = createVersion(INITIAL_FILES);
+    const pair: ModelPair = {
+      tree: createOverlayTree({ ...withSignatureTimes(version), changes: changesDirectory }),
       version,
-      changesDirectory: folder,
+      changesDirectory,
       real,
       open: new Map(),
     };
-    writeReal(real, START);
+    writeRealDirectory(real, INITIAL_FILES);
     for (const [number, each] of actions.entries()) {
       run(pair, each, String.fromCharCode(65 + (number % 26)));
-      ended.set(each.do, (ended.get(each.do) ?? 0) + 1);
-      expectEqual(readTree(pair.tree, ROOT), readReal(real));
-      expectEqual(marksIn(pair.tree), marksInReal(real));
+      actionCounts.set(each.do, (actionCounts.get(each.do) ?? 0) + 1);
+      expectEqual(readTree(pair.tree, ROOT_INO), readRealDirectory(real));
+      expectEqual(readTreeMetadata(pair.tree), readRealMetadata(real));
       for (const { ino, file } of pair.open.values()) {
         const bytes = Buffer.alloc(1_000);
         const length = fs.readSync(file, bytes, 0, bytes.length, 0);
-        expectEqual(textOf(pair.tree, ino), bytes.toString("latin1", 0, length));
+        expectEqual(readTreeFile(pair.tree, ino), bytes.toString("latin1", 0, length));
         const { mode: bits, names } = pair.tree.attributesOf(ino);
-        const { mode: wanted, nlink } = fs.fstatSync(file);
-        expectEqual([bits, names], [wanted & 0o7777, nlink]);
+        const { mode: expected, nlink } = fs.fstatSync(file);
+        expectEqual([bits, names], [expected & 0o7777, nlink]);
       }
     }
-    checkDraft(readDraft(pair.version.index, pair.changesDirectory), pair.version, readReal(real));
-    killAndStart(pair, false);
-    expect(readTree(pair.tree, ROOT)).toEqual(readReal(real));
+    checkDraft(readDraft(pair.version.index, pair.changesDirectory), pair.version, readRealDirectory(real));
+    killAndRestart(pair, false);
+    expect(readTree(pair.tree, ROOT_INO)).toEqual(readRealDirectory(real));
     pair.tree.close();
   });
   fc.assert(property, {
     includeErrorInReport: true,
-    ...(RUNS === undefined ? { seed: 1, numRuns: 100 } : { numRuns: Number(RUNS) }),
+    ...(EXTRA_RUNS === undefined ? { seed: 1, numRuns: 100 } : { numRuns: Number(EXTRA_RUNS) }),
   });
-  expect(ended.size).toBe(18);
+  expect(actionCounts.size).toBe(18);
 });

@@ -7,28 +7,28 @@ import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type Changes, type Ino, ROOT } from "../../../adapters/mount/file-system.ts";
-import { createTree, type Tree } from "../../../adapters/mount/tree/tree.ts";
+import { type WriteOperations, type Ino, ROOT_INO } from "../../../adapters/mount/file-system.ts";
+import { createOverlayTree, type OverlayTree } from "../../../adapters/mount/tree/tree.ts";
 import type { ByteString } from "../../../kernel/text.ts";
-import { dated, madeVersion } from "./made-version.ts";
+import { withSignatureTimes, createInMemoryVersion } from "./made-version.ts";
 
 const top = fs.mkdtempSync(join(tmpdir(), "ciruela-cut-"));
 const { fsyncSync, fdatasyncSync } = fs;
 
-type Saved = Buffer | ReadonlyMap<string, fs.Stats>;
+type SyncedState = Buffer | ReadonlyMap<string, fs.Stats>;
 /** Last synced state by inode: the content of a file, or the entries of a directory. */
-const saved = new Map<number, Saved>();
+const synced = new Map<number, SyncedState>();
 
-function save(file: number): void {
+function recordSync(file: number): void {
   const { ino } = fs.fstatSync(file);
   const path = fs.readlinkSync(`/proc/self/fd/${file}`);
-  if (!fs.fstatSync(file).isDirectory()) return void saved.set(ino, fs.readFileSync(path));
-  saved.set(ino, new Map(fs.readdirSync(path).map((name) => [name, fs.statSync(join(path, name))])));
+  if (!fs.fstatSync(file).isDirectory()) return void synced.set(ino, fs.readFileSync(path));
+  synced.set(ino, new Map(fs.readdirSync(path).map((name) => [name, fs.statSync(join(path, name))])));
 }
 
 beforeAll(() => {
-  fs.fsyncSync = (file) => save(file);
-  fs.fdatasyncSync = (file) => save(file);
+  fs.fsyncSync = (file) => recordSync(file);
+  fs.fdatasyncSync = (file) => recordSync(file);
   syncBuiltinESMExports();
 });
 afterAll(() => {
@@ -37,88 +37,103 @@ afterAll(() => {
   fs.rmSync(top, { recursive: true, force: true });
 });
 
-function restore(of: fs.Stats, to: string): void {
-  const content = saved.get(of.ino) ?? (of.isDirectory() ? new Map<string, fs.Stats>() : Buffer.alloc(0));
+function restore(stats: fs.Stats, to: string): void {
+  const content =
+    synced.get(stats.ino) ?? (stats.isDirectory() ? new Map<string, fs.Stats>() : Buffer.alloc(0));
   if (Buffer.isBuffer(content)) return fs.writeFileSync(to, content);
   fs.mkdirSync(to);
   for (const [name, inner] of content) restore(inner, join(to, name));
 }
 
-const START = { old: { bytes: "of the version" } };
-const named = (text: string): ByteString => text as ByteString;
-let folders = 0;
+const INITIAL_FILES = { old: { bytes: "of the version" } };
+const toName = (text: string): ByteString => text as ByteString;
+let directoryCount = 0;
 
-function begin(): { readonly tree: Tree; readonly changes: Changes; readonly openAfterPowerCut: () => Tree } {
-  saved.clear(); // inode numbers of deleted files are reused
-  const folder = join(top, String(folders++));
-  const tree = createTree({ ...dated(madeVersion(START, 1_700_000_000_000)), changes: folder });
+function openTree(): {
+  readonly tree: OverlayTree;
+  readonly changes: WriteOperations;
+  readonly openAfterPowerCut: () => OverlayTree;
+} {
+  synced.clear(); // inode numbers of deleted files are reused
+  const directory = join(top, String(directoryCount++));
+  const tree = createOverlayTree({
+    ...withSignatureTimes(createInMemoryVersion(INITIAL_FILES, 1_700_000_000_000)),
+    changes: directory,
+  });
   if (tree.changes === null) throw new Error("the tree must be writable");
-  const afterCut = (): Tree => {
-    const left = join(top, String(folders++));
-    restore(fs.statSync(folder), left);
-    return createTree({ ...dated(madeVersion(START, 1_700_000_000_000)), changes: left });
+  const openAfterPowerCut = (): OverlayTree => {
+    const restored = join(top, String(directoryCount++));
+    restore(fs.statSync(directory), restored);
+    return createOverlayTree({
+      ...withSignatureTimes(createInMemoryVersion(INITIAL_FILES, 1_700_000_000_000)),
+      changes: restored,
+    });
   };
-  return { tree, changes: tree.changes, openAfterPowerCut: afterCut };
+  return { tree, changes: tree.changes, openAfterPowerCut };
 }
 
-function put(changes: Changes, name: string, text: string): Ino {
-  const { ino } = changes.createFile(ROOT, named(name), 0o644);
+function createFile(changes: WriteOperations, name: string, text: string): Ino {
+  const { ino } = changes.createFile(ROOT_INO, toName(name), 0o644);
   changes.write(ino, 0, Buffer.from(text));
   return ino;
 }
 
-async function contentOf(tree: Tree): Promise<Readonly<Record<string, string>>> {
+async function contentOf(tree: OverlayTree): Promise<Readonly<Record<string, string>>> {
   const all: Record<string, string> = {};
-  for (const { name, attributes } of tree.list(ROOT))
+  for (const { name, attributes } of tree.list(ROOT_INO))
     all[name] = Buffer.concat(await tree.read(attributes.ino, 0, 1_000)).toString("latin1");
   return all;
 }
 
 test("a synced file keeps its content and its name after a power cut", async () => {
-  const { changes, openAfterPowerCut: afterCut } = begin();
-  const ino = put(changes, "new", "first");
+  const { changes, openAfterPowerCut } = openTree();
+  const ino = createFile(changes, "new", "first");
   changes.sync(ino);
   changes.write(ino, 5, Buffer.from(" and second"));
-  expect(await contentOf(afterCut())).toEqual({ new: "first", old: "of the version" });
-  changes.rename({ directory: ROOT, name: named("new") }, { directory: ROOT, name: named("old") }, "replace");
+  expect(await contentOf(openAfterPowerCut())).toEqual({ new: "first", old: "of the version" });
+  changes.rename(
+    { directory: ROOT_INO, name: toName("new") },
+    { directory: ROOT_INO, name: toName("old") },
+    "replace",
+  );
   changes.sync(null);
-  expect(await contentOf(afterCut())).toEqual({ old: "first and second" });
+  expect(await contentOf(openAfterPowerCut())).toEqual({ old: "first and second" });
 });
 
 test("a file replaced by a rename has either its old or its new content after a power cut", async () => {
-  const { changes, openAfterPowerCut: afterCut } = begin();
-  put(changes, "old.tmp", "saved without a sync");
+  const { changes, openAfterPowerCut } = openTree();
+  createFile(changes, "old.tmp", "saved without a sync");
   changes.rename(
-    { directory: ROOT, name: named("old.tmp") },
-    { directory: ROOT, name: named("old") },
+    { directory: ROOT_INO, name: toName("old.tmp") },
+    { directory: ROOT_INO, name: toName("old") },
     "replace",
   );
-  expect(await contentOf(afterCut())).toEqual({ old: "of the version" });
-  changes.sync(put(changes, "other", "synced"));
-  expect(await contentOf(afterCut())).toEqual({ old: "saved without a sync", other: "synced" });
+  expect(await contentOf(openAfterPowerCut())).toEqual({ old: "of the version" });
+  changes.sync(createFile(changes, "other", "synced"));
+  expect(await contentOf(openAfterPowerCut())).toEqual({ old: "saved without a sync", other: "synced" });
 });
 
 test("a synced file survives until its deletion is durable, which many later deletions eventually force", async () => {
-  const { changes, openAfterPowerCut: afterCut } = begin();
-  changes.sync(put(changes, "kept", "kept"));
-  changes.removeFile(ROOT, named("kept"));
-  expect(await contentOf(afterCut())).toMatchObject({ kept: "kept" });
+  const { changes, openAfterPowerCut } = openTree();
+  changes.sync(createFile(changes, "kept", "kept"));
+  changes.removeFile(ROOT_INO, toName("kept"));
+  expect(await contentOf(openAfterPowerCut())).toMatchObject({ kept: "kept" });
   for (let round = 0; round < 1_200; round++) {
-    put(changes, "temporary", "t");
-    changes.removeFile(ROOT, named("temporary"));
+    createFile(changes, "temporary", "t");
+    changes.removeFile(ROOT_INO, toName("temporary"));
   }
-  expect(await contentOf(afterCut())).toEqual({ old: "of the version" });
+  expect(await contentOf(openAfterPowerCut())).toEqual({ old: "of the version" });
 });
 
 test("a sync also covers data written by a previous process", async () => {
-  const folder = join(top, "earlier");
-  const version = () => dated(madeVersion(START, 1_700_000_000_000));
-  const first = createTree({ ...version(), changes: folder });
-  if (first.changes !== null) put(first.changes, "new", "of the first process");
+  const directory = join(top, "earlier");
+  const version = () => withSignatureTimes(createInMemoryVersion(INITIAL_FILES, 1_700_000_000_000));
+  const first = createOverlayTree({ ...version(), changes: directory });
+  if (first.changes !== null) createFile(first.changes, "new", "of the first process");
   first.close();
-  const second = createTree({ ...version(), changes: folder });
-  second.changes?.sync(second.find(ROOT, named("new")).ino);
-  restore(fs.statSync(folder), join(top, "cut"));
-  const after = createTree({ ...version(), changes: join(top, "cut") });
+  const second = createOverlayTree({ ...version(), changes: directory });
+  second.changes?.sync(second.find(ROOT_INO, toName("new")).ino);
+  restore(fs.statSync(directory), join(top, "cut"));
+  const after = createOverlayTree({ ...version(), changes: join(top, "cut") });
   expect(await contentOf(after)).toEqual({ new: "of the first process", old: "of the version" });
 });

@@ -1,34 +1,34 @@
 /** Tests a read-only mount: names, inode numbers, content, and switching to another version. */
 import { expect, test } from "vitest";
 import { ErrnoError } from "../../../adapters/disk/libc.ts";
-import { type Ino, ROOT } from "../../../adapters/mount/file-system.ts";
-import { nanoseconds } from "../../../adapters/mount/nanoseconds.ts";
-import { createTree, type Tree } from "../../../adapters/mount/tree/tree.ts";
+import { type Ino, ROOT_INO } from "../../../adapters/mount/file-system.ts";
+import { msToNanoseconds } from "../../../adapters/mount/nanoseconds.ts";
+import { createOverlayTree, type OverlayTree } from "../../../adapters/mount/tree/tree.ts";
 import type { ByteString } from "../../../kernel/text.ts";
-import { dated, type Made, madeVersion } from "./made-version.ts";
+import { withSignatureTimes, type FixtureEntry, createInMemoryVersion } from "./made-version.ts";
 
 const SIGNED_MS = 1_700_000_000_123;
-const BIG = Uint8Array.from({ length: 100_000 }, (_, at) => (at * 7) % 251);
+const LARGE_FILE = Uint8Array.from({ length: 100_000 }, (_, at) => (at * 7) % 251);
 
-const FIRST: Readonly<Record<string, Made>> = {
+const FIRST_FILES: Readonly<Record<string, FixtureEntry>> = {
   "a-b": { bytes: "dash" },
   a: { directory: { x: { bytes: "deep" }, inner: { directory: { "\xff": { bytes: "byte" } } } } },
   "a.txt": { bytes: "text", executable: true },
   a0: { directory: {} },
-  big: { bytes: BIG },
+  big: { bytes: LARGE_FILE },
   link: { target: "a/x" },
   empty: { bytes: "" },
 };
 
 const name = (text: string): ByteString => text as ByteString;
 
-function find(tree: Tree, path: string): Ino {
-  let at: Ino = ROOT;
+function find(tree: OverlayTree, path: string): Ino {
+  let at: Ino = ROOT_INO;
   for (const part of path.split("/")) at = tree.find(at, name(part)).ino;
   return at;
 }
 
-async function textOf(tree: Tree, ino: Ino, offset = 0, length = 1_000_000): Promise<string> {
+async function textOf(tree: OverlayTree, ino: Ino, offset = 0, length = 1_000_000): Promise<string> {
   return Buffer.concat(await tree.read(ino, offset, length)).toString("latin1");
 }
 
@@ -43,8 +43,11 @@ function errnoOf(run: () => unknown): string {
 }
 
 test("lists a directory in bytewise name order, with attributes", () => {
-  const tree = createTree({ ...dated(madeVersion(FIRST, SIGNED_MS)), changes: null });
-  const listed = tree.list(ROOT);
+  const tree = createOverlayTree({
+    ...withSignatureTimes(createInMemoryVersion(FIRST_FILES, SIGNED_MS)),
+    changes: null,
+  });
+  const listed = tree.list(ROOT_INO);
   expect(listed.map((each) => `${each.name} ${each.attributes.kind} ${each.attributes.size}`)).toEqual([
     "a directory 0",
     "a-b file 4",
@@ -54,21 +57,23 @@ test("lists a directory in bytewise name order, with attributes", () => {
     "empty file 0",
     "link link 3",
   ]);
-  for (const each of listed) expect(tree.find(ROOT, each.name)).toEqual(each.attributes);
+  for (const each of listed) expect(tree.find(ROOT_INO, each.name)).toEqual(each.attributes);
   expect(new Set(listed.map((each) => each.attributes.ino)).size).toBe(listed.length);
   expect(
     listed
       .filter((each) => each.attributes.mode === 0o755 && each.attributes.kind === "file")
       .map((each) => each.name),
   ).toEqual(["a.txt"]);
-  expect(listed.every((each) => each.attributes.modifiedNs === nanoseconds(1_700_000_000_123))).toBe(true);
+  expect(listed.every((each) => each.attributes.modifiedNs === msToNanoseconds(1_700_000_000_123))).toBe(
+    true,
+  );
   expect(tree.list(find(tree, "a/inner")).map((each) => each.name)).toEqual(["\xff"]);
   expect(tree.list(find(tree, "a0"))).toEqual([]);
 });
 
-test.each([false, true])("reads any byte range of a file (asynchronous blocks: %s)", async (late) => {
-  const version = madeVersion(FIRST, SIGNED_MS, late);
-  const tree = createTree({ ...dated(version), changes: null });
+test.each([false, true])("reads any byte range of a file (asynchronous blocks: %s)", async (isAsync) => {
+  const version = createInMemoryVersion(FIRST_FILES, SIGNED_MS, isAsync);
+  const tree = createOverlayTree({ ...withSignatureTimes(version), changes: null });
   const big = find(tree, "big");
   for (const [offset, length] of [
     [0, 100_000],
@@ -79,7 +84,7 @@ test.each([false, true])("reads any byte range of a file (asynchronous blocks: %
     [99_999, 5],
   ] as const) {
     const bytes = Buffer.concat(await tree.read(big, offset, length));
-    expect(bytes.equals(BIG.subarray(offset, offset + length))).toBe(true);
+    expect(bytes.equals(LARGE_FILE.subarray(offset, offset + length))).toBe(true);
   }
   expect(await textOf(tree, big, 100_000)).toBe("");
   expect(await textOf(tree, big, 200_000)).toBe("");
@@ -91,10 +96,13 @@ test.each([false, true])("reads any byte range of a file (asynchronous blocks: %
 });
 
 test("rejects invalid operations with the same errno as Linux", () => {
-  const tree = createTree({ ...dated(madeVersion(FIRST, SIGNED_MS)), changes: null });
+  const tree = createOverlayTree({
+    ...withSignatureTimes(createInMemoryVersion(FIRST_FILES, SIGNED_MS)),
+    changes: null,
+  });
   const [file, directory, link] = [find(tree, "big"), find(tree, "a"), find(tree, "link")];
   expect(tree.targetOf(link)).toBe("a/x");
-  expect(errnoOf(() => tree.find(ROOT, name("nothing")))).toBe("ENOENT");
+  expect(errnoOf(() => tree.find(ROOT_INO, name("nothing")))).toBe("ENOENT");
   expect(errnoOf(() => tree.find(directory, name("inne")))).toBe("ENOENT");
   expect(errnoOf(() => tree.find(directory, name("inner-")))).toBe("ENOENT");
   expect(errnoOf(() => tree.find(file, name("x")))).toBe("ENOTDIR");
@@ -104,76 +112,90 @@ test("rejects invalid operations with the same errno as Linux", () => {
   expect(errnoOf(() => tree.attributesOf(1_000))).toBe("ENOENT");
 });
 
-const SECOND: Readonly<Record<string, Made>> = {
+const SECOND_FILES: Readonly<Record<string, FixtureEntry>> = {
   "a-b": { bytes: "changed" },
   a: { directory: { x: { bytes: "deep" }, more: { bytes: "new" } } },
-  big: { bytes: BIG },
+  big: { bytes: LARGE_FILE },
   link: { target: "elsewhere" },
 };
 
 test("unchanged files keep their inode number and mtime across a version switch, and changed files get new ones", async () => {
-  const [first, second] = [madeVersion(FIRST, SIGNED_MS), madeVersion(SECOND, SIGNED_MS + 60_000)];
-  const tree = createTree({ ...dated(first), changes: null });
+  const [first, second] = [
+    createInMemoryVersion(FIRST_FILES, SIGNED_MS),
+    createInMemoryVersion(SECOND_FILES, SIGNED_MS + 60_000),
+  ];
+  const tree = createOverlayTree({ ...withSignatureTimes(first), changes: null });
   const paths = ["a", "a-b", "a/x", "a/inner", "a/inner/\xff", "big", "link", "a0"];
   const before = new Map(paths.map((path) => [path, find(tree, path)]));
   for (const ino of before.values()) tree.recordLookup(ino);
-  const outdated = tree.switchTo(dated(second));
-  const number = (path: string): Ino => before.get(path) ?? 0;
+  const outdated = tree.switchTo(withSignatureTimes(second));
+  const oldInodeOf = (path: string): Ino => before.get(path) ?? 0;
 
-  for (const path of ["a", "a/x", "big"]) expect(find(tree, path)).toBe(number(path));
+  for (const path of ["a", "a/x", "big"]) expect(find(tree, path)).toBe(oldInodeOf(path));
   for (const path of ["a-b", "link"]) expect([...before.values()]).not.toContain(find(tree, path));
-  expect(tree.attributesOf(number("big")).modifiedNs).toBe(nanoseconds(1_700_000_000_123));
-  expect(tree.find(ROOT, name("a-b")).modifiedNs).toBe(nanoseconds(1_700_000_060_123));
-  expect(tree.list(number("a")).map((each) => each.name)).toEqual(["more", "x"]);
+  expect(tree.attributesOf(oldInodeOf("big")).modifiedNs).toBe(msToNanoseconds(1_700_000_000_123));
+  expect(tree.find(ROOT_INO, name("a-b")).modifiedNs).toBe(msToNanoseconds(1_700_000_060_123));
+  expect(tree.list(oldInodeOf("a")).map((each) => each.name)).toEqual(["more", "x"]);
   expect(outdated.names.map((each) => each.name).toSorted()).toEqual(["a-b", "a0", "inner", "link", "\xff"]);
-  expect(outdated.directories).toContain(number("a"));
+  expect(outdated.directories).toContain(oldInodeOf("a"));
 
   // Inodes of the old version stay readable until Linux forgets them.
-  expect(await textOf(tree, number("a-b"))).toBe("dash");
-  expect(await textOf(tree, number("a/inner/\xff"))).toBe("byte");
-  expect(tree.targetOf(number("link"))).toBe("a/x");
-  expect(errnoOf(() => tree.find(number("a/inner"), name("\xff")))).toBe("ENOENT");
-  tree.forget(number("a-b"), 1);
+  expect(await textOf(tree, oldInodeOf("a-b"))).toBe("dash");
+  expect(await textOf(tree, oldInodeOf("a/inner/\xff"))).toBe("byte");
+  expect(tree.targetOf(oldInodeOf("link"))).toBe("a/x");
+  expect(errnoOf(() => tree.find(oldInodeOf("a/inner"), name("\xff")))).toBe("ENOENT");
+  tree.forget(oldInodeOf("a-b"), 1);
   expect(first.isClosed).toBe(false);
-  tree.forget(number("a/inner/\xff"), 1);
+  tree.forget(oldInodeOf("a/inner/\xff"), 1);
   expect(first.isClosed).toBe(true);
-  expect(await textOf(tree, number("big"))).toBe(Buffer.from(BIG).toString("latin1"));
+  expect(await textOf(tree, oldInodeOf("big"))).toBe(Buffer.from(LARGE_FILE).toString("latin1"));
   tree.close();
   expect(second.isClosed).toBe(true);
 });
 
 test("gives a directory a different mtime in each version, so that Linux lists it again", () => {
-  const tree = createTree({ ...dated(madeVersion(FIRST, SIGNED_MS)), changes: null });
-  const times = [SECOND, FIRST, SECOND].map((root) => {
-    tree.switchTo(dated(madeVersion(root, SIGNED_MS)));
-    return tree.attributesOf(ROOT).modifiedNs;
+  const tree = createOverlayTree({
+    ...withSignatureTimes(createInMemoryVersion(FIRST_FILES, SIGNED_MS)),
+    changes: null,
+  });
+  const times = [SECOND_FILES, FIRST_FILES, SECOND_FILES].map((root) => {
+    tree.switchTo(withSignatureTimes(createInMemoryVersion(root, SIGNED_MS)));
+    return tree.attributesOf(ROOT_INO).modifiedNs;
   });
   expect(new Set(times).size).toBe(3);
 });
 
 test("closes the old version immediately when Linux references none of its inodes", () => {
-  const first = madeVersion(FIRST, SIGNED_MS);
-  const tree = createTree({ ...dated(first), changes: null });
+  const first = createInMemoryVersion(FIRST_FILES, SIGNED_MS);
+  const tree = createOverlayTree({ ...withSignatureTimes(first), changes: null });
   const ino = find(tree, "a-b");
   tree.recordLookup(ino);
   tree.recordLookup(ino);
   tree.forget(ino, 2);
-  tree.switchTo(dated(madeVersion(SECOND, SIGNED_MS)));
+  tree.switchTo(withSignatureTimes(createInMemoryVersion(SECOND_FILES, SIGNED_MS)));
   expect(first.isClosed).toBe(true);
 });
 
 test("an unchanged file keeps its inode number across many versions while Linux references it", () => {
-  const tree = createTree({ ...dated(madeVersion(FIRST, SIGNED_MS)), changes: null });
+  const tree = createOverlayTree({
+    ...withSignatureTimes(createInMemoryVersion(FIRST_FILES, SIGNED_MS)),
+    changes: null,
+  });
   const [directory, file] = [find(tree, "a"), find(tree, "a/x")];
   tree.recordLookup(file);
   for (let round = 1; round < 5; round++) {
     tree.switchTo(
-      dated(madeVersion({ ...SECOND, "a-b": { bytes: `round ${round}` } }, SIGNED_MS + round * 1_000)),
+      withSignatureTimes(
+        createInMemoryVersion(
+          { ...SECOND_FILES, "a-b": { bytes: `round ${round}` } },
+          SIGNED_MS + round * 1_000,
+        ),
+      ),
     );
     expect(find(tree, "a/x")).toBe(file);
   }
   tree.recordLookup(find(tree, "a"));
   tree.forget(file, 1);
   expect(find(tree, "a/x")).not.toBe(file);
-  expect(directory).toBeGreaterThan(ROOT);
+  expect(directory).toBeGreaterThan(ROOT_INO);
 });

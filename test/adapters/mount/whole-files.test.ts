@@ -6,11 +6,11 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ROOT } from "../../../adapters/mount/file-system.ts";
-import { createTree } from "../../../adapters/mount/tree/tree.ts";
-import { keepingWhole } from "../../../adapters/mount/whole-files.ts";
+import { ROOT_INO } from "../../../adapters/mount/file-system.ts";
+import { createOverlayTree } from "../../../adapters/mount/tree/tree.ts";
+import { withPrefetchOnWrite } from "../../../adapters/mount/whole-files.ts";
 import type { ByteString } from "../../../kernel/text.ts";
-import { dated, madeVersion } from "./made-version.ts";
+import { withSignatureTimes, createInMemoryVersion } from "./made-version.ts";
 
 test.each([
   ["prefetches a small file once, on its first write", 100, [0, 1, 2, 3, 4, 5, 6]],
@@ -18,10 +18,10 @@ test.each([
 ])("%s", (_, size, blocks) => {
   const changes = mkdtempSync(join(tmpdir(), "ciruela-whole-"));
   const blockBytes = size > 100 ? 1024 * 1024 : 16;
-  const version = madeVersion({ log: { bytes: Buffer.alloc(size, "a") } }, 0, true, blockBytes);
-  const tree = createTree({ ...dated(version), changes });
-  const files = keepingWhole(tree);
-  const log = files.find(ROOT, "log" as ByteString).ino;
+  const version = createInMemoryVersion({ log: { bytes: Buffer.alloc(size, "a") } }, 0, true, blockBytes);
+  const tree = createOverlayTree({ ...withSignatureTimes(version), changes });
+  const files = withPrefetchOnWrite(tree);
+  const log = files.find(ROOT_INO, "log" as ByteString).ino;
   for (const line of ["one", "two"]) files.changes?.write(log, size, Buffer.from(line));
   expect(version.blocksRead).toEqual(blocks);
   tree.close();

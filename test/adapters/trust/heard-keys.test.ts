@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
 import { WebSocketServer } from "ws";
-import { createPages } from "../../../adapters/net/pages.ts";
+import { createPageClient } from "../../../adapters/net/pages.ts";
 import { createWebSocketLinks } from "../../../adapters/net/websocket.ts";
 import { CLUSTERS_HEADER, type Dialler } from "../../../adapters/trust/dialler.ts";
 import type { Address, ConnId } from "../../../kernel/ids.ts";
@@ -20,11 +20,11 @@ test("ignores cluster keys announced in a plaintext response", async () => {
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}` as Address;
-  const heard: string[] = [];
+  const announced: string[] = [];
   const dialler: Dialler = {
     wantsTls: () => false,
     plainRefused: () => false,
-    acceptsKeys: (_, keys) => heard.push(keys),
+    acceptsKeys: (_, keys) => announced.push(keys),
     open: () => Promise.reject(new Error("TLS must not be used")),
   };
   let isOpen = false;
@@ -36,9 +36,9 @@ test("ignores cluster keys announced in a plaintext response", async () => {
   });
   links.dial(1 as ConnId, address);
   await until(() => isOpen);
-  const pages = createPages({ localHost: "127.0.0.1", dialler });
+  const pages = createPageClient({ localHost: "127.0.0.1", dialler });
   const body = await new Promise<Uint8Array | null>((done) => pages.get(address, "/status/", done));
-  expect([Buffer.from(body ?? []).toString(), heard]).toEqual(["{}", []]);
+  expect([Buffer.from(body ?? []).toString(), announced]).toEqual(["{}", []]);
   links.closeAll();
   acceptor.close();
   server.close();

@@ -7,19 +7,19 @@ import { Worker } from "node:worker_threads";
 import { expect, onTestFinished, test } from "vitest";
 import { splitAddress } from "../../../adapters/net/address.ts";
 import { openHttpServer } from "../../../adapters/net/http-server.ts";
-import { createPages } from "../../../adapters/net/pages.ts";
+import { createPageClient } from "../../../adapters/net/pages.ts";
 import type { Dialler } from "../../../adapters/trust/dialler.ts";
 import { createKeyring } from "../../../adapters/trust/keyring.ts";
 import { createVerifier } from "../../../adapters/verifier.ts";
 import type { Address } from "../../../kernel/ids.ts";
-import { one } from "./port.ts";
+import { CLUSTER_KEY_ONE } from "./port.ts";
 
-const PAGES = 5;
+const PAGE_COUNT = 5;
 /**
  * Worker script that sends each request as soon as the previous response ends, and reports the number of responses. It
  * keeps running while the server's thread is blocked.
  */
-const READER = `
+const READER_SCRIPT = `
 const { parentPort, workerData } = require("node:worker_threads");
 const socket = require("node:tls").connect({ ...workerData, rejectUnauthorized: false });
 const ask = () => socket.write("GET /status/ HTTP/1.1\\r\\nHost: x\\r\\n\\r\\n");
@@ -27,23 +27,23 @@ let pages = 0;
 socket.on("secureConnect", ask).on("error", () => {}).on("close", () => parentPort.postMessage(pages));
 socket.on("data", (part) => {
   if (!part.toString().endsWith("0\\r\\n\\r\\n")) return;
-  if (++pages < ${PAGES}) ask();
+  if (++pages < ${PAGE_COUNT}) ask();
   else socket.destroy();
 });`;
 
-const standStill = (ms: number): void =>
+const blockThread = (ms: number): void =>
   void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 
 test("a busy server serves a request that arrives before it notices that the previous response was sent", async () => {
-  const keyring = createKeyring({ mode: "mixed", keys: [one], certificate: null });
+  const keyring = createKeyring({ mode: "mixed", keys: [CLUSTER_KEY_ONE], certificate: null });
   const http = await openHttpServer({
     host: "127.0.0.1",
     port: 0,
     version: "1.2.3",
     ownNames: () => new Set(),
     page() {
-      standStill(30); // forces the next page to be queued and sent from a timer
-      process.nextTick(standStill, 30); // lets the reader thread run first
+      blockThread(30); // forces the next page to be queued and sent from a timer
+      process.nextTick(blockThread, 30); // lets the reader thread run first
       return {};
     },
     pageFailed: () => {},
@@ -51,8 +51,8 @@ test("a busy server serves a request that arrives before it notices that the pre
     access: { keyring, verifier: createVerifier() },
   });
   onTestFinished(() => http.close());
-  const reader = new Worker(READER, { eval: true, workerData: splitAddress(http.address) });
-  expect(await once(reader, "message")).toEqual([PAGES]);
+  const reader = new Worker(READER_SCRIPT, { eval: true, workerData: splitAddress(http.address) });
+  expect(await once(reader, "message")).toEqual([PAGE_COUNT]);
 });
 
 test("retries a request that was queued for a session when the server closes that session", async () => {
@@ -72,7 +72,7 @@ test("retries a request that was queued for a session when the server closes tha
     open: () =>
       Promise.resolve({ socket: connect(port, "127.0.0.1") as TLSSocket, proved: null, proof: null }),
   };
-  const pages = createPages({ localHost: "127.0.0.1", dialler });
+  const pages = createPageClient({ localHost: "127.0.0.1", dialler });
   const get = () =>
     new Promise((done) => pages.get(`127.0.0.1:${port}` as Address, "/", (body) => done(body?.length)));
   const first = [get(), get()];

@@ -3,82 +3,89 @@ import { once } from "node:events";
 import { type AddressInfo, createServer as createPlain, type Server, type Socket } from "node:net";
 import { createServer, type TLSSocket } from "node:tls";
 import { afterEach, expect, test } from "vitest";
-import { certificateOf } from "../../../adapters/trust/certificate.ts";
+import { generateCertificate } from "../../../adapters/trust/certificate.ts";
 import { type ClusterKey, clusterKeyOf } from "../../../adapters/trust/cluster-key.ts";
 import { createKeyring } from "../../../adapters/trust/keyring.ts";
 import { createPeerDialler } from "../../../adapters/trust/peer-dialler.ts";
-import { holdsMac, materialOf, parseProof } from "../../../adapters/trust/proof.ts";
+import { verifyClusterMac, keyingMaterialOf, parseProof } from "../../../adapters/trust/proof.ts";
 import { serverNameOf } from "../../../adapters/trust/server-name.ts";
 import type { Address } from "../../../kernel/ids.ts";
 import { until } from "../until.ts";
 
-const one = clusterKeyOf(Buffer.alloc(32, 1));
-const two = clusterKeyOf(Buffer.alloc(32, 2));
-const ends: (() => unknown)[] = [];
+const keyOne = clusterKeyOf(Buffer.alloc(32, 1));
+const keyTwo = clusterKeyOf(Buffer.alloc(32, 2));
+const cleanups: (() => unknown)[] = [];
 afterEach(() => {
-  for (const end of ends.splice(0)) end();
+  for (const cleanup of cleanups.splice(0)) cleanup();
 });
 
 async function listen(server: Server): Promise<Address> {
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
-  ends.push(() => server.close());
+  cleanups.push(() => server.close());
   return `127.0.0.1:${(server.address() as AddressInfo).port}` as Address;
 }
 
-async function serverWith(key: ClusterKey) {
-  const { chain, privateKey } = await certificateOf(key);
+async function startServer(key: ClusterKey) {
+  const { chain, privateKey } = await generateCertificate(key);
   const names: (string | false | null)[] = [];
   const accepted: TLSSocket[] = [];
-  const heard: string[] = [];
+  const received: string[] = [];
   let ended = 0;
   const server = createServer({ cert: chain, key: privateKey, minVersion: "TLSv1.3" }, (socket) => {
     names.push(socket.servername);
     accepted.push(socket);
-    socket.on("data", (bytes) => heard.push(bytes.toString()));
-    ends.push(() => socket.destroy());
+    socket.on("data", (bytes) => received.push(bytes.toString()));
+    cleanups.push(() => socket.destroy());
   });
   server.on("connection", (raw: Socket) => raw.once("close", () => (ended += 1)));
-  return { address: await listen(server), names, accepted, received: heard, ended: () => ended };
+  return { address: await listen(server), names, accepted, received, ended: () => ended };
 }
 
 const dialler = (...keys: ClusterKey[]) =>
   createPeerDialler(createKeyring({ mode: "mixed", keys, certificate: null }));
 
 test("requests its first key through SNI, and proves possession of the key that the peer presents", async () => {
-  const { address, names, accepted } = await serverWith(one);
-  const session = await dialler(two, one).open(address, "127.0.0.3");
-  ends.push(() => session.socket.destroy());
+  const { address, names, accepted } = await startServer(keyOne);
+  const session = await dialler(keyTwo, keyOne).open(address, "127.0.0.3");
+  cleanups.push(() => session.socket.destroy());
   await until(() => accepted.length === 1);
-  expect(names).toEqual([serverNameOf(two.id)]);
-  expect(session.proved).toEqual({ by: "cluster", key: one.id });
+  expect(names).toEqual([serverNameOf(keyTwo.id)]);
+  expect(session.proved).toEqual({ by: "cluster", key: keyOne.id });
   const [socket] = accepted as [TLSSocket];
   expect(socket.remoteAddress).toBe("127.0.0.3");
   const claimed = parseProof(session.proof ?? undefined);
   if (claimed?.by !== "cluster") throw new Error("expected a cluster proof");
-  expect([claimed.key, holdsMac(one, materialOf(socket), claimed.mac)]).toEqual([one.id, true]);
+  expect([claimed.key, verifyClusterMac(keyOne, keyingMaterialOf(socket), claimed.mac)]).toEqual([
+    keyOne.id,
+    true,
+  ]);
 });
 
 test("rejects a peer with an unknown key, and sends it no proof", async () => {
-  const { address, received: heard, ended } = await serverWith(one);
-  await expect(dialler(two).open(address, undefined)).rejects.toThrow(one.id);
+  const { address, received, ended } = await startServer(keyOne);
+  await expect(dialler(keyTwo).open(address, undefined)).rejects.toThrow(keyOne.id);
   await until(() => ended() === 1);
-  expect(heard).toEqual([]);
+  expect(received).toEqual([]);
 });
 
 test("fails with an error when the peer closes, refuses the connection or does not support TLS", async () => {
   const address = await listen(createPlain((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n")));
-  await expect(dialler(one).open(address, undefined)).rejects.toThrow();
+  await expect(dialler(keyOne).open(address, undefined)).rejects.toThrow();
   const ending = await listen(createPlain((socket) => socket.destroy()));
-  await expect(dialler(one).open(ending, undefined)).rejects.toThrow();
-  await expect(dialler(one).open("127.0.0.1:1" as Address, undefined)).rejects.toThrow("ECONNREFUSED");
+  await expect(dialler(keyOne).open(ending, undefined)).rejects.toThrow();
+  await expect(dialler(keyOne).open("127.0.0.1:1" as Address, undefined)).rejects.toThrow("ECONNREFUSED");
 });
 
 test("uses TLS for peers known to support it in mixed mode, and for all peers in closed mode", () => {
   const address = "127.0.0.1:1" as Address;
-  const asked = (mode: "mixed" | "closed", wanted: boolean) =>
-    createPeerDialler(createKeyring({ mode, keys: [one], certificate: null })).wantsTls(address, wanted);
-  expect([asked("mixed", false), asked("mixed", true), asked("closed", false)]).toEqual([false, true, true]);
+  const wantsTlsIn = (mode: "mixed" | "closed", wanted: boolean) =>
+    createPeerDialler(createKeyring({ mode, keys: [keyOne], certificate: null })).wantsTls(address, wanted);
+  expect([wantsTlsIn("mixed", false), wantsTlsIn("mixed", true), wantsTlsIn("closed", false)]).toEqual([
+    false,
+    true,
+    true,
+  ]);
   const open = createPeerDialler(createKeyring());
   expect([open.wantsTls(address, true), open.plainRefused(address)]).toEqual([false, false]);
 });

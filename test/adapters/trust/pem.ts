@@ -7,28 +7,28 @@ import { BasicConstraintsExtension, X509CertificateGenerator } from "@peculiar/x
 const CURVE = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 const DAY_MS = 86_400_000;
 
-export type Made = {
+export type TestCertificate = {
   readonly certificate: string;
   readonly key: string;
   readonly name: string;
   readonly keys: webcrypto.CryptoKeyPair;
 };
 
-export type Wishes = {
-  readonly issuer?: Made;
+export type TestCertificateOptions = {
+  readonly issuer?: TestCertificate;
   /** Days from now until expiry. A negative value gives an expired certificate. */
   readonly days?: number;
   /** Days since the certificate was issued. */
   readonly age?: number;
   /** Reuses the key pair of this certificate, to produce a cross-signed one. */
-  readonly sameKeyAs?: Made;
+  readonly sameKeyAs?: TestCertificate;
 };
 
 export async function makeCertificate(
   name: string,
-  { issuer, days = 365, age = 1_000, sameKeyAs: again }: Wishes = {},
-): Promise<Made> {
-  const keys = again?.keys ?? (await webcrypto.subtle.generateKey(CURVE, true, ["sign", "verify"]));
+  { issuer, days = 365, age = 1_000, sameKeyAs }: TestCertificateOptions = {},
+): Promise<TestCertificate> {
+  const keys = sameKeyAs?.keys ?? (await webcrypto.subtle.generateKey(CURVE, true, ["sign", "verify"]));
   const certificate = await X509CertificateGenerator.create({
     subject: `CN=${name}`,
     issuer: `CN=${issuer?.name ?? name}`,

@@ -3,41 +3,41 @@
  * without a state machine.
  */
 import { type HttpServer, openHttpServer } from "../../../adapters/net/http-server.ts";
-import { createPages } from "../../../adapters/net/pages.ts";
+import { createPageClient } from "../../../adapters/net/pages.ts";
 import { createWebSocketLinks, type WebSocketLinks } from "../../../adapters/net/websocket.ts";
-import type { Pages } from "../../../adapters/port.ts";
-import type { Certificate } from "../../../adapters/trust/certificate.ts";
+import type { HttpPort } from "../../../adapters/port.ts";
+import type { TlsCertificate } from "../../../adapters/trust/certificate.ts";
 import { type ClusterKey, clusterKeyOf } from "../../../adapters/trust/cluster-key.ts";
 import type { Dialler } from "../../../adapters/trust/dialler.ts";
 import { createKeyring, type Keyring } from "../../../adapters/trust/keyring.ts";
 import { createPeerDialler } from "../../../adapters/trust/peer-dialler.ts";
 import { createVerifier } from "../../../adapters/verifier.ts";
 import type { Features } from "../../../kernel/features/feature.ts";
-import type { Proof, SecurityMode } from "../../../kernel/security.ts";
+import type { AuthProof, SecurityMode } from "../../../kernel/security.ts";
 
-export const one = clusterKeyOf(Buffer.alloc(32, 1));
-export const two = clusterKeyOf(Buffer.alloc(32, 2));
+export const CLUSTER_KEY_ONE = clusterKeyOf(Buffer.alloc(32, 1));
+export const CLUSTER_KEY_TWO = clusterKeyOf(Buffer.alloc(32, 2));
 
-export type Port = {
+export type SecureTestServer = {
   readonly http: HttpServer;
   readonly links: WebSocketLinks;
-  readonly pages: Pages;
+  readonly pages: HttpPort;
   readonly keyring: Keyring;
   /** Log of connection events: opens, frames and closes. */
   readonly events: string[];
-  readonly proofs: Proof[];
+  readonly proofs: AuthProof[];
   /** Returns the number of TLS sessions that this side has dialled. */
   sessions(): number;
   close(): Promise<void>;
 };
 
-export async function openPort(
+export async function openSecureTestServer(
   mode: SecurityMode,
   keys: readonly ClusterKey[],
-  certificate: Certificate | null = null,
+  certificate: TlsCertificate | null = null,
   echoes = false,
   features: Features = [],
-): Promise<Port> {
+): Promise<SecureTestServer> {
   const keyring = createKeyring({ mode, keys, certificate });
   const peers = createPeerDialler(keyring);
   let sessions = 0;
@@ -48,22 +48,22 @@ export async function openPort(
       return peers.open(address, localAddress);
     },
   };
-  const notes: string[] = [];
-  const proofs: Proof[] = [];
+  const events: string[] = [];
+  const proofs: AuthProof[] = [];
   const links: WebSocketLinks = createWebSocketLinks({
     localHost: "127.0.0.1",
     features,
     dialler,
     events: {
       open(conn, _, side, __, proof) {
-        notes.push(`open ${conn} ${side} ${proof?.by ?? "in plain"}`);
+        events.push(`open ${conn} ${side} ${proof?.by ?? "in plain"}`);
         if (proof !== null) proofs.push(proof);
       },
       frame(conn, bytes) {
-        notes.push(`frame ${conn} ${bytes.length}`);
+        events.push(`frame ${conn} ${bytes.length}`);
         if (echoes) links.send(conn, bytes);
       },
-      closed: (conn, why) => notes.push(`closed ${conn} ${why}`),
+      closed: (conn, why) => events.push(`closed ${conn} ${why}`),
     },
   });
   const http = await openHttpServer({
@@ -76,16 +76,17 @@ export async function openPort(
     pageFailed(path, error) {
       throw new Error(path, { cause: error });
     },
-    upgrade: (request, socket, head, heard, proof) => links.upgrade(request, socket, head, heard, proof),
+    upgrade: (request, socket, head, onActivity, proof) =>
+      links.upgrade(request, socket, head, onActivity, proof),
     access: { keyring, verifier: createVerifier() },
   });
-  const pages = createPages({ localHost: "127.0.0.1", dialler });
+  const pages = createPageClient({ localHost: "127.0.0.1", dialler });
   return {
     http,
     links,
     pages,
     keyring,
-    events: notes,
+    events,
     proofs,
     sessions: () => sessions,
     async close() {

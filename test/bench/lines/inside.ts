@@ -8,64 +8,67 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../rig/process.ts";
-import { Cluster } from "../cluster.ts";
-import { has, run, type Used } from "../process.ts";
-import { BEFORE, type Cost, OURS } from "../row.ts";
-import { expectSame, makeLargeFile, settle } from "../tree.ts";
-import { LINE_BITS_PER_SECOND, openLines } from "./network.ts";
-import { spreadByRsync } from "./rsync.ts";
-import { type Spread, untilThere } from "./spread.ts";
-import { spreadByTorrent } from "./torrent.ts";
+import { BenchCluster } from "../cluster.ts";
+import { isProgramOnPath, runMeasured, type ResourceUsage } from "../process.ts";
+import { BASELINE_CHECKOUT, type RunCost, CIRUELA_TOOL } from "../row.ts";
+import { expectSameTree, makeLargeFile, flushAndWarmCache } from "../tree.ts";
+import { LINK_BITS_PER_SECOND, createRateLimitedNetwork } from "./network.ts";
+import { distributeWithRsync } from "./rsync.ts";
+import { type DistributionTask, waitForPaths } from "./spread.ts";
+import { distributeWithTorrent } from "./torrent.ts";
 
 const SERVERS = [1, 2, 3, 4, 5, 6, 7, 8];
 const URGENT_BYTES = 100_000;
-const NAMESPACES = "/run/netns"; // The directory in which `ip netns` registers named network namespaces.
+const NETNS_DIRECTORY = "/run/netns"; // The directory in which `ip netns` registers named network namespaces.
 
 /** One tool's cost, plus the bytes that the client sent and retransmitted. */
-export type Measured = Cost & { readonly clientBytes: number; readonly resentBytes: number };
-export type Result = {
+export type LinkMeasurement = RunCost & { readonly clientBytes: number; readonly resentBytes: number };
+export type LinkRoundResult = {
   readonly hasDelay: boolean;
-  readonly tools: Readonly<Record<string, Measured>>;
+  readonly tools: Readonly<Record<string, LinkMeasurement>>;
   /** Seconds for a small upload to reach all servers while a large upload is running, keyed by Ciruela checkout. */
   readonly urgentSeconds: Readonly<Record<string, number>>;
 };
 
-const [source = "", folder = "", result = "", other] = process.argv.slice(2);
-mkdirSync(NAMESPACES, { recursive: true });
-execFileSync("mount", ["-t", "tmpfs", "lines", NAMESPACES]);
-mkdirSync(folder, { recursive: true });
-const lines = openLines(SERVERS.length);
-const tools: Record<string, Measured> = {};
+const [source = "", directory = "", resultFile = "", baselineCheckout] = process.argv.slice(2);
+mkdirSync(NETNS_DIRECTORY, { recursive: true });
+execFileSync("mount", ["-t", "tmpfs", "lines", NETNS_DIRECTORY]);
+mkdirSync(directory, { recursive: true });
+const network = createRateLimitedNetwork(SERVERS.length);
+const tools: Record<string, LinkMeasurement> = {};
 const urgentSeconds: Record<string, number> = {};
 
-async function measure(name: string, spread: (own: Spread) => Promise<Used | Cost>): Promise<void> {
-  const own = join(folder, name.replaceAll(" ", "-"));
-  await settle(source);
-  const [before, resent] = [lines.clientSent(), lines.clientResent()];
-  const used = await spread({ network: lines, source, directory: own, servers: SERVERS });
-  const clientBytes = lines.clientSent() - before;
-  const resentBytes = lines.clientResent() - resent;
-  const synced = "durableSeconds" in used ? 0 : (await run(["sync", "-f", own])).seconds;
-  tools[name] = { durableSeconds: used.seconds + synced, servers: null, ...used, clientBytes, resentBytes };
+async function measure(
+  name: string,
+  distribute: (own: DistributionTask) => Promise<ResourceUsage | RunCost>,
+): Promise<void> {
+  const own = join(directory, name.replaceAll(" ", "-"));
+  await flushAndWarmCache(source);
+  const [before, resent] = [network.clientSent(), network.clientResent()];
+  const usage = await distribute({ network, source, directory: own, servers: SERVERS });
+  const clientBytes = network.clientSent() - before;
+  const resentBytes = network.clientResent() - resent;
+  const synced = "durableSeconds" in usage ? 0 : (await runMeasured(["sync", "-f", own])).seconds;
+  tools[name] = { durableSeconds: usage.seconds + synced, servers: null, ...usage, clientBytes, resentBytes };
 }
 
-async function measureOurs(name: string, checkout: string | null): Promise<void> {
-  const cluster = await Cluster.open(join(folder, "ours"), SERVERS.length, { network: lines, checkout });
+async function measureCiruela(name: string, checkout: string | null): Promise<void> {
+  const cluster = await BenchCluster.open(join(directory, "ours"), SERVERS.length, { network, checkout });
   const imagesOf = (image: string) => SERVERS.map((server) => cluster.imageOf(server, image));
-  const upload = async (from: string, image: string): Promise<Cost> => {
+  const upload = async (from: string, image: string): Promise<RunCost> => {
     const [seconds, cost] = await Promise.all([
-      untilThere(imagesOf(image), performance.now()),
+      waitForPaths(imagesOf(image), performance.now()),
       cluster.replace(from, image),
     ]);
     return { ...cost, seconds };
   };
   try {
     await measure(name, () => upload(source, "current"));
-    for (const image of imagesOf("current")) await expectSame(source, image);
+    for (const image of imagesOf("current")) await expectSameTree(source, image);
     const bytes = readdirSync(source).reduce((sum, file) => sum + statSync(join(source, file)).size, 0) / 2;
     const large = makeLargeFile(cluster.path("large"), bytes, 1);
     const small = makeLargeFile(cluster.path("small"), URGENT_BYTES, 2);
-    const halfMs = (bytes * 8_000) / LINE_BITS_PER_SECOND / 2;
+    const halfMs = (bytes * 8_000) / LINK_BITS_PER_SECOND / 2;
     const [urgent] = await Promise.all([
       pause(halfMs).then(() => upload(small, "urgent")),
       upload(large, "large"),
@@ -73,13 +76,16 @@ async function measureOurs(name: string, checkout: string | null): Promise<void>
     urgentSeconds[name] = urgent.seconds;
   } finally {
     await cluster.close();
-    rmSync(join(folder, "ours"), { recursive: true });
+    rmSync(join(directory, "ours"), { recursive: true });
   }
 }
 
-await measureOurs(OURS, null);
-if (other !== undefined) await measureOurs(BEFORE, other);
-if (has("aria2c")) await measure("aria2c", spreadByTorrent);
-if (has("rsync")) await measure("8 x rsync -a", spreadByRsync);
-writeFileSync(result, JSON.stringify({ hasDelay: lines.hasDelay, tools, urgentSeconds } satisfies Result));
+await measureCiruela(CIRUELA_TOOL, null);
+if (baselineCheckout !== undefined) await measureCiruela(BASELINE_CHECKOUT, baselineCheckout);
+if (isProgramOnPath("aria2c")) await measure("aria2c", distributeWithTorrent);
+if (isProgramOnPath("rsync")) await measure("8 x rsync -a", distributeWithRsync);
+writeFileSync(
+  resultFile,
+  JSON.stringify({ hasDelay: network.hasDelay, tools, urgentSeconds } satisfies LinkRoundResult),
+);
 process.exit(0);

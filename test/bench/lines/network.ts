@@ -6,19 +6,19 @@
  * are destroyed.
  */
 import { execFileSync, spawnSync } from "node:child_process";
-import type { Network } from "../cluster.ts";
+import type { BenchNetwork } from "../cluster.ts";
 
-export const LINE_BITS_PER_SECOND = 50e6;
+export const LINK_BITS_PER_SECOND = 50e6;
 const DELAY = "250us"; // One-way delay, applied at both ends of a link.
 /** Lets a 64 KiB segment pass whole, as with segmentation offload. Otherwise the CPU becomes the bottleneck. */
 const BURST = "70kb";
 const SEGMENT_BYTES = 1448;
-const QUEUE = "20ms"; // Maximum queueing delay on a saturated link, modelling a switch's buffer.
+const QUEUE_LATENCY = "20ms"; // Maximum queueing delay on a saturated link, modelling a switch's buffer.
 
 /** Host number: 0 is the client, and servers start at 1. */
 type Host = number;
 
-export type Lines = Network & {
+export type RateLimitedNetwork = BenchNetwork & {
   /** The bridge's address, at which the servers can reach this process. */
   readonly hub: string;
   /** False if the Linux `netem` module is unavailable, in which case links add no delay. */
@@ -29,24 +29,24 @@ export type Lines = Network & {
   clientResent(): number;
 };
 
-export function openLines(servers: number): Lines {
+export function createRateLimitedNetwork(servers: number): RateLimitedNetwork {
   ip("link", "set", "lo", "up");
   ip("link", "add", "br0", "type", "bridge");
   ip("address", "add", `${addressOf(HUB)}/24`, "dev", "br0");
   ip("link", "set", "br0", "up");
   const hosts = Array.from({ length: servers + 1 }, (_, host) => host);
-  for (const host of hosts) join(host);
+  for (const host of hosts) attachHost(host);
   const delays = hosts.flatMap((host) => [
-    limit(["tc"], portOf(host)),
-    limit(["tc", "-n", nameOf(host)], "eth0"),
+    limitRate(["tc"], portOf(host)),
+    limitRate(["tc", "-n", namespaceOf(host)], "eth0"),
   ]);
   return {
     addressOf,
-    commandPrefix: (where) => ["ip", "netns", "exec", nameOf(where === "client" ? 0 : where)],
+    commandPrefix: (where) => ["ip", "netns", "exec", namespaceOf(where === "client" ? 0 : where)],
     hub: addressOf(HUB),
     hasDelay: delays.every(Boolean),
-    clientSent: () => receivedBy(portOf(0)),
-    clientResent: () => resentBy(nameOf(0)) * SEGMENT_BYTES,
+    clientSent: () => bytesReceivedBy(portOf(0)),
+    clientResent: () => countRetransmits(namespaceOf(0)) * SEGMENT_BYTES,
   };
 }
 
@@ -57,7 +57,7 @@ function addressOf(host: Host): string {
   return `10.78.0.${host === 0 ? 252 : host}`;
 }
 
-function nameOf(host: Host): string {
+function namespaceOf(host: Host): string {
   return `host${host}`;
 }
 
@@ -65,8 +65,8 @@ function portOf(host: Host): string {
   return `port${host}`;
 }
 
-function join(host: Host): void {
-  const name = nameOf(host);
+function attachHost(host: Host): void {
+  const name = namespaceOf(host);
   ip("netns", "add", name);
   ip("link", "add", portOf(host), "type", "veth", "peer", "name", "eth0", "netns", name);
   ip("link", "set", portOf(host), "master", "br0", "up");
@@ -76,24 +76,24 @@ function join(host: Host): void {
 }
 
 /** Rate-limits the outgoing traffic of one end of a link. Returns true if a delay could also be applied. */
-function limit(command: readonly [string, ...string[]], device: string): boolean {
-  const [program, ...words] = [...command, "qdisc", "add", "dev", device];
-  const delay = spawnSync(program, [...words, "root", "handle", "1:", "netem", "delay", DELAY]);
-  const place = delay.status === 0 ? ["parent", "1:1"] : ["root"];
-  const rate = ["tbf", "rate", String(LINE_BITS_PER_SECOND), "burst", BURST, "latency", QUEUE];
-  execFileSync(program, [...words, ...place, ...rate]);
+function limitRate(command: readonly [string, ...string[]], device: string): boolean {
+  const [program, ...args] = [...command, "qdisc", "add", "dev", device];
+  const delay = spawnSync(program, [...args, "root", "handle", "1:", "netem", "delay", DELAY]);
+  const parentArgs = delay.status === 0 ? ["parent", "1:1"] : ["root"];
+  const rate = ["tbf", "rate", String(LINK_BITS_PER_SECOND), "burst", BURST, "latency", QUEUE_LATENCY];
+  execFileSync(program, [...args, ...parentArgs, ...rate]);
   return delay.status === 0;
 }
 
 /** Returns the bytes received by a bridge port, which equals the bytes sent by the host attached to it. */
-function receivedBy(device: string): number {
+function bytesReceivedBy(device: string): number {
   const [link] = JSON.parse(ip("-s", "-j", "link", "show", "dev", device)) as readonly [
     { readonly stats64: { readonly rx: { readonly bytes: number } } },
   ];
   return link.stats64.rx.bytes;
 }
 
-function resentBy(namespace: string): number {
+function countRetransmits(namespace: string): number {
   const table = ip("netns", "exec", namespace, "cat", "/proc/net/snmp").split("\n");
   const [names = [], values = []] = table
     .filter((line) => line.startsWith("Tcp:"))
@@ -101,6 +101,6 @@ function resentBy(namespace: string): number {
   return Number(values[names.indexOf("RetransSegs")]);
 }
 
-function ip(...words: readonly string[]): string {
-  return execFileSync("ip", words, { encoding: "utf8" });
+function ip(...args: readonly string[]): string {
+  return execFileSync("ip", args, { encoding: "utf8" });
 }

@@ -5,36 +5,45 @@
 import { closeSync, mkdirSync, openSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../rig/process.ts";
-import { commandOf } from "../cluster.ts";
-import { end, run, start } from "../process.ts";
-import { CLIENT, type Spread } from "./spread.ts";
+import { prefixCommand } from "../cluster.ts";
+import { stopProcess, runMeasured, startBackground } from "../process.ts";
+import { CLIENT_HOST, type DistributionTask } from "./spread.ts";
 
-const LISTEN_MS = 500;
+const DAEMON_STARTUP_MS = 500;
 /** Shell script that copies its first argument to all other arguments in parallel, and fails if any copy fails. */
-const ALL_AT_ONCE = `source=$1; shift; pids=
+const PARALLEL_RSYNC_SCRIPT = `source=$1; shift; pids=
 for to in "$@"; do rsync -a "$source/" "rsync://$to/files/" & pids="$pids $!"; done
 for pid in $pids; do wait "$pid" || exit 1; done`;
 
-export async function spreadByRsync({ network: lines, source, directory: folder, servers }: Spread) {
-  mkdirSync(folder);
-  const log = openSync(join(folder, "log"), "a");
+export async function distributeWithRsync({ network, source, directory, servers }: DistributionTask) {
+  mkdirSync(directory);
+  const log = openSync(join(directory, "log"), "a");
   const daemons = servers.map((server) => {
-    const own = join(folder, `server-${server}`);
-    const config = `${own}.conf`;
-    mkdirSync(own);
+    const serverDirectory = join(directory, `server-${server}`);
+    const config = `${serverDirectory}.conf`;
+    mkdirSync(serverDirectory);
     writeFileSync(
       config,
-      `use chroot = no\nuid = 0\ngid = 0\n[files]\npath = ${own}\nread only = no\npid file = ${own}.pid\n`,
+      `use chroot = no\nuid = 0\ngid = 0\n[files]\npath = ${serverDirectory}\nread only = no\npid file = ${serverDirectory}.pid\n`,
     );
     const daemon = ["rsync", "--daemon", "--no-detach", `--config=${config}`] as const;
-    return start(commandOf(lines.commandPrefix(server), daemon), log, {});
+    return startBackground(prefixCommand(network.commandPrefix(server), daemon), log, {});
   });
   try {
-    await pause(LISTEN_MS);
-    const to = servers.map(lines.addressOf);
-    return await run(commandOf(lines.commandPrefix(CLIENT), ["sh", "-c", ALL_AT_ONCE, "sh", source, ...to]));
+    await pause(DAEMON_STARTUP_MS);
+    const to = servers.map(network.addressOf);
+    return await runMeasured(
+      prefixCommand(network.commandPrefix(CLIENT_HOST), [
+        "sh",
+        "-c",
+        PARALLEL_RSYNC_SCRIPT,
+        "sh",
+        source,
+        ...to,
+      ]),
+    );
   } finally {
-    await Promise.all(daemons.map((each) => end(each)));
+    await Promise.all(daemons.map((each) => stopProcess(each)));
     closeSync(log);
   }
 }

@@ -7,8 +7,15 @@ import { linkSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "n
 import { join } from "node:path";
 import type { VPath } from "../../../kernel/ids.ts";
 import { decodeState, encodeState } from "../../../kernel/wire/state-file.ts";
-import { Cluster } from "../cluster.ts";
-import { allProcessorSeconds, Costs, type Group, type Place, type Row, serverSeconds } from "../row.ts";
+import { BenchCluster } from "../cluster.ts";
+import {
+  allProcessorSeconds,
+  CostsByTool,
+  type BenchmarkGroup,
+  type BenchmarkContext,
+  type BenchmarkResult,
+  serverSeconds,
+} from "../row.ts";
 import { makeTinySources } from "../tree.ts";
 
 /** Numbers of existing images. A base directory holds at most 100,000, and the measured uploads must still fit. */
@@ -22,26 +29,26 @@ const TITLES = {
   turns: "500 destinations in one command",
 };
 
-export const besideRows: Group = {
+export const manyImagesBenchmarks: BenchmarkGroup = {
   rows: TITLES,
-  measure: async (place) => [
-    ...(place.isSelected("beside") ? [await beside(place)] : []),
-    ...(place.isSelected("turns") ? [await destinations(place)] : []),
+  measure: async (context) => [
+    ...(context.isSelected("beside") ? [await measureExistingImages(context)] : []),
+    ...(context.isSelected("turns") ? [await measureManyDestinations(context)] : []),
   ],
 };
 
-async function beside(place: Place): Promise<Row> {
-  const costs = new Costs();
+async function measureExistingImages(context: BenchmarkContext): Promise<BenchmarkResult> {
+  const costs = new CostsByTool();
   const names = IMAGES.map((images) => `ciruela sync, ${images} images`);
-  const clusters: Cluster[] = [];
+  const clusters: BenchCluster[] = [];
   try {
     for (const images of IMAGES) {
-      const cluster = await Cluster.open(join(place.directory, `images-${images}`), SERVERS);
+      const cluster = await BenchCluster.open(join(context.directory, `images-${images}`), SERVERS);
       clusters.push(cluster);
-      await plantImages(cluster, images / place.scale);
+      await seedImages(cluster, images / context.scale);
       await cluster.replaceEach(makeTinySources(cluster.path("warm"), UPLOADS));
     }
-    for (const round of place.rounds())
+    for (const round of context.rounds())
       for (const [at, cluster] of clusters.entries())
         costs.add(
           names[at] ?? "",
@@ -52,15 +59,20 @@ async function beside(place: Place): Promise<Row> {
   }
   const [few = "", many = ""] = names;
   const values = costs.compareByRound(many, few, (a, b) => serverSeconds(a) / serverSeconds(b));
-  const what = "processor time of a server / that beside 1000 images";
-  return { id: "beside", title: TITLES.beside, costs, checks: [{ what, unit: "x", most: 2.5, values }] };
+  const label = "processor time of a server / that beside 1000 images";
+  return {
+    id: "beside",
+    title: TITLES.beside,
+    costs,
+    checks: [{ what: label, unit: "x", most: 2.5, values }],
+  };
 }
 
 /**
  * Writes empty images and their state files directly to the disks of stopped servers. Every server gets every image, so
  * the fake signatures are never verified.
  */
-async function plantImages(cluster: Cluster, count: number): Promise<void> {
+async function seedImages(cluster: BenchCluster, count: number): Promise<void> {
   const servers = cluster.started;
   mkdirSync(cluster.path("empty"));
   await cluster.replaceAll([cluster.path("empty")], "--allow-empty");
@@ -83,14 +95,17 @@ async function plantImages(cluster: Cluster, count: number): Promise<void> {
   for (const server of servers) await cluster.waitForImages(server, count + 1);
 }
 
-async function destinations(place: Place): Promise<Row> {
-  const costs = new Costs();
+async function measureManyDestinations(context: BenchmarkContext): Promise<BenchmarkResult> {
+  const costs = new CostsByTool();
   const names = DESTINATIONS.map((count) => `ciruela sync, ${count} destinations`);
-  for (const round of place.rounds())
+  for (const round of context.rounds())
     for (const [at, count] of DESTINATIONS.entries()) {
-      const cluster = await Cluster.open(join(place.directory, `destinations-${round}-${count}`), SERVERS);
+      const cluster = await BenchCluster.open(
+        join(context.directory, `destinations-${round}-${count}`),
+        SERVERS,
+      );
       try {
-        const sources = makeTinySources(cluster.path("source"), Math.ceil(count / place.scale));
+        const sources = makeTinySources(cluster.path("source"), Math.ceil(count / context.scale));
         costs.add(names[at] ?? "", await cluster.replaceAll(sources));
         for (const server of cluster.started) {
           const { length } = readdirSync(cluster.rootOf(server));
@@ -103,6 +118,6 @@ async function destinations(place: Place): Promise<Row> {
     }
   const [few = "", many = ""] = names;
   const values = costs.compareByRound(many, few, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
-  const what = "all arrive; processor time / that of 50 destinations";
-  return { id: "turns", title: TITLES.turns, costs, checks: [{ what, unit: "x", most: 11, values }] };
+  const label = "all arrive; processor time / that of 50 destinations";
+  return { id: "turns", title: TITLES.turns, costs, checks: [{ what: label, unit: "x", most: 11, values }] };
 }

@@ -3,14 +3,21 @@
  */
 import { join } from "node:path";
 import { pause } from "../../rig/process.ts";
-import { Cluster } from "../cluster.ts";
-import { allProcessorSeconds, Costs, type Group, memoryCheck, type Place, type Row } from "../row.ts";
-import { expectSame, makeLargeFile, makeSmallFiles, settle } from "../tree.ts";
+import { BenchCluster } from "../cluster.ts";
+import {
+  allProcessorSeconds,
+  CostsByTool,
+  type BenchmarkGroup,
+  memoryCheck,
+  type BenchmarkContext,
+  type BenchmarkResult,
+} from "../row.ts";
+import { expectSameTree, makeLargeFile, makeSmallFiles, flushAndWarmCache } from "../tree.ts";
 
 const LARGE_BYTES = 1024 * 1024 * 1024;
 const SMALL_FILES = 20_000;
-const REST_MS = 30_000;
-const RESTING = 3;
+const IDLE_MS = 30_000;
+const IDLE_SERVERS = 3;
 const [OPEN, CLOSED] = ["ciruela sync, open", "ciruela sync, closed"];
 const ROWS = {
   "closed-large": "1024 MiB to a closed server",
@@ -18,41 +25,45 @@ const ROWS = {
   "closed-idle": "3 closed servers at rest",
 } as const;
 
-export const closedRows: Group = { rows: ROWS, measure };
+export const closedModeBenchmarks: BenchmarkGroup = { rows: ROWS, measure };
 
-async function measure(place: Place): Promise<readonly Row[]> {
-  const rows: Row[] = [];
-  if (place.isSelected("closed-large")) {
-    const source = makeLargeFile(join(place.directory, "large"), Math.ceil(LARGE_BYTES / place.scale));
-    rows.push(await uploads("closed-large", source, place));
+async function measure(context: BenchmarkContext): Promise<readonly BenchmarkResult[]> {
+  const rows: BenchmarkResult[] = [];
+  if (context.isSelected("closed-large")) {
+    const source = makeLargeFile(join(context.directory, "large"), Math.ceil(LARGE_BYTES / context.scale));
+    rows.push(await measureUploads("closed-large", source, context));
   }
-  if (place.isSelected("closed-small")) {
-    const source = makeSmallFiles(join(place.directory, "small"), SMALL_FILES / place.scale);
-    rows.push(await uploads("closed-small", source, place));
+  if (context.isSelected("closed-small")) {
+    const source = makeSmallFiles(join(context.directory, "small"), SMALL_FILES / context.scale);
+    rows.push(await measureUploads("closed-small", source, context));
   }
-  if (place.isSelected("closed-idle")) rows.push(await rest(place));
+  if (context.isSelected("closed-idle")) rows.push(await measureIdle(context));
   return rows;
 }
 
-async function uploads(
+async function measureUploads(
   id: Exclude<keyof typeof ROWS, "closed-idle">,
   source: string,
-  place: Place,
-): Promise<Row> {
-  const costs = new Costs();
-  for (const round of place.rounds())
-    for (const tool of inTurns(round)) {
-      const folder = join(place.directory, `${id}-${round}-${tool === CLOSED ? "closed" : "open"}`);
-      const cluster = await Cluster.open(folder, 1, { isClosed: tool === CLOSED });
+  context: BenchmarkContext,
+): Promise<BenchmarkResult> {
+  const costs = new CostsByTool();
+  for (const round of context.rounds())
+    for (const tool of toolOrder(round)) {
+      const directory = join(context.directory, `${id}-${round}-${tool === CLOSED ? "closed" : "open"}`);
+      const cluster = await BenchCluster.open(directory, 1, { isClosed: tool === CLOSED });
       try {
-        await settle(source);
+        await flushAndWarmCache(source);
         costs.add(tool, await cluster.replace(source, "current"));
-        if (round === 0) await expectSame(source, cluster.imageOf(1, "current"));
+        if (round === 0) await expectSameTree(source, cluster.imageOf(1, "current"));
       } finally {
         await cluster.close();
       }
     }
-  const values = costs.compareByRound(CLOSED, OPEN, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
+  const values = costs.compareByRound(
+    CLOSED,
+    OPEN,
+    (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b),
+  );
   return {
     id,
     title: ROWS[id],
@@ -68,20 +79,22 @@ async function uploads(
  * Alternates which cluster goes first, because the first upload of a round runs under different conditions from the
  * second.
  */
-function inTurns(round: number): readonly string[] {
+function toolOrder(round: number): readonly string[] {
   return round % 2 === 0 ? [OPEN, CLOSED] : [CLOSED, OPEN];
 }
 
 /** Compares the CPU time of an open and a closed cluster that are idle during the same period. */
-async function rest(place: Place): Promise<Row> {
+async function measureIdle(context: BenchmarkContext): Promise<BenchmarkResult> {
   const values: number[] = [];
-  const clusters: Cluster[] = [];
+  const clusters: BenchCluster[] = [];
   try {
     for (const isClosed of [false, true])
-      clusters.push(await Cluster.open(join(place.directory, `idle-${isClosed}`), RESTING, { isClosed }));
-    for (const _ of place.rounds()) {
+      clusters.push(
+        await BenchCluster.open(join(context.directory, `idle-${isClosed}`), IDLE_SERVERS, { isClosed }),
+      );
+    for (const _ of context.rounds()) {
       const before = clusters.map((each) => each.processorSeconds());
-      await pause(REST_MS / place.scale);
+      await pause(IDLE_MS / context.scale);
       const [open = Number.NaN, closed = Number.NaN] = clusters.map(
         (each, at) => each.processorSeconds() - (before[at] ?? 0),
       );
@@ -90,11 +103,11 @@ async function rest(place: Place): Promise<Row> {
   } finally {
     for (const each of clusters) await each.close();
   }
-  const what = "processor time / that of an open cluster";
+  const label = "processor time / that of an open cluster";
   return {
     id: "closed-idle",
     title: ROWS["closed-idle"],
-    costs: new Costs(),
-    checks: [{ what, unit: "x", most: 1.2, values }],
+    costs: new CostsByTool(),
+    checks: [{ what: label, unit: "x", most: 1.2, values }],
   };
 }

@@ -2,10 +2,18 @@
  * Benchmarks copying many small files to one server: the first copy, and an update after 1 % of the files have changed.
  */
 import { join } from "node:path";
-import { Cluster } from "../cluster.ts";
-import { allProcessorSeconds, Costs, type Group, memoryCheck, OURS, type Place, type Row } from "../row.ts";
-import { copy, COPY_TOOLS, isInstalled, linkingTool, RSYNC, RSYNC_FSYNC } from "../tools.ts";
-import { changeSmallFiles, expectSame, makeSmallFiles, settle } from "../tree.ts";
+import { BenchCluster } from "../cluster.ts";
+import {
+  allProcessorSeconds,
+  CostsByTool,
+  type BenchmarkGroup,
+  memoryCheck,
+  CIRUELA_TOOL,
+  type BenchmarkContext,
+  type BenchmarkResult,
+} from "../row.ts";
+import { measureCopy, COPY_TOOLS, isInstalled, rsyncLinkDestTool, RSYNC, RSYNC_FSYNC } from "../tools.ts";
+import { changeSmallFiles, expectSameTree, makeSmallFiles, flushAndWarmCache } from "../tree.ts";
 
 const FILES = 20_000;
 const IN_PLACE = "rsync -a, in place";
@@ -14,43 +22,43 @@ const ROWS = {
   changed: "20000 files of 4 KiB, 1 % changed",
 } as const;
 
-export const copyRows: Group = { rows: ROWS, measure };
+export const smallFileCopyBenchmarks: BenchmarkGroup = { rows: ROWS, measure };
 
 /**
  * Each round uses fresh targets and a fresh cluster. Otherwise the server would hard-link content that it already has,
  * and the client would reuse its cached digests.
  */
-async function measure(place: Place): Promise<readonly Row[]> {
-  const files = FILES / place.scale;
-  const source = makeSmallFiles(join(place.directory, "source"), files);
-  const first = new Costs();
-  const changed = new Costs();
-  for (const round of place.rounds()) {
-    const own = join(place.directory, `round-${round}`);
-    const targetOf = (tool: string): string => join(own, tool.replaceAll(" ", ""));
+async function measure(context: BenchmarkContext): Promise<readonly BenchmarkResult[]> {
+  const files = FILES / context.scale;
+  const source = makeSmallFiles(join(context.directory, "source"), files);
+  const first = new CostsByTool();
+  const changed = new CostsByTool();
+  for (const round of context.rounds()) {
+    const roundDirectory = join(context.directory, `round-${round}`);
+    const targetOf = (tool: string): string => join(roundDirectory, tool.replaceAll(" ", ""));
     const check = async (target: string): Promise<void> => {
-      if (round === 0) await expectSame(source, target);
+      if (round === 0) await expectSameTree(source, target);
     };
     for (const tool of COPY_TOOLS.filter(isInstalled)) {
-      first.add(tool.name, await copy(tool, source, targetOf(tool.name)));
+      first.add(tool.name, await measureCopy(tool, source, targetOf(tool.name)));
       await check(targetOf(tool.name));
     }
-    const cluster = await Cluster.open(join(own, "cluster"), 1);
+    const cluster = await BenchCluster.open(join(roundDirectory, "cluster"), 1);
     try {
-      await settle(source);
-      first.add(OURS, await cluster.replace(source, "current"));
+      await flushAndWarmCache(source);
+      first.add(CIRUELA_TOOL, await cluster.replace(source, "current"));
       await check(cluster.imageOf(1, "current"));
-      if (!place.isSelected("changed")) continue;
+      if (!context.isSelected("changed")) continue;
       changeSmallFiles(source, files, round + 1);
       if (isInstalled(RSYNC)) {
-        const linking = linkingTool(targetOf(RSYNC.name));
-        changed.add(linking.name, await copy(linking, source, targetOf(linking.name)));
+        const linking = rsyncLinkDestTool(targetOf(RSYNC.name));
+        changed.add(linking.name, await measureCopy(linking, source, targetOf(linking.name)));
         await check(targetOf(linking.name));
-        changed.add(IN_PLACE, await copy(RSYNC, source, targetOf(RSYNC.name)));
+        changed.add(IN_PLACE, await measureCopy(RSYNC, source, targetOf(RSYNC.name)));
         await check(targetOf(RSYNC.name));
       }
-      await settle(source);
-      changed.add(OURS, await cluster.replace(source, "current"));
+      await flushAndWarmCache(source);
+      changed.add(CIRUELA_TOOL, await cluster.replace(source, "current"));
       await check(cluster.imageOf(1, "current"));
     } finally {
       await cluster.close();
@@ -59,7 +67,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
   return [firstRow(first), changedRow(changed)];
 }
 
-function firstRow(costs: Costs): Row {
+function firstRow(costs: CostsByTool): BenchmarkResult {
   const { name } = RSYNC;
   return {
     id: "first",
@@ -70,27 +78,31 @@ function firstRow(costs: Costs): Row {
         what: `processor time / \`${name}\``,
         unit: "x",
         most: 2.5,
-        values: costs.compareByRound(OURS, name, (a, b) => allProcessorSeconds(a) / b.processorSeconds),
+        values: costs.compareByRound(
+          CIRUELA_TOOL,
+          name,
+          (a, b) => allProcessorSeconds(a) / b.processorSeconds,
+        ),
       },
       {
         what: `time / (\`${name}\` + \`sync -f\`)`,
         unit: "x",
         most: 2,
-        values: costs.compareByRound(OURS, name, (a, b) => a.seconds / b.durableSeconds),
+        values: costs.compareByRound(CIRUELA_TOOL, name, (a, b) => a.seconds / b.durableSeconds),
       },
       {
         what: `time / \`${RSYNC_FSYNC.name}\``,
         unit: "x",
         most: 1,
-        values: costs.compareByRound(OURS, RSYNC_FSYNC.name, (a, b) => a.seconds / b.seconds),
+        values: costs.compareByRound(CIRUELA_TOOL, RSYNC_FSYNC.name, (a, b) => a.seconds / b.seconds),
       },
       memoryCheck(costs),
     ],
   };
 }
 
-function changedRow(costs: Costs): Row {
-  const { name } = linkingTool("");
+function changedRow(costs: CostsByTool): BenchmarkResult {
+  const { name } = rsyncLinkDestTool("");
   return {
     id: "changed",
     title: ROWS.changed,
@@ -100,13 +112,17 @@ function changedRow(costs: Costs): Row {
         what: `processor time / \`${name}\``,
         unit: "x",
         most: 2,
-        values: costs.compareByRound(OURS, name, (a, b) => allProcessorSeconds(a) / b.processorSeconds),
+        values: costs.compareByRound(
+          CIRUELA_TOOL,
+          name,
+          (a, b) => allProcessorSeconds(a) / b.processorSeconds,
+        ),
       },
       {
         what: `time / \`${name}\``,
         unit: "x",
         most: 2,
-        values: costs.compareByRound(OURS, name, (a, b) => a.seconds / b.seconds),
+        values: costs.compareByRound(CIRUELA_TOOL, name, (a, b) => a.seconds / b.seconds),
       },
       memoryCheck(costs),
     ],

@@ -6,51 +6,60 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { newKeyPair } from "../../../adapters/keys/pair.ts";
 import { pause } from "../../rig/process.ts";
-import { Cluster } from "../cluster.ts";
+import { BenchCluster } from "../cluster.ts";
 import { processorSecondsOf } from "../process.ts";
-import { type Check, type Cost, Costs, type Group, type Place, type Row, serverSeconds } from "../row.ts";
+import {
+  type TargetCheck,
+  type RunCost,
+  CostsByTool,
+  type BenchmarkGroup,
+  type BenchmarkContext,
+  type BenchmarkResult,
+  serverSeconds,
+} from "../row.ts";
 import { makeTinySources } from "../tree.ts";
 
 const KEYS = [10, 1_000];
 const IMAGES = 300;
 const UPLOADS = 5;
-const REST_MS = 30_000;
+const IDLE_MS = 30_000;
 const TITLE = "1000 keys, each in a file";
-const WORKS = ["uploads", "at rest", `joining with ${IMAGES} images`] as const;
+const PHASES = ["uploads", "at rest", `joining with ${IMAGES} images`] as const;
 
-export const keysRow: Group = { rows: { keys: TITLE }, measure };
+export const uploadKeysBenchmark: BenchmarkGroup = { rows: { keys: TITLE }, measure };
 
-const nameOf = (work: (typeof WORKS)[number], keys: number | undefined): string => `${work}, ${keys} keys`;
+const nameOf = (phase: (typeof PHASES)[number], keys: number | undefined): string => `${phase}, ${keys} keys`;
 
-async function measure(place: Place): Promise<readonly Row[]> {
-  const costs = new Costs();
-  const clusters = new Map<number, Cluster>();
-  const images = Math.ceil(IMAGES / place.scale);
+async function measure(context: BenchmarkContext): Promise<readonly BenchmarkResult[]> {
+  const costs = new CostsByTool();
+  const clusters = new Map<number, BenchCluster>();
+  const images = Math.ceil(IMAGES / context.scale);
   try {
     for (const keys of KEYS) {
-      const cluster = await Cluster.open(join(place.directory, `keys-${keys}`), 1);
+      const cluster = await BenchCluster.open(join(context.directory, `keys-${keys}`), 1);
       clusters.set(keys, cluster);
       await cluster.stop(1);
-      await startWith(cluster, 1, keys);
+      await startWithKeys(cluster, 1, keys);
       await cluster.replaceAll(makeTinySources(cluster.path("source"), images));
     }
-    for (const round of place.rounds()) {
+    for (const round of context.rounds()) {
       for (const [keys, cluster] of clusters) {
         const seconds =
-          (await startWith(cluster, 2, keys)) + (await cluster.waitForImages(2, images + round * UPLOADS));
+          (await startWithKeys(cluster, 2, keys)) +
+          (await cluster.waitForImages(2, images + round * UPLOADS));
         costs.add(
-          nameOf(WORKS[2], keys),
+          nameOf(PHASES[2], keys),
           costOfServers(cluster, seconds, processorSecondsOf(cluster.pidOf(2))),
         );
         const sources = makeTinySources(cluster.path(`r${round}`), UPLOADS);
         costs.add(nameOf("uploads", keys), await cluster.replaceEach(sources));
       }
-      await pause(REST_MS / 3 / place.scale); // Let the background work triggered by the uploads finish.
+      await pause(IDLE_MS / 3 / context.scale); // Let the background work triggered by the uploads finish.
       const before = new Map(Array.from(clusters, ([keys, cluster]) => [keys, cluster.processorSeconds()]));
-      await pause(Math.max(REST_MS / place.scale, 5_000));
+      await pause(Math.max(IDLE_MS / context.scale, 5_000));
       for (const [keys, cluster] of clusters) {
-        const used = cluster.processorSeconds() - (before.get(keys) ?? 0);
-        costs.add(nameOf("at rest", keys), costOfServers(cluster, REST_MS / 1_000, used));
+        const cpuSeconds = cluster.processorSeconds() - (before.get(keys) ?? 0);
+        costs.add(nameOf("at rest", keys), costOfServers(cluster, IDLE_MS / 1_000, cpuSeconds));
         await cluster.stop(2);
         rmSync(cluster.path("server-2"), { recursive: true });
       }
@@ -58,14 +67,14 @@ async function measure(place: Place): Promise<readonly Row[]> {
   } finally {
     for (const cluster of clusters.values()) await cluster.close();
   }
-  const checks = WORKS.map(
-    (work): Check => ({
-      what: `processor time of a server / that with 10 keys: ${work}`,
+  const checks = PHASES.map(
+    (phase): TargetCheck => ({
+      what: `processor time of a server / that with 10 keys: ${phase}`,
       unit: "x",
       most: 1.5,
       values: costs.compareByRound(
-        nameOf(work, KEYS[1]),
-        nameOf(work, KEYS[0]),
+        nameOf(phase, KEYS[1]),
+        nameOf(phase, KEYS[0]),
         (a, b) => serverSeconds(a) / serverSeconds(b),
       ),
     }),
@@ -74,7 +83,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
 }
 
 /** Starts a server with `keys` upload keys, of which the client's key is the last. */
-function startWith(cluster: Cluster, server: number, keys: number): Promise<number> {
+function startWithKeys(cluster: BenchCluster, server: number, keys: number): Promise<number> {
   const lines = [...Array.from({ length: keys - 1 }, () => newKeyPair().public), cluster.key.publicLine];
   const namedKeys = Object.fromEntries(lines.map((line, at) => [`user-${at}`, [line]]));
   const more = `upload-keys: [${Object.keys(namedKeys).join(", ")}]\n`;
@@ -82,7 +91,7 @@ function startWith(cluster: Cluster, server: number, keys: number): Promise<numb
   return cluster.start(server);
 }
 
-function costOfServers(cluster: Cluster, seconds: number, processorSeconds: number): Cost {
+function costOfServers(cluster: BenchCluster, seconds: number, processorSeconds: number): RunCost {
   const servers = { processorSeconds, peakMiB: cluster.memoryMiBOf(2, "VmHWM") };
   return { seconds, durableSeconds: seconds, processorSeconds: 0, peakMiB: 0, servers };
 }

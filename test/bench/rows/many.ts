@@ -1,28 +1,38 @@
 /** Checks that the cost per file stays constant when an upload has ten times as many small files. */
 import { join } from "node:path";
-import { Cluster } from "../cluster.ts";
-import { allProcessorSeconds, Costs, type Group, memoryCheck, type Place, type Row } from "../row.ts";
-import { expectSame, makeSmallFiles, settle } from "../tree.ts";
+import { BenchCluster } from "../cluster.ts";
+import {
+  allProcessorSeconds,
+  CostsByTool,
+  type BenchmarkGroup,
+  memoryCheck,
+  type BenchmarkContext,
+  type BenchmarkResult,
+} from "../row.ts";
+import { expectSameTree, makeSmallFiles, flushAndWarmCache } from "../tree.ts";
 
 const FEW = 20_000;
 const MANY = 200_000;
 const TITLE = "200000 files of 4 KiB, first copy";
 
-export const manyRow: Group = { rows: { many: TITLE }, measure };
+export const fileCountBenchmark: BenchmarkGroup = { rows: { many: TITLE }, measure };
 
-async function measure(place: Place): Promise<readonly Row[]> {
-  const costs = new Costs();
+async function measure(context: BenchmarkContext): Promise<readonly BenchmarkResult[]> {
+  const costs = new CostsByTool();
   const sizes = [FEW, MANY].map((files) => ({
     name: `ciruela sync, ${files} files`,
-    source: makeSmallFiles(join(place.directory, `source-${files}`), files / place.scale),
+    source: makeSmallFiles(join(context.directory, `source-${files}`), files / context.scale),
   }));
-  for (const round of place.rounds())
+  for (const round of context.rounds())
     for (const { name, source } of sizes) {
-      const cluster = await Cluster.open(join(place.directory, `round-${round}`, name.replaceAll(" ", "-")), 1);
+      const cluster = await BenchCluster.open(
+        join(context.directory, `round-${round}`, name.replaceAll(" ", "-")),
+        1,
+      );
       try {
-        await settle(source);
+        await flushAndWarmCache(source);
         costs.add(name, await cluster.replace(source, "current"));
-        if (round === 0) await expectSame(source, cluster.imageOf(1, "current"));
+        if (round === 0) await expectSameTree(source, cluster.imageOf(1, "current"));
       } finally {
         await cluster.close();
       }

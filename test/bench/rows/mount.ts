@@ -5,19 +5,26 @@
 import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../rig/process.ts";
-import { Cluster } from "../cluster.ts";
+import { BenchCluster } from "../cluster.ts";
 import {
-  type Command,
-  end,
-  type Environment,
+  type CommandLine,
+  stopProcess,
+  type ProcessEnvironment,
   memoryMiBOf,
   processorSecondsOf,
-  run,
-  start,
+  runMeasured,
+  startBackground,
 } from "../process.ts";
-import { type Cost, costOf, Costs, type Group, type Place, type Row } from "../row.ts";
+import {
+  type RunCost,
+  costFromUsage,
+  CostsByTool,
+  type BenchmarkGroup,
+  type BenchmarkContext,
+  type BenchmarkResult,
+} from "../row.ts";
 import { isInstalled } from "../tools.ts";
-import { expectSame, makeLargeFile, makeSmallFiles, settle } from "../tree.ts";
+import { expectSameTree, makeLargeFile, makeSmallFiles, flushAndWarmCache } from "../tree.ts";
 
 const LARGE_BYTES = 1024 * 1024 * 1024;
 const FILES = 20_000;
@@ -25,100 +32,122 @@ const ROWS = {
   "mount-large": "1024 MiB read through a mount",
   "mount-small": "20000 files of 4 KiB, read through a mount",
 } as const;
-const [MOUNT, AGAIN, GET, SSHFS] = ["ciruela mount", "ciruela mount, again", "ciruela get", "sshfs"] as const;
+const [MOUNT, REMOUNT, GET, SSHFS] = [
+  "ciruela mount",
+  "ciruela mount, again",
+  "ciruela get",
+  "sshfs",
+] as const;
 const SFTP_SERVER = "/usr/lib/openssh/sftp-server";
-const MOUNT_MS_MAX = 30_000;
+const MOUNT_TIMEOUT_MS = 30_000;
 
-export const mountRows: Group = { rows: ROWS, measure };
+export const mountBenchmarks: BenchmarkGroup = { rows: ROWS, measure };
 
-async function measure(place: Place): Promise<readonly Row[]> {
-  const rows: Row[] = [];
-  if (place.isSelected("mount-large")) {
-    const source = makeLargeFile(join(place.directory, "large"), Math.ceil(LARGE_BYTES / place.scale));
-    rows.push(await readings("mount-large", source, place));
+async function measure(context: BenchmarkContext): Promise<readonly BenchmarkResult[]> {
+  const rows: BenchmarkResult[] = [];
+  if (context.isSelected("mount-large")) {
+    const source = makeLargeFile(join(context.directory, "large"), Math.ceil(LARGE_BYTES / context.scale));
+    rows.push(await measureReads("mount-large", source, context));
   }
-  if (place.isSelected("mount-small")) {
-    const source = makeSmallFiles(join(place.directory, "small"), FILES / place.scale);
-    rows.push(await readings("mount-small", source, place));
+  if (context.isSelected("mount-small")) {
+    const source = makeSmallFiles(join(context.directory, "small"), FILES / context.scale);
+    rows.push(await measureReads("mount-small", source, context));
   }
   return rows;
 }
 
-async function readings(id: keyof typeof ROWS, source: string, place: Place): Promise<Row> {
-  const costs = new Costs();
-  for (const round of place.rounds()) {
-    const own = join(place.directory, `${id}-${round}`);
-    const cluster = await Cluster.open(join(own, "cluster"), 1);
+async function measureReads(
+  id: keyof typeof ROWS,
+  source: string,
+  context: BenchmarkContext,
+): Promise<BenchmarkResult> {
+  const costs = new CostsByTool();
+  for (const round of context.rounds()) {
+    const roundDirectory = join(context.directory, `${id}-${round}`);
+    const cluster = await BenchCluster.open(join(roundDirectory, "cluster"), 1);
     try {
-      await settle(source);
+      await flushAndWarmCache(source);
       await cluster.replace(source, "current");
-      const at = join(own, "mounted");
+      const mountPoint = join(roundDirectory, "mounted");
       const check = async (): Promise<void> => {
-        if (round === 0) await expectSame(source, at);
+        if (round === 0) await expectSameTree(source, mountPoint);
       };
       costs.add(
         GET,
-        costOf(await run(...cluster.client("get", "-d", "/site/current", "-o", join(own, "got")))),
+        costFromUsage(
+          await runMeasured(
+            ...cluster.client("get", "-d", "/site/current", "-o", join(roundDirectory, "got")),
+          ),
+        ),
       );
-      const mount = cluster.client("mount", "--foreground", "-d", "/site/current", at);
-      costs.add(MOUNT, await readAll(mount, at, check));
-      costs.add(AGAIN, await readAll(mount, at));
-      if (isInstalled({ program: "sshfs" })) costs.add(SSHFS, await readAll(sshfs(own, source, at), at));
+      const mount = cluster.client("mount", "--foreground", "-d", "/site/current", mountPoint);
+      costs.add(MOUNT, await readAll(mount, mountPoint, check));
+      costs.add(REMOUNT, await readAll(mount, mountPoint));
+      if (isInstalled({ program: "sshfs" }))
+        costs.add(SSHFS, await readAll(sshfs(roundDirectory, source, mountPoint), mountPoint));
     } finally {
       await cluster.close();
     }
   }
-  const compared = (tool: string, peer: string, what: string, most: number | null) => ({
+  const timeRatioCheck = (tool: string, baseline: string, what: string, most: number | null) => ({
     what,
     unit: "x" as const,
     most,
-    values: costs.compareByRound(tool, peer, (a, b) => a.seconds / b.seconds),
+    values: costs.compareByRound(tool, baseline, (a, b) => a.seconds / b.seconds),
   });
   return {
     id,
     title: ROWS[id],
     costs,
     checks: [
-      compared(MOUNT, GET, "time / `ciruela get`", 2),
-      compared(MOUNT, SSHFS, "time / `sshfs`", 1),
-      compared(AGAIN, SSHFS, "time of a later mount / `sshfs`", null),
+      timeRatioCheck(MOUNT, GET, "time / `ciruela get`", 2),
+      timeRatioCheck(MOUNT, SSHFS, "time / `sshfs`", 1),
+      timeRatioCheck(REMOUNT, SSHFS, "time of a later mount / `sshfs`", null),
     ],
   };
 }
 
-type Started = readonly [command: Command, environment: Environment];
+type MountCommand = readonly [command: CommandLine, environment: ProcessEnvironment];
 
 /**
  * Returns an `sshfs` command that runs the SFTP server as its child process, which is cheaper than a real SSH
  * connection.
  */
-function sshfs(folder: string, source: string, at: string): Started {
-  const script = join(folder, "sftp");
+function sshfs(directory: string, source: string, mountPoint: string): MountCommand {
+  const script = join(directory, "sftp");
   writeFileSync(script, `#!/bin/sh\nexec ${SFTP_SERVER}\n`, { mode: 0o755 });
-  return [["sshfs", "-f", "-o", `ssh_command=${script}`, `localhost:${source}`, at], {}];
+  return [["sshfs", "-f", "-o", `ssh_command=${script}`, `localhost:${source}`, mountPoint], {}];
 }
 
 /** Mounts the file system, reads every byte once and unmounts it. */
-async function readAll([command, environment]: Started, at: string, check = async () => {}): Promise<Cost> {
-  mkdirSync(at, { recursive: true });
+async function readAll(
+  [command, environment]: MountCommand,
+  mountPoint: string,
+  check = async () => {},
+): Promise<RunCost> {
+  mkdirSync(mountPoint, { recursive: true });
   const log = openSync("/dev/null", "w");
-  const mount = start(command, log, environment);
+  const mount = startBackground(command, log, environment);
   closeSync(log);
   const pid = mount.pid ?? 0;
-  const until = performance.now() + MOUNT_MS_MAX;
-  while (!readFileSync("/proc/mounts", "utf8").includes(` ${at} `)) {
-    if (mount.exitCode !== null || performance.now() > until) throw new Error(`${command[0]} mounts nothing`);
+  const deadline = performance.now() + MOUNT_TIMEOUT_MS;
+  while (!readFileSync("/proc/mounts", "utf8").includes(` ${mountPoint} `)) {
+    if (mount.exitCode !== null || performance.now() > deadline)
+      throw new Error(`${command[0]} mounts nothing`);
     await pause(5);
   }
   try {
     const before = processorSecondsOf(pid);
-    const used = await run(["sh", "-c", 'tar -C "$1" -cf - . | cat > /dev/null', "sh", at]);
-    const own = { processorSeconds: processorSecondsOf(pid) - before, peakMiB: memoryMiBOf(pid, "VmHWM") };
+    const usage = await runMeasured(["sh", "-c", 'tar -C "$1" -cf - . | cat > /dev/null', "sh", mountPoint]);
+    const mountUsage = {
+      processorSeconds: processorSecondsOf(pid) - before,
+      peakMiB: memoryMiBOf(pid, "VmHWM"),
+    };
     await check();
-    return costOf({ seconds: used.seconds, ...own });
+    return costFromUsage({ seconds: usage.seconds, ...mountUsage });
   } finally {
-    await run(["umount", at]);
+    await runMeasured(["umount", mountPoint]);
     await Promise.race([new Promise((done) => mount.once("exit", done)), pause(5_000)]);
-    await end(mount);
+    await stopProcess(mount);
   }
 }

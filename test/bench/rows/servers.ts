@@ -1,8 +1,15 @@
 /** Checks that CPU time grows linearly when one client uploads to several servers on the same machine. */
 import { join } from "node:path";
-import { Cluster } from "../cluster.ts";
-import { allProcessorSeconds, Costs, type Group, memoryCheck, type Place, type Row } from "../row.ts";
-import { expectSame, makeSmallFiles, settle } from "../tree.ts";
+import { BenchCluster } from "../cluster.ts";
+import {
+  allProcessorSeconds,
+  CostsByTool,
+  type BenchmarkGroup,
+  memoryCheck,
+  type BenchmarkContext,
+  type BenchmarkResult,
+} from "../row.ts";
+import { expectSameTree, makeSmallFiles, flushAndWarmCache } from "../tree.ts";
 
 const FILES = 20_000;
 const ROWS = {
@@ -14,21 +21,21 @@ const COUNTS = [
   ["servers-8", 8],
 ] as const;
 
-export const serversRows: Group = { rows: ROWS, measure };
+export const serverCountBenchmarks: BenchmarkGroup = { rows: ROWS, measure };
 
-async function measure(place: Place): Promise<readonly Row[]> {
-  const source = makeSmallFiles(join(place.directory, "source"), FILES / place.scale);
-  const rows = COUNTS.filter(([id]) => place.isSelected(id)).map(([id, count]) => ({
+async function measure(context: BenchmarkContext): Promise<readonly BenchmarkResult[]> {
+  const source = makeSmallFiles(join(context.directory, "source"), FILES / context.scale);
+  const rows = COUNTS.filter(([id]) => context.isSelected(id)).map(([id, count]) => ({
     id,
     count,
-    costs: new Costs(),
+    costs: new CostsByTool(),
   }));
-  for (const round of place.rounds()) {
-    const own = join(place.directory, `round-${round}`);
-    const one = await upload(source, join(own, "1"), 1, round === 0);
+  for (const round of context.rounds()) {
+    const roundDirectory = join(context.directory, `round-${round}`);
+    const one = await upload(source, join(roundDirectory, "1"), 1, round === 0);
     for (const { count, costs } of rows) {
       costs.add(nameOf(1), one);
-      costs.add(nameOf(count), await upload(source, join(own, String(count)), count, round === 0));
+      costs.add(nameOf(count), await upload(source, join(roundDirectory, String(count)), count, round === 0));
     }
   }
   return rows.map(({ id, count, costs }) => ({
@@ -54,17 +61,17 @@ async function measure(place: Place): Promise<readonly Row[]> {
 
 async function upload(
   source: string,
-  folder: string,
+  directory: string,
   count: number,
-  compares: boolean,
-): ReturnType<Cluster["replace"]> {
-  const cluster = await Cluster.open(folder, count);
+  verifyCopies: boolean,
+): ReturnType<BenchCluster["replace"]> {
+  const cluster = await BenchCluster.open(directory, count);
   try {
-    await settle(source);
+    await flushAndWarmCache(source);
     const cost = await cluster.replace(source, "current");
-    if (compares)
+    if (verifyCopies)
       for (let server = 1; server <= count; server++)
-        await expectSame(source, cluster.imageOf(server, "current"));
+        await expectSameTree(source, cluster.imageOf(server, "current"));
     return cost;
   } finally {
     await cluster.close();

@@ -12,24 +12,29 @@ import {
   addressOf,
   createRig,
   directoryOf,
-  found,
+  foundImage,
   imageOf,
   indexOf,
   machineOf,
-  NOTHING,
+  EMPTY_GOSSIP,
   pathOf,
   type Rig,
   SELF,
   sentFrames,
   sentPackets,
   stateOf,
-  WALL,
+  START_WALL_MS,
 } from "../rig.ts";
 
-const watching = (paths: readonly VPath[]): GossipMessage => ({ ...NOTHING, watching: paths });
+const watchingMessage = (paths: readonly VPath[]): GossipMessage => ({ ...EMPTY_GOSSIP, watching: paths });
 const names = (count: number) => Array.from({ length: count }, (_, at) => `i${at}`);
 
-function hear(rig: ReturnType<typeof createRig>, from: number, machine: number, message: GossipMessage) {
+function receivePacket(
+  rig: ReturnType<typeof createRig>,
+  from: number,
+  machine: number,
+  message: GossipMessage,
+) {
   const packet = { machine: machineOf(machine), yourConfig: null, message };
   return sentPackets(rig.feed({ kind: "datagram", from: addressOf(from), bytes: encodePacket(packet) }));
 }
@@ -37,11 +42,15 @@ function hear(rig: ReturnType<typeof createRig>, from: number, machine: number, 
 test("rate-limits ConfigSync per address, however many machine IDs that address uses", () => {
   const rig = createRig();
   rig.start();
-  const told = Array.from({ length: 20 }, (_, at) => hear(rig, 1 + (at % 2), 100 + (at % 4), NOTHING)).flat();
-  const lists = told.filter(({ packet }) => packet.message.type === "ConfigSync");
+  const sent = Array.from({ length: 20 }, (_, at) =>
+    receivePacket(rig, 1 + (at % 2), 100 + (at % 4), EMPTY_GOSSIP),
+  ).flat();
+  const lists = sent.filter(({ packet }) => packet.message.type === "ConfigSync");
   expect(lists.map(({ to }) => to)).toEqual([addressOf(1), addressOf(2)]);
   rig.wait(DEFAULT_LIMITS.configSyncIntervalMs);
-  expect(hear(rig, 1, 100, NOTHING).map(({ packet }) => packet.message.type)).toContain("ConfigSync");
+  expect(receivePacket(rig, 1, 100, EMPTY_GOSSIP).map(({ packet }) => packet.message.type)).toContain(
+    "ConfigSync",
+  );
 });
 
 test("keeps the directories shared with this server when a peer's config list exceeds the size limit", () => {
@@ -50,7 +59,7 @@ test("keeps the directories shared with this server when a peer's config list ex
   rig.start();
   const paths = [...keys, "only-there", "site"].map((key) => `/${key}` as VPath);
   rig.gossip(1, { type: "ConfigSync", paths });
-  expect(hostsOf(rig, "x")).toEqual(new Map([[machineOf(1), "n1"]]));
+  expect(expectedHostsFor(rig, "x")).toEqual(new Map([[machineOf(1), "n1"]]));
 });
 
 test("requests a peer's truncated config list again after the local configuration changes", () => {
@@ -64,84 +73,84 @@ test("requests a peer's truncated config list again after the local configuratio
   const [round] = sentPackets(rig.wait(1_000));
   expect(round?.packet.yourConfig).toBe(null);
   rig.gossip(1, message);
-  expect(hostsOf(rig, "x")).toEqual(new Map([[machineOf(1), "n1"]]));
+  expect(expectedHostsFor(rig, "x")).toEqual(new Map([[machineOf(1), "n1"]]));
 });
 
 /** Uploads an image and returns the servers that the acceptance response lists as expected to store it. */
-function hostsOf(rig: Rig, name: string): unknown {
+function expectedHostsFor(rig: Rig, name: string): unknown {
   rig.open(2);
   rig.upload(2, 1, name, imageOf(1));
-  const [answer] = sentFrames(rig.done("put_promise"), 2);
-  return answer?.kind === "response" && answer.response.type === "ReplaceDir" && answer.response.hosts;
+  const [response] = sentFrames(rig.done("put_promise"), 2);
+  return response?.kind === "response" && response.response.type === "ReplaceDir" && response.response.hosts;
 }
 
 test("resumes gossip to a peer some time after a forged packet from its address used our own machine ID", () => {
   const rig = createRig();
   rig.start();
-  rig.gossip(1, NOTHING, SELF);
-  const heard = () => [...new Set(sentPackets(rig.wait(1_000)).map(({ to }) => to))];
-  expect(heard()).toEqual([addressOf(2)]);
-  for (let second = 0; second < DEFAULT_LIMITS.recordExpiryMs / 1_000; second++) heard();
-  expect(heard()).toEqual([addressOf(1), addressOf(2)]);
+  rig.gossip(1, EMPTY_GOSSIP, SELF);
+  const recipients = () => [...new Set(sentPackets(rig.wait(1_000)).map(({ to }) => to))];
+  expect(recipients()).toEqual([addressOf(2)]);
+  for (let second = 0; second < DEFAULT_LIMITS.recordExpiryMs / 1_000; second++) recipients();
+  expect(recipients()).toEqual([addressOf(1), addressOf(2)]);
 });
 
 test("gossips to at most 100 unresponsive addresses per round, and eventually to all of them", () => {
   const rig = createRig({ peers: 250 });
-  const told = new Set<string>();
+  const sent = new Set<string>();
   const round = (effects: ReturnType<typeof rig.wait>) => sentPackets(effects).map(({ to }) => to);
   rig.start();
   for (let nth = 0; nth < 30; nth++) {
     const to = round(rig.wait(1_000));
     expect(new Set(to).size).toBe(100);
-    for (const each of to) told.add(each);
+    for (const each of to) sent.add(each);
   }
-  expect(told.size).toBe(250);
+  expect(sent.size).toBe(250);
 });
 
 test("processes a changed packet from an address that has been repeating the same packet", () => {
   const rig = createRig();
   rig.start();
   const digest = "ab".repeat(32) as Digest;
-  const asks = (message: GossipMessage) =>
+  const countDials = (message: GossipMessage) =>
     rig.gossip(1, message).filter(({ kind }) => kind === "dial").length;
-  const other: GossipMessage = { ...NOTHING, baseDirs: new Map([["/site" as VPath, digest]]) };
-  expect([asks(NOTHING), asks(NOTHING), asks(other)]).toEqual([0, 0, 1]);
+  const other: GossipMessage = { ...EMPTY_GOSSIP, baseDirs: new Map([["/site" as VPath, digest]]) };
+  expect([countDials(EMPTY_GOSSIP), countDials(EMPTY_GOSSIP), countDials(other)]).toEqual([0, 0, 1]);
 });
 
 test("replies with only a few packets to a packet that watches many paths, and reports the rest in later rounds", () => {
   const rig = createRig({ peers: 1 });
-  rig.start(names(200).map((name, at) => found(pathOf(name), stateOf(imageOf(at + 1), WALL))));
-  hear(rig, 1, 1, NOTHING);
+  rig.start(names(200).map((name, at) => foundImage(pathOf(name), stateOf(imageOf(at + 1), START_WALL_MS))));
+  receivePacket(rig, 1, 1, EMPTY_GOSSIP);
   rig.wait(2_000);
-  const sent = hear(rig, 1, 1, watching(names(200).map(pathOf)));
+  const sent = receivePacket(rig, 1, 1, watchingMessage(names(200).map(pathOf)));
   expect(sent.length).toBeLessThan(10);
-  const said = new Set<VPath>();
+  const reported = new Set<VPath>();
   for (let round = 0; round < 60; round++) {
     for (const { packet } of sentPackets(rig.wait(1_000))) {
       expect(packet.message.type).toBe("BaseDirs");
       if (packet.message.type === "BaseDirs")
-        for (const path of packet.message.complete.keys()) said.add(path);
+        for (const path of packet.message.complete.keys()) reported.add(path);
     }
-    hear(rig, 1, 1, watching(names(200).map(pathOf)));
+    receivePacket(rig, 1, 1, watchingMessage(names(200).map(pathOf)));
   }
-  expect(said.size).toBe(200);
+  expect(reported.size).toBe(200);
 });
 
 /** Instruments a map and returns a function that reports how many entries have been iterated over since. */
-function looksAt<K, V>(map: Map<K, V>): () => number {
-  let looks = 0;
+function countIterations<K, V>(map: Map<K, V>): () => number {
+  let iterations = 0;
   for (const name of ["keys", "values", "entries", Symbol.iterator] as const) {
     const all = map[name].bind(map) as () => IterableIterator<unknown>;
     Object.defineProperty(map, name, {
       *value() {
         for (const each of all()) {
-          looks += 1;
+          iterations += 1;
           yield each;
         }
       },
     });
   }
-  return () => looks;
+  return () => iterations;
 }
 
 test("gossips one packet's worth of watched paths per round, and rotates through them", () => {
@@ -152,22 +161,22 @@ test("gossips one packet's worth of watched paths per round, and rotates through
     rig.open(conn);
     for (let at = 0; at < 256; at++) {
       const path = pathOf(`conn${conn}-${"x".repeat(60)}-${at}`);
-      const upload = { path, image: imageOf(1), timestamp: WALL, signatures: [] };
+      const upload = { path, image: imageOf(1), timestamp: START_WALL_MS, signatures: [] };
       rig.request(conn, at, { type: "AppendDir", ...upload, ...(at === 0 ? { signatures } : {}) });
     }
   }
   expect(rig.node.receipts.paths.size).toBeGreaterThan(8_000);
   rig.wait(1_000);
   const { paths } = rig.node.receipts;
-  const looks = looksAt(paths);
+  const iterations = countIterations(paths);
   const [first, second] = [sentPackets(rig.wait(1_000)), sentPackets(rig.wait(1_000))];
   expect(first.length).toBeGreaterThan(0);
   // Each round visits each path at most once, however many packets it sends.
-  expect(looks()).toBeLessThanOrEqual(2 * paths.size);
-  const told = (packets: typeof first) =>
+  expect(iterations()).toBeLessThanOrEqual(2 * paths.size);
+  const sent = (packets: typeof first) =>
     packets.flatMap(({ packet: { message } }) => (message.type === "BaseDirs" ? message.watching : []));
-  expect(told(first).length).toBeGreaterThan(5);
-  expect(told(second)).not.toEqual(told(first));
+  expect(sent(first).length).toBeGreaterThan(5);
+  expect(sent(second)).not.toEqual(sent(first));
 });
 
 test("rejects an upload into a full base directory without crashing", () => {
@@ -178,8 +187,8 @@ test("rejects an upload into a full base directory without crashing", () => {
     putCommitted(rig.node.catalog, pathOf(name), { timestamp: 1, image: imageOf(1), signatures: [] });
   }
   rig.node.catalog.dirty.clear();
-  const answer = sentFrames(rig.upload(2, 1, "one-more", imageOf(2))).at(-1);
-  expect(answer).toMatchObject({ response: { accepted: false, reason: "catalog_full" } });
+  const response = sentFrames(rig.upload(2, 1, "one-more", imageOf(2))).at(-1);
+  expect(response).toMatchObject({ response: { accepted: false, reason: "catalog_full" } });
 });
 
 test("rejects an upload if the catalog fills up while its upload record is being written", () => {
@@ -192,8 +201,8 @@ test("rejects an upload if the catalog fills up while its upload record is being
     putCommitted(rig.node.catalog, path, { timestamp: 1, image: imageOf(1), signatures: [] });
   }
   rig.node.catalog.dirty.clear();
-  const answer = sentFrames(rig.done("put_promise")).at(-1);
-  expect(answer).toMatchObject({ response: { accepted: false, reason: "catalog_full" } });
+  const response = sentFrames(rig.done("put_promise")).at(-1);
+  expect(response).toMatchObject({ response: { accepted: false, reason: "catalog_full" } });
   expect(rig.pending.map(({ request }) => request.kind)).toEqual(["abort"]);
 });
 
@@ -201,35 +210,35 @@ test("rejects requests from unlisted hosts when the queue is full, and accepts t
   const rig = createRig();
   rig.start();
   const { requestsPerConnMax } = DEFAULT_LIMITS;
-  const ask = (conn: number, id: number) =>
+  const requestIndex = (conn: number, id: number) =>
     sentFrames(rig.request(conn, id, { type: "GetIndex", image: imageOf(1), hint: null }));
   // Some requests of the first connection start at once and do not occupy the queue.
   const count = PARKED_MAX / requestsPerConnMax + 1;
   for (let conn = 1; conn <= count; conn++) {
     rig.open(conn);
-    for (let id = 1; id < requestsPerConnMax; id++) ask(conn, id);
+    for (let id = 1; id < requestsPerConnMax; id++) requestIndex(conn, id);
   }
   rig.open(count + 1);
-  const last = Array.from({ length: requestsPerConnMax }, (_, id) => ask(count + 1, id)).flat();
+  const last = Array.from({ length: requestsPerConnMax }, (_, id) => requestIndex(count + 1, id)).flat();
   expect(last.length).toBeGreaterThan(0);
   expect(last.at(-1)).toMatchObject({ response: { type: "Error", text: "too_many_requests" } });
   rig.feed({ kind: "conn_closed", conn: 1 as ConnId, why: "closed" });
-  expect(ask(count + 1, 1_000)).toEqual([]); // Rejected requests no longer count against the connection's limit either.
+  expect(requestIndex(count + 1, 1_000)).toEqual([]); // Rejected requests no longer count against the connection's limit either.
 });
 
 test("still queues a few requests from an unlisted host when other hosts have filled the queue", () => {
   const rig = createRig();
   rig.start();
-  const ask = (conn: number, id: number) =>
+  const requestIndex = (conn: number, id: number) =>
     sentFrames(rig.request(conn, id, { type: "GetIndex", image: imageOf(1), hint: null }));
   const { requestsPerConnMax } = DEFAULT_LIMITS;
   for (let conn = 1; conn <= PARKED_MAX / requestsPerConnMax + 2; conn++) {
     rig.open(conn);
-    for (let id = 1; id < requestsPerConnMax; id++) ask(conn, id);
+    for (let id = 1; id < requestsPerConnMax; id++) requestIndex(conn, id);
   }
   rig.open(9_999);
-  expect(Array.from({ length: 10 }, (_, id) => ask(9_999, id)).flat()).toEqual([]);
-  expect(ask(9_999, 10)).toMatchObject([{ response: { text: "too_many_requests" } }]);
+  expect(Array.from({ length: 10 }, (_, id) => requestIndex(9_999, id)).flat()).toEqual([]);
+  expect(requestIndex(9_999, 10)).toMatchObject([{ response: { text: "too_many_requests" } }]);
 });
 
 test("limits the total number of paths and images that unlisted hosts watch, but allows each connection a few", () => {
@@ -241,7 +250,13 @@ test("limits the total number of paths and images that unlisted hosts watch, but
     rig.open(conn);
     for (let at = 0; at < DEFAULT_LIMITS.watchesPerConnMax; at++) {
       const path = pathOf(`x${conn}-${at}`);
-      rig.request(conn, at, { type: "AppendDir", path, image: imageOf(1), timestamp: WALL, signatures });
+      rig.request(conn, at, {
+        type: "AppendDir",
+        path,
+        image: imageOf(1),
+        timestamp: START_WALL_MS,
+        signatures,
+      });
       const image = imageOf(conn * 1_000 + at);
       rig.frame(conn, { kind: "notification", notification: { type: "PublishImage", image } });
     }
@@ -255,7 +270,7 @@ test("limits the total number of paths and images that unlisted hosts watch, but
       at < 8 ? [] : [{ fields: { code: "too_many_watches" } }, { kind: "close", conn }],
     );
     return sentFrames(
-      rig.request(conn, at, { type: "AppendDir", path, image, timestamp: WALL, signatures }),
+      rig.request(conn, at, { type: "AppendDir", path, image, timestamp: START_WALL_MS, signatures }),
     )[0];
   });
   expect(reasons[7]).toMatchObject({ response: { reason: "signature_mismatch" } });
@@ -282,39 +297,41 @@ test("immediately rejects requests beyond the per-connection limit", () => {
   rig.start();
   rig.open(2);
   const { requestsPerConnMax } = DEFAULT_LIMITS;
-  const ask = (id: number) =>
+  const requestIndex = (id: number) =>
     sentFrames(rig.request(2, id, { type: "GetIndex", image: imageOf(1), hint: null }));
-  for (let id = 0; id < requestsPerConnMax; id++) expect(ask(id)).toEqual([]);
-  expect(ask(requestsPerConnMax)).toMatchObject([{ response: { type: "Error", text: "too_many_requests" } }]);
+  for (let id = 0; id < requestsPerConnMax; id++) expect(requestIndex(id)).toEqual([]);
+  expect(requestIndex(requestsPerConnMax)).toMatchObject([
+    { response: { type: "Error", text: "too_many_requests" } },
+  ]);
   rig.disk("read_index", { ok: false, code: "index_missing", detail: "" });
-  expect(ask(requestsPerConnMax + 1)).toEqual([]);
+  expect(requestIndex(requestsPerConnMax + 1)).toEqual([]);
 });
 
 test("expires a peer's gossiped state after a long silence", () => {
   const rig = createRig();
   rig.start();
-  rig.gossip(1, { ...NOTHING, complete: new Map([[pathOf("x"), imageOf(1)]]), watching: [pathOf("y")] });
-  const said = () => {
+  rig.gossip(1, { ...EMPTY_GOSSIP, complete: new Map([[pathOf("x"), imageOf(1)]]), watching: [pathOf("y")] });
+  const reported = () => {
     const peer = rig.node.gossip.view.peers.get(machineOf(1));
     return [peer?.complete.size, peer?.watching.size];
   };
   const seconds = DEFAULT_LIMITS.recordExpiryMs / 1_000;
   for (let second = 1; second < seconds; second++) rig.wait(1_000);
-  expect(said()).toEqual([1, 1]);
+  expect(reported()).toEqual([1, 1]);
   for (let second = 0; second < 2; second++) rig.wait(1_000);
-  expect(said()).toEqual([0, 0]);
+  expect(reported()).toEqual([0, 0]);
 });
 
 test("rotates through base directories, so that five rounds announce all 50 digests", () => {
   const rig = createRig({ settings: { numLevels: 2 } });
-  rig.start(names(50).map((name) => found(pathOf(`${name}/x`), stateOf(imageOf(1), WALL))));
+  rig.start(names(50).map((name) => foundImage(pathOf(`${name}/x`), stateOf(imageOf(1), START_WALL_MS))));
   rig.wait(1_000);
-  const told = new Set<VPath>();
+  const sent = new Set<VPath>();
   for (let round = 0; round < 5; round++)
     for (const { packet } of sentPackets(rig.wait(1_000)))
       if (packet.message.type === "BaseDirs")
-        for (const base of packet.message.baseDirs.keys()) told.add(base);
-  expect(told.size).toBe(50);
+        for (const base of packet.message.baseDirs.keys()) sent.add(base);
+  expect(sent.size).toBe(50);
 });
 
 test("drops the digest of a base directory that becomes empty again", () => {
@@ -325,7 +342,14 @@ test("drops the digest of a base directory that becomes empty again", () => {
     const path = `/site/base${id}/x` as VPath;
     const image = imageOf(id);
     const signatures = [new Uint8Array(64)];
-    rig.request(2, id, { type: "ReplaceDir", oldImage: null, path, image, timestamp: WALL, signatures });
+    rig.request(2, id, {
+      type: "ReplaceDir",
+      oldImage: null,
+      path,
+      image,
+      timestamp: START_WALL_MS,
+      signatures,
+    });
     rig.verify();
     rig.done("put_promise");
     expect(rig.node.antiEntropy.digests.size).toBe(1);

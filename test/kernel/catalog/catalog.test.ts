@@ -5,26 +5,26 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
-  abortPromise,
+  abortPendingUpload,
   BASE_ENTRIES_MAX,
   basesOf,
-  commitPromise,
+  commitPendingUpload,
   createCatalog,
-  type Entry,
+  type CatalogEntry,
   entriesOf,
-  forgetKey,
+  dropDirectoryEntries,
   getEntry,
   IMAGES_MAX,
-  type Promised,
-  NOTHING,
+  type PendingUpload,
+  EMPTY_CATALOG_ENTRY,
   listingOf,
   putCommitted,
-  putPromise,
+  putPendingUpload,
   removeCommitted,
   revisionOf,
   setHidden,
   takeDirty,
-  takeReceded,
+  takeRegressed,
 } from "../../../kernel/catalog/catalog.ts";
 import { type ImageId, nameOf, parentOf, type VPath } from "../../../kernel/ids.ts";
 import { compareBytes, utf8Encode } from "../../../kernel/text.ts";
@@ -36,7 +36,7 @@ const version = (timestamp: number, image: string): Version => ({
   image: image.repeat(32) as ImageId,
   signatures: [new Uint8Array(64).fill(timestamp)],
 });
-const promised = (timestamp: number, image: string, stage: string): Promised => ({
+const pendingVersion = (timestamp: number, image: string, stage: string): PendingUpload => ({
   ...version(timestamp, image),
   stage,
   mode: "replace",
@@ -45,12 +45,12 @@ const promised = (timestamp: number, image: string, stage: string): Promised => 
 test("lists a pending upload, and then commits, aborts or removes it without leaving state behind", () => {
   const catalog = createCatalog();
   putCommitted(catalog, path("/k/a"), version(1, "aa"));
-  putPromise(catalog, path("/k/a"), promised(2, "bb", "s1"));
+  putPendingUpload(catalog, path("/k/a"), pendingVersion(2, "bb", "s1"));
   expect(listingOf(catalog, path("/k"))).toEqual([["a", stateOf(version(2, "bb"))]]);
-  expect(commitPromise(catalog, path("/k/a"), "s1")).toBe(true);
-  expect(getEntry(catalog, path("/k/a"))).toEqual({ ...NOTHING, committed: version(2, "bb") });
-  putPromise(catalog, path("/k/a"), promised(3, "cc", "s2"));
-  expect(abortPromise(catalog, path("/k/a"), "s2")).toBe(true);
+  expect(commitPendingUpload(catalog, path("/k/a"), "s1")).toBe(true);
+  expect(getEntry(catalog, path("/k/a"))).toEqual({ ...EMPTY_CATALOG_ENTRY, committed: version(2, "bb") });
+  putPendingUpload(catalog, path("/k/a"), pendingVersion(3, "cc", "s2"));
+  expect(abortPendingUpload(catalog, path("/k/a"), "s2")).toBe(true);
   expect(listingOf(catalog, path("/k"))).toEqual([["a", stateOf(version(2, "bb"))]]);
   expect(removeCommitted(catalog, path("/k/a"), version(2, "bb"))).toBe(true);
   expect(basesOf(catalog)).toEqual([]);
@@ -69,30 +69,32 @@ test("lists a pending upload, and then commits, aborts or removes it without lea
 
 test("flags a base directory when a version that it advertised is aborted or removed", () => {
   const catalog = createCatalog();
-  const receded = (change: () => void): boolean => {
+  const regressedAfter = (change: () => void): boolean => {
     change();
-    return takeReceded(catalog, path("/k"));
+    return takeRegressed(catalog, path("/k"));
   };
-  expect(receded(() => putCommitted(catalog, path("/k/a"), version(1, "aa")))).toBe(false);
-  expect(receded(() => putPromise(catalog, path("/k/a"), promised(2, "bb", "s1")))).toBe(false);
-  expect(receded(() => abortPromise(catalog, path("/k/a"), "s1"))).toBe(true);
-  expect(receded(() => {})).toBe(false);
+  expect(regressedAfter(() => putCommitted(catalog, path("/k/a"), version(1, "aa")))).toBe(false);
+  expect(regressedAfter(() => putPendingUpload(catalog, path("/k/a"), pendingVersion(2, "bb", "s1")))).toBe(
+    false,
+  );
+  expect(regressedAfter(() => abortPendingUpload(catalog, path("/k/a"), "s1"))).toBe(true);
+  expect(regressedAfter(() => {})).toBe(false);
   setHidden(catalog, path("/k/a"), true);
-  expect(receded(() => removeCommitted(catalog, path("/k/a"), version(1, "aa")))).toBe(false);
+  expect(regressedAfter(() => removeCommitted(catalog, path("/k/a"), version(1, "aa")))).toBe(false);
   putCommitted(catalog, path("/k/a"), version(3, "aa"));
-  expect(receded(() => removeCommitted(catalog, path("/k/a"), version(3, "aa")))).toBe(true);
-  expect(receded(() => putCommitted(catalog, path("/k/b"), version(1, "aa")))).toBe(false);
-  expect(receded(() => forgetKey(catalog, "k"))).toBe(false);
+  expect(regressedAfter(() => removeCommitted(catalog, path("/k/a"), version(3, "aa")))).toBe(true);
+  expect(regressedAfter(() => putCommitted(catalog, path("/k/b"), version(1, "aa")))).toBe(false);
+  expect(regressedAfter(() => dropDirectoryEntries(catalog, "k"))).toBe(false);
 });
 
 test("ignores a commit, abort or removal that does not match the current version", () => {
   const catalog = createCatalog();
   putCommitted(catalog, path("/k/a"), version(1, "aa"));
-  putPromise(catalog, path("/k/a"), promised(2, "bb", "s2"));
+  putPendingUpload(catalog, path("/k/a"), pendingVersion(2, "bb", "s2"));
   const before = structuredClone(catalog);
-  expect(commitPromise(catalog, path("/k/a"), "s1")).toBe(false);
-  expect(abortPromise(catalog, path("/k/a"), "s1")).toBe(false);
-  expect(commitPromise(catalog, path("/k/b"), "s2")).toBe(false);
+  expect(commitPendingUpload(catalog, path("/k/a"), "s1")).toBe(false);
+  expect(abortPendingUpload(catalog, path("/k/a"), "s1")).toBe(false);
+  expect(commitPendingUpload(catalog, path("/k/b"), "s2")).toBe(false);
   expect(removeCommitted(catalog, path("/k/a"), version(2, "bb"))).toBe(false);
   expect(removeCommitted(catalog, path("/k/b"), version(1, "aa"))).toBe(false);
   expect(catalog).toEqual(before);
@@ -103,10 +105,12 @@ test("rejects a new entry and stays unchanged when the catalog is full", () => {
   putCommitted(catalog, path("/k/a"), version(1, "aa"));
   catalog.images = IMAGES_MAX;
   const before = structuredClone(catalog);
-  expect(putPromise(catalog, path("/k/b"), promised(1, "bb", "s"))).toMatchObject({ code: "catalog_full" });
+  expect(putPendingUpload(catalog, path("/k/b"), pendingVersion(1, "bb", "s"))).toMatchObject({
+    code: "catalog_full",
+  });
   expect(catalog).toEqual(before);
   // Replacing adds no entry.
-  expect(putPromise(catalog, path("/k/a"), promised(2, "bb", "s"))).toMatchObject({ ok: true });
+  expect(putPendingUpload(catalog, path("/k/a"), pendingVersion(2, "bb", "s"))).toMatchObject({ ok: true });
   const wide = createCatalog();
   for (let n = 0; n < BASE_ENTRIES_MAX; n++) putCommitted(wide, path(`/k/${n}`), version(1, "aa"));
   expect(putCommitted(wide, path("/k/one-more"), version(1, "aa"))).toMatchObject({ code: "catalog_full" });
@@ -122,7 +126,7 @@ test("sorts base directories by path component", () => {
 });
 
 /** Reference model: computes the listing of `base` from a flat map of paths. */
-function twinListing(entries: ReadonlyMap<string, Entry>, base: string) {
+function referenceListing(entries: ReadonlyMap<string, CatalogEntry>, base: string) {
   return [...entries]
     .filter(([each]) => parentOf(each as VPath) === base)
     .map(
@@ -146,39 +150,41 @@ test("keeps listings, counts, revisions and dirty flags consistent after any seq
   fc.assert(
     fc.property(steps, (all) => {
       const catalog = createCatalog();
-      const twin = new Map<string, Entry>();
+      const model = new Map<string, CatalogEntry>();
       const revisions = new Set<string>();
-      for (const [what, where, n] of all) {
+      for (const [operation, where, n] of all) {
         const at = path(where);
-        const entry = twin.get(where) ?? NOTHING;
+        const entry = model.get(where) ?? EMPTY_CATALOG_ENTRY;
         const before = structuredClone(catalog);
-        let after: Entry | null = null; // Null if the operation must have no effect.
+        let after: CatalogEntry | null = null; // Null if the operation must have no effect.
         let changed = true;
-        if (what === "put") {
+        if (operation === "put") {
           putCommitted(catalog, at, version(n, "aa"));
           after = { ...entry, committed: version(n, "aa") };
-        } else if (what === "promised") {
-          putPromise(catalog, at, promised(n, "bb", `s${n}`));
-          after = { ...entry, pending: promised(n, "bb", `s${n}`) };
-        } else if (what === "commit") {
-          changed = commitPromise(catalog, at, `s${n}`);
-          if (entry.pending?.stage === `s${n}`) after = { ...NOTHING, committed: version(n, "bb") };
+        } else if (operation === "promised") {
+          putPendingUpload(catalog, at, pendingVersion(n, "bb", `s${n}`));
+          after = { ...entry, pending: pendingVersion(n, "bb", `s${n}`) };
+        } else if (operation === "commit") {
+          changed = commitPendingUpload(catalog, at, `s${n}`);
+          if (entry.pending?.stage === `s${n}`)
+            after = { ...EMPTY_CATALOG_ENTRY, committed: version(n, "bb") };
           if (changed) commits += 1;
-        } else if (what === "abort") {
-          changed = abortPromise(catalog, at, `s${n}`);
+        } else if (operation === "abort") {
+          changed = abortPendingUpload(catalog, at, `s${n}`);
           if (entry.pending?.stage === `s${n}`) after = { ...entry, pending: null };
         } else {
           changed = removeCommitted(catalog, at, version(n, "aa"));
-          const is = entry.committed;
-          if (is?.timestamp === n && is.image.startsWith("aa")) after = { ...entry, committed: null };
+          const current = entry.committed;
+          if (current?.timestamp === n && current.image.startsWith("aa"))
+            after = { ...entry, committed: null };
         }
         expect(changed).toBe(after !== null);
         if (after === null) {
           expect(catalog).toEqual(before);
           continue;
         }
-        if (after.committed === null && after.pending === null) twin.delete(where);
-        else twin.set(where, after);
+        if (after.committed === null && after.pending === null) model.delete(where);
+        else model.set(where, after);
         const base = parentOf(at) as VPath;
         expect(takeDirty(catalog)).toEqual([base]);
         const revision = revisionOf(catalog, base);
@@ -188,16 +194,18 @@ test("keeps listings, counts, revisions and dirty flags consistent after any seq
         }
       }
       for (const base of ["/k", "/k/d", "/m"]) {
-        expect(listingOf(catalog, path(base))).toEqual(twinListing(twin, base));
+        expect(listingOf(catalog, path(base))).toEqual(referenceListing(model, base));
         expect(entriesOf(catalog, path(base)).map(([name]) => name)).toEqual(
-          twinListing(twin, base).map(([name]) => name),
+          referenceListing(model, base).map(([name]) => name),
         );
       }
-      expect(catalog.images).toBe(twin.size);
-      expect(catalog.committed).toBe([...twin.values()].filter((entry) => entry.committed !== null).length);
-      expect(catalog.pendingUploads).toBe([...twin.values()].filter((entry) => entry.pending !== null).length);
+      expect(catalog.images).toBe(model.size);
+      expect(catalog.committed).toBe([...model.values()].filter((entry) => entry.committed !== null).length);
+      expect(catalog.pendingUploads).toBe(
+        [...model.values()].filter((entry) => entry.pending !== null).length,
+      );
       expect(new Set(basesOf(catalog))).toEqual(
-        new Set([...twin.keys()].map((each) => parentOf(each as VPath))),
+        new Set([...model.keys()].map((each) => parentOf(each as VPath))),
       );
     }),
   );

@@ -4,8 +4,12 @@
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { type Entry, type Promised, NOTHING } from "../../../kernel/catalog/catalog.ts";
-import { rareAt } from "../../../kernel/catalog/rare.ts";
+import {
+  type CatalogEntry,
+  type PendingUpload,
+  EMPTY_CATALOG_ENTRY,
+} from "../../../kernel/catalog/catalog.ts";
+import { sparseMetadataAt } from "../../../kernel/catalog/rare.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import { compareListings, type CompareRules } from "../../../kernel/reconcile/compare.ts";
 import { compareBytes } from "../../../kernel/text.ts";
@@ -19,24 +23,24 @@ import {
 
 const NOW = 1000;
 const LATEST = NOW + 10;
-const rare = rareAt(new Map(), "/k/a" as VPath);
+const sparseMetadata = sparseMetadataAt(new Map(), "/k/a" as VPath);
 const never = () => false;
-const OPEN: CompareRules = () => ({
+const REPLACE_RULES: CompareRules = () => ({
   appendOnly: false,
   latest: LATEST,
-  sparse: rare,
+  sparse: sparseMetadata,
   isOnKeepList: never,
   hasNoSource: never,
 });
-const APPEND: CompareRules = (name) => ({ ...OPEN(name), appendOnly: true });
+const APPEND_ONLY_RULES: CompareRules = (name) => ({ ...REPLACE_RULES(name), appendOnly: true });
 const version = (timestamp: number, image: string, ...seeds: number[]): Version => ({
   timestamp,
   image: image.repeat(32) as ImageId,
   signatures: (seeds.length === 0 ? [1] : seeds).map((seed) => new Uint8Array(64).fill(seed)),
 });
-const committed = (of: Version): Entry => ({ ...NOTHING, committed: of });
-const promiseOf = (of: Version): Promised => ({ ...of, stage: "s", mode: "append" });
-const decide = (ours: Entry | null, theirs: Version | null, rules = OPEN) =>
+const committed = (of: Version): CatalogEntry => ({ ...EMPTY_CATALOG_ENTRY, committed: of });
+const pendingVersion = (of: Version): PendingUpload => ({ ...of, stage: "s", mode: "append" });
+const decide = (ours: CatalogEntry | null, theirs: Version | null, rules = REPLACE_RULES) =>
   compareListings(ours === null ? [] : [["a", ours]], theirs === null ? [] : [["a", stateOf(theirs)]], rules);
 
 test.each([
@@ -94,7 +98,7 @@ test.each([
   ],
   [
     "the peer re-signed the committed image while another is downloading",
-    { ...NOTHING, committed: version(1, "aa"), pending: promiseOf(version(2, "bb")) },
+    { ...EMPTY_CATALOG_ENTRY, committed: version(1, "aa"), pending: pendingVersion(version(2, "bb")) },
     version(3, "aa"),
     { kind: "take", present: true },
   ],
@@ -106,26 +110,31 @@ test.each([
 
 test("keeps the existing image in an append-only directory, whichever is newer, and reports the conflict", () => {
   for (const theirs of [version(1, "bb"), version(3, "bb")]) {
-    for (const ours of [committed(version(2, "aa")), { ...NOTHING, pending: promiseOf(version(2, "aa")) }]) {
-      expect(decide(ours, theirs, APPEND)).toMatchObject([{ kind: "keep", newSignatures: [], conflict: true }]);
+    for (const ours of [
+      committed(version(2, "aa")),
+      { ...EMPTY_CATALOG_ENTRY, pending: pendingVersion(version(2, "aa")) },
+    ]) {
+      expect(decide(ours, theirs, APPEND_ONLY_RULES)).toMatchObject([
+        { kind: "keep", newSignatures: [], conflict: true },
+      ]);
     }
   }
-  expect(decide(null, version(1, "bb"), APPEND)).toMatchObject([{ kind: "take" }]);
-  expect(decide(committed(version(1, "aa")), version(2, "aa"), APPEND)).toMatchObject([
+  expect(decide(null, version(1, "bb"), APPEND_ONLY_RULES)).toMatchObject([{ kind: "take" }]);
+  expect(decide(committed(version(1, "aa")), version(2, "aa"), APPEND_ONLY_RULES)).toMatchObject([
     { kind: "keep", conflict: false },
   ]);
 });
 
 test("treats an unsigned entry in the peer's listing as absent", () => {
-  const bare = { image: "aa".repeat(32) as ImageId, signatures: [] };
-  expect(compareListings([], [["a", bare]], OPEN)).toEqual([]);
-  expect(compareListings([["a", committed(version(1, "aa"))]], [["a", bare]], OPEN)).toMatchObject([
-    { kind: "yield", theirs: null },
-  ]);
+  const unsigned = { image: "aa".repeat(32) as ImageId, signatures: [] };
+  expect(compareListings([], [["a", unsigned]], REPLACE_RULES)).toEqual([]);
+  expect(
+    compareListings([["a", committed(version(1, "aa"))]], [["a", unsigned]], REPLACE_RULES),
+  ).toMatchObject([{ kind: "yield", theirs: null }]);
 });
 
 test("orders decisions by newest timestamp, then by name", () => {
-  const here: [string, Entry][] = [
+  const here: [string, CatalogEntry][] = [
     ["b", committed(version(5, "aa"))],
     ["a", committed(version(5, "aa"))],
     ["old", committed(version(1, "aa"))],
@@ -134,7 +143,7 @@ test("orders decisions by newest timestamp, then by name", () => {
     ["new", stateOf(version(9, "aa"))],
     ["old", stateOf(version(7, "aa"))],
   ] as const;
-  const names = compareListings(here, listing, OPEN).map((each) => each.name);
+  const names = compareListings(here, listing, REPLACE_RULES).map((each) => each.name);
   expect(names).toEqual(["new", "old", "a", "b"]);
 });
 
@@ -147,7 +156,7 @@ test("adds a signature to a full list only if it sorts before the list's last si
   expect(decide(committed(full), large)).toMatchObject([{ kind: "keep", newSignatures: [] }]);
 });
 
-const some = fc
+const versionArbitrary = fc
   .tuple(
     fc.integer({ min: 0, max: 2 }),
     fc.constantFrom("0a", "a0", "ff"),
@@ -156,25 +165,25 @@ const some = fc
   .map(([timestamp, image, seeds]) => version(timestamp, image, ...seeds.toSorted((a, b) => a - b)));
 
 test("selects for verification exactly the signatures that change the merged version", () => {
-  let learnt = 0;
+  let mergeCount = 0;
   fc.assert(
-    fc.property(some, some, (ours, theirs) => {
+    fc.property(versionArbitrary, versionArbitrary, (ours, theirs) => {
       const [decision] = decide(committed(ours), theirs);
       if (decision?.kind !== "keep") return;
       const merged = mergeVersions(ours, theirs);
       if (decision.newSignatures.length > 0) {
-        learnt += 1;
+        mergeCount += 1;
         const signatures = decision.newSignatures.toSorted(compareBytes);
         expect(mergeVersions(ours, { ...theirs, signatures })).toEqual(merged);
       } else expect(merged).toEqual(ours);
     }),
     { numRuns: 3000 },
   );
-  expect(learnt).toBeGreaterThan(100);
+  expect(mergeCount).toBeGreaterThan(100);
 });
 
 /** Returns the local version after applying the decision about the peer's version. */
-function follow(ours: Version, theirs: Version): Version {
+function applyDecision(ours: Version, theirs: Version): Version {
   const [decision] = decide(committed(ours), theirs);
   if (decision?.kind === "take") return decision.theirs;
   if (decision?.kind !== "keep" || decision.newSignatures.length === 0) return ours;
@@ -183,9 +192,9 @@ function follow(ours: Version, theirs: Version): Version {
 
 test("two servers converge after one exchange and then have nothing left to do", () => {
   fc.assert(
-    fc.property(some, some, (a, b) => {
-      const left = follow(a, b);
-      const right = follow(b, a);
+    fc.property(versionArbitrary, versionArbitrary, (a, b) => {
+      const left = applyDecision(a, b);
+      const right = applyDecision(b, a);
       expect(left).toEqual(right);
       expect(compareVersions(left, mergeVersions(a, b))).toBe(0);
       expect(decide(committed(left), right)).toMatchObject([{ kind: "keep", newSignatures: [] }]);

@@ -3,7 +3,12 @@
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { createCatalog, listingOf, putCommitted, roomFor } from "../../../kernel/catalog/catalog.ts";
+import {
+  createCatalog,
+  listingOf,
+  putCommitted,
+  checkCatalogCapacity,
+} from "../../../kernel/catalog/catalog.ts";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import {
   FRAME_BYTES_MAX,
@@ -17,23 +22,24 @@ import type { Message } from "../../../kernel/wire/message.ts";
 import { type Listing, listedBytes } from "../../../kernel/wire/signed-state.ts";
 import { encodeListing } from "../../../kernel/wire/state-file.ts";
 import { VERSION_SIGNATURES_MAX } from "../../../kernel/catalog/version.ts";
-import { createRig, imageOf, NOTHING, pathOf, sentFrames, WALL } from "../rig.ts";
+import { createRig, imageOf, EMPTY_GOSSIP, pathOf, sentFrames, START_WALL_MS } from "../rig.ts";
 
 const DIGEST = "ab".repeat(32) as Digest;
-const answerOf = (listing: Listing): Message => ({
+const listingResponse = (listing: Listing): Message => ({
   kind: "response",
   id: 7,
   response: { type: "GetBaseDir", configHash: DIGEST, keepListHash: DIGEST, listing },
 });
-const signed = (count: number) => Array.from({ length: count }, (_, at) => new Uint8Array(64).fill(at));
+const makeSignatures = (count: number) =>
+  Array.from({ length: count }, (_, at) => new Uint8Array(64).fill(at));
 
 /**
  * Fills a base directory to its limit and returns its listing. Each entry has the given signature count and name
  * length.
  */
-function fullBase(signatures: number, nameLength: number, timestamp: number): Listing {
+function fullListing(signatures: number, nameLength: number, timestamp: number): Listing {
   const catalog = createCatalog();
-  const version = { timestamp, image: imageOf(1), signatures: signed(signatures) };
+  const version = { timestamp, image: imageOf(1), signatures: makeSignatures(signatures) };
   for (let at = 0; at <= LISTING_ENTRIES_MAX; at++) {
     const path = pathOf(at.toString(36).padStart(nameLength, "-"));
     if (!putCommitted(catalog, path, version).ok) break;
@@ -42,15 +48,15 @@ function fullBase(signatures: number, nameLength: number, timestamp: number): Li
 }
 
 test.each([
-  [1, 250, WALL, LISTING_ENTRIES_MAX],
-  [3, 40, WALL, LISTING_ENTRIES_MAX],
+  [1, 250, START_WALL_MS, LISTING_ENTRIES_MAX],
+  [3, 40, START_WALL_MS, LISTING_ENTRIES_MAX],
   [VERSION_SIGNATURES_MAX, 4, 0, 25_000],
 ])(
   "encodes and decodes a full listing with %i signatures per entry, %i-byte names and timestamp %i",
   (signatures, nameLength, timestamp, atLeast) => {
-    const listing = fullBase(signatures, nameLength, timestamp);
+    const listing = fullListing(signatures, nameLength, timestamp);
     expect(listing.length).toBeGreaterThanOrEqual(atLeast);
-    const frame = encodeFrame(answerOf(listing));
+    const frame = encodeFrame(listingResponse(listing));
     expect(frame.length).toBeLessThan(FRAME_BYTES_MAX);
     const decoded = decodeFrame(frame);
     expect(decoded.ok ? "" : decoded.code).toBe("");
@@ -62,10 +68,12 @@ test.each([
 
 test("copies decoded signatures so that they do not retain the frame's Buffer", () => {
   const bytes = new Uint8Array(64);
-  const listing = answerOf([["x", { image: imageOf(1), signatures: [{ timestamp: WALL, bytes }] }]]);
-  const upload = { path: pathOf("x"), image: imageOf(1), timestamp: WALL, signatures: [bytes] };
-  const asked: Message = { kind: "request", id: 7, request: { type: "AppendDir", ...upload } };
-  for (const message of [listing, asked]) {
+  const listing = listingResponse([
+    ["x", { image: imageOf(1), signatures: [{ timestamp: START_WALL_MS, bytes }] }],
+  ]);
+  const upload = { path: pathOf("x"), image: imageOf(1), timestamp: START_WALL_MS, signatures: [bytes] };
+  const uploadRequest: Message = { kind: "request", id: 7, request: { type: "AppendDir", ...upload } };
+  for (const message of [listing, uploadRequest]) {
     const decoded = decodeFrame(Buffer.from(encodeFrame(message)));
     expect(decoded).toMatchObject({ ok: true, message });
     expect(signaturesIn(decoded).map((each) => each.buffer.byteLength)).toEqual([64]);
@@ -80,8 +88,8 @@ function signaturesIn(value: unknown): readonly Uint8Array[] {
 test("never underestimates the encoded size of a listing entry", () => {
   for (const name of ["a", "n".repeat(255), "é".repeat(100)])
     for (const count of [1, 2, VERSION_SIGNATURES_MAX])
-      for (const timestamp of [0, WALL, Number.MAX_SAFE_INTEGER]) {
-        const signatures = signed(count).map((bytes) => ({ timestamp, bytes }));
+      for (const timestamp of [0, START_WALL_MS, Number.MAX_SAFE_INTEGER]) {
+        const signatures = makeSignatures(count).map((bytes) => ({ timestamp, bytes }));
         const { length } = encodeListing([[name, { image: imageOf(1), signatures }]]);
         expect(length - 1).toBeLessThanOrEqual(listedBytes(name, count));
         expect(length - 1).toBeGreaterThan(listedBytes(name, count) - 12 - 8 * count);
@@ -93,13 +101,15 @@ test("rejects an upload that would make the listing too large, but accepts a rep
   rig.start();
   rig.open(2);
   const { catalog } = rig.node;
-  const version = { timestamp: 1, image: imageOf(1), signatures: signed(VERSION_SIGNATURES_MAX) };
+  const version = { timestamp: 1, image: imageOf(1), signatures: makeSignatures(VERSION_SIGNATURES_MAX) };
   for (let at = 0; putCommitted(catalog, pathOf(`i${at}`), version).ok; at++) continue;
   catalog.dirty.clear();
   const { pendingUploadsMax } = DEFAULT_LIMITS;
-  expect(roomFor(catalog, pathOf("i1"), VERSION_SIGNATURES_MAX, pendingUploadsMax).ok).toBe(true);
-  const refused = sentFrames(rig.upload(2, 1, "one-more", imageOf(2))).at(-1);
-  expect(refused).toMatchObject({ response: { accepted: false, reason: "catalog_full" } });
+  expect(checkCatalogCapacity(catalog, pathOf("i1"), VERSION_SIGNATURES_MAX, pendingUploadsMax).ok).toBe(
+    true,
+  );
+  const rejection = sentFrames(rig.upload(2, 1, "one-more", imageOf(2))).at(-1);
+  expect(rejection).toMatchObject({ response: { accepted: false, reason: "catalog_full" } });
   rig.upload(2, 2, "i1", imageOf(2));
   expect(rig.pending.map(({ request }) => request.kind)).toContain("put_promise");
 });
@@ -118,11 +128,11 @@ test("the fast listing decoder agrees with the generic CBOR decoder, even when a
   const seen = new Set<boolean>();
   fc.assert(
     fc.property(listings, changes, (listing, change) => {
-      const frame = encodeFrame(answerOf(listing));
+      const frame = encodeFrame(listingResponse(listing));
       if (change !== null) frame[1 + (change[0] % (frame.length - 1))] = change[1];
       // Re-encode the frame as an indefinite-length array, which no server sends, to force the generic decoder.
-      const odd = Uint8Array.of(0x9f, ...frame.subarray(1), 0xff);
-      const [usual, byCodec] = [decodeFrame(frame), decodeFrame(odd)];
+      const indefinite = Uint8Array.of(0x9f, ...frame.subarray(1), 0xff);
+      const [usual, byCodec] = [decodeFrame(frame), decodeFrame(indefinite)];
       seen.add(usual.ok);
       expect(usual.ok).toBe(byCodec.ok);
       if (usual.ok) expect(usual).toEqual(byCodec);
@@ -133,7 +143,7 @@ test("the fast listing decoder agrees with the generic CBOR decoder, even when a
 });
 
 test("rejects a response with more CBOR items than any valid listing before decoding it", () => {
-  const frame = encodeFrame(answerOf([]));
+  const frame = encodeFrame(listingResponse([]));
   const items = new Uint8Array(CBOR_ITEMS_MAX * 2).fill(0xa0); // Each byte is an empty map.
   const many = Uint8Array.of(...frame.subarray(0, -1), 0x9a, 0, 0x03, 0x0d, 0x40); // Header of a 200,000-item array.
   const bytes = new Uint8Array(many.length + items.length);
@@ -150,12 +160,13 @@ test("rejects a response with more CBOR items than any valid listing before deco
 test("reports an invalid listing as a problem, which expires once the peer stops sending it", () => {
   const rig = createRig();
   rig.start();
-  const hear = () => rig.gossip(1, { ...NOTHING, baseDirs: new Map([["/site" as VPath, DIGEST]]) });
-  const dialled = hear().find(({ kind }) => kind === "dial");
+  const receiveDigest = () =>
+    rig.gossip(1, { ...EMPTY_GOSSIP, baseDirs: new Map([["/site" as VPath, DIGEST]]) });
+  const dialled = receiveDigest().find(({ kind }) => kind === "dial");
   const conn = dialled?.kind === "dial" ? dialled.conn : (0 as ConnId);
   rig.feed({ kind: "conn_open", conn, address: "10.0.0.1:24783" as never, side: "dialled" });
   const [call] = rig.node.connections.conns.get(conn)?.calls.keys() ?? [];
-  const frame = encodeFrame({ ...answerOf([]), id: call ?? 0 } as Message);
+  const frame = encodeFrame({ ...listingResponse([]), id: call ?? 0 } as Message);
   frame[frame.length - 1] = 0x80; // Replace the map with an array.
   rig.feed({ kind: "frame", conn, bytes: frame });
   expect([...rig.node.problems.list]).toEqual([

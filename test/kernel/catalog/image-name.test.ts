@@ -10,14 +10,14 @@ import { checkImageName, IMAGE_NAME_BYTES_MAX } from "../../../kernel/catalog/im
 import {
   backupName,
   foreignName,
-  imageFolders,
+  basePathOf,
   imageName,
   indexFile,
-  indexFolders,
-  promiseFile,
+  indexPathOf,
+  uploadRecordFile,
   stageName,
   stateFile,
-  stateFolders,
+  statePathOf,
   temporaryName,
   trashName,
 } from "../../../kernel/storage/names.ts";
@@ -30,10 +30,12 @@ const IMAGE = parseImageId("2a74fd7919473f3dde830ee4a8e3e108a6954731a319e9198ef4
 
 test("uses the same file locations as 0.6.12", () => {
   if (IMAGE === null) throw new Error("the vector's id");
-  expect([...indexFolders(IMAGE), indexFile(IMAGE)].join("/")).toBe(vectors["index_file"]);
-  expect([...stateFolders(PATH), stateFile("v1.2.3")].join("/")).toBe(vectors["state_when_complete"]);
-  expect([...stateFolders(PATH), promiseFile("v1.2.3")].join("/")).toBe(vectors["state_while_downloading"]);
-  expect(["", "srv", "project", ...imageFolders(PATH), imageName("v1.2.3")].join("/")).toBe(
+  expect([...indexPathOf(IMAGE), indexFile(IMAGE)].join("/")).toBe(vectors["index_file"]);
+  expect([...statePathOf(PATH), stateFile("v1.2.3")].join("/")).toBe(vectors["state_when_complete"]);
+  expect([...statePathOf(PATH), uploadRecordFile("v1.2.3")].join("/")).toBe(
+    vectors["state_while_downloading"],
+  );
+  expect(["", "srv", "project", ...basePathOf(PATH), imageName("v1.2.3")].join("/")).toBe(
     vectors["image_directory"],
   );
 });
@@ -77,7 +79,7 @@ test("derives distinct file names of legal length from any two valid image names
         if (path === null || !checkImageName(path).ok) return;
       }
       allowed += 1;
-      const database = [stateFile(one), promiseFile(one), stateFile(other), promiseFile(other)];
+      const database = [stateFile(one), uploadRecordFile(one), stateFile(other), uploadRecordFile(other)];
       expect(new Set(database).size).toBe(one === other ? 2 : 4);
       const directory = [
         imageName(one),
@@ -86,22 +88,22 @@ test("derives distinct file names of legal length from any two valid image names
         foreignName(other, TAG),
       ];
       expect(new Set(directory).size).toBe(4);
-      expect(temporaryName(promiseFile(one), TAG).length).toBeLessThanOrEqual(255);
+      expect(temporaryName(uploadRecordFile(one), TAG).length).toBeLessThanOrEqual(255);
     }),
   );
   expect(allowed).toBeGreaterThan(20);
 });
 
 test("shortens a very long name at a character boundary, and keeps the derived names distinct", () => {
-  const madeOf = (name: string) => [
+  const derivedNames = (name: string) => [
     stageName(name, TAG),
     trashName(name, TAG),
     foreignName(name, TAG),
     temporaryName(stateFile(name), TAG),
     backupName(stateFile(name), `${TAG}.999`),
   ];
-  const begin = "ä".repeat((IMAGE_NAME_BYTES_MAX - 2) / 2);
-  const made = [...madeOf(`${begin}ö`), ...madeOf(`${begin}ü`)];
-  expect(new Set(made).size).toBe(10);
-  for (const name of made) expect(textOfByteString(name)).toMatch(/^\.[a-z.]*ä{80,}\.[0-9a-f]{32}\./);
+  const prefix = "ä".repeat((IMAGE_NAME_BYTES_MAX - 2) / 2);
+  const derived = [...derivedNames(`${prefix}ö`), ...derivedNames(`${prefix}ü`)];
+  expect(new Set(derived).size).toBe(10);
+  for (const name of derived) expect(textOfByteString(name)).toMatch(/^\.[a-z.]*ä{80,}\.[0-9a-f]{32}\./);
 });

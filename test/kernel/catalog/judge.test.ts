@@ -1,57 +1,62 @@
 /** Tests the admission rules exhaustively against an independent decision table. */
 import { expect, test } from "vitest";
-import { type Entry, type Promised, NOTHING } from "../../../kernel/catalog/catalog.ts";
-import { rareAt } from "../../../kernel/catalog/rare.ts";
+import {
+  type CatalogEntry,
+  type PendingUpload,
+  EMPTY_CATALOG_ENTRY,
+} from "../../../kernel/catalog/catalog.ts";
+import { sparseMetadataAt } from "../../../kernel/catalog/rare.ts";
 import type { ConnId, ImageId, VPath } from "../../../kernel/ids.ts";
-import { judge, type Rules } from "../../../kernel/publish/judge.ts";
-import { mergeVersions, signedAgain, type Version } from "../../../kernel/catalog/version.ts";
+import { decideAdmission, type AdmissionRules } from "../../../kernel/publish/judge.ts";
+import { mergeVersions, withOriginalSigning, type Version } from "../../../kernel/catalog/version.ts";
 import type { Upload } from "../../../kernel/publish/state.ts";
 
 const NOW = 1000;
 const SKEW = 10;
 const IMAGES = ["0a", "a0", "ff"] as const;
-type Letter = (typeof IMAGES)[number];
+type ImageByte = (typeof IMAGES)[number];
 
-const idOf = (image: Letter) => image.repeat(32) as ImageId;
-const version = (timestamp: number, image: Letter, seed = 1): Version => ({
+const idOf = (image: ImageByte) => image.repeat(32) as ImageId;
+const version = (timestamp: number, image: ImageByte, seed = 1): Version => ({
   timestamp,
   image: idOf(image),
   signatures: [new Uint8Array(64).fill(seed)],
 });
-const promised = (of: Version): Promised => ({ ...of, stage: "s", mode: "append" });
-const rules = (appendOnly: boolean): Rules => ({
+const pendingVersion = (of: Version): PendingUpload => ({ ...of, stage: "s", mode: "append" });
+const rules = (appendOnly: boolean): AdmissionRules => ({
   appendOnly,
   futureSkewMs: SKEW,
-  sparse: rareAt(new Map(), "/k/a" as VPath),
+  sparse: sparseMetadataAt(new Map(), "/k/a" as VPath),
   isOnKeepList: () => false,
   hasNoSource: () => false,
 });
 
-type Asked = { version: Version; mode: Upload["mode"]; oldImage: ImageId | null };
-const uploadOf = ({ oldImage, ...rest }: Asked): Upload => ({
+type UploadParameters = { version: Version; mode: Upload["mode"]; oldImage: ImageId | null };
+const uploadOf = ({ oldImage, ...rest }: UploadParameters): Upload => ({
   origin: { kind: "client", conn: 1 as ConnId, request: 1, oldImage },
   path: "/k/a" as VPath,
   ...rest,
 });
 
-type Case = { entry: Entry; offer: Asked; appendOnly: boolean };
+type AdmissionCase = { entry: CatalogEntry; offer: UploadParameters; appendOnly: boolean };
 /** A row of the decision table. The first row whose conditions all hold gives the expected result. */
-type Row = readonly [answer: string, ...conditions: ((of: Case) => boolean)[]];
+type DecisionRow = readonly [answer: string, ...conditions: ((of: AdmissionCase) => boolean)[]];
 
-const isAppend = (of: Case) => of.offer.mode === "append";
-const isReplace = (of: Case) => of.offer.mode === "replace";
-const onlyAppends = (of: Case) => of.appendOnly;
-const tooFar = (of: Case) => of.offer.version.timestamp - NOW > SKEW;
-const running = (of: Case) => of.entry.pending !== null;
-const idle = (of: Case) => of.entry.pending === null;
-const inPlace = (of: Case) => of.entry.committed !== null;
-const runningSame = (of: Case) => of.entry.pending?.image === of.offer.version.image;
-const inPlaceSame = (of: Case) => of.entry.committed?.image === of.offer.version.image;
-const present = (of: Case) => of.entry.pending ?? of.entry.committed;
-const conditional = (of: Case) => of.offer.oldImage !== null;
-const otherThanAsked = (of: Case) => (present(of) ? present(of)?.image : null) !== of.offer.oldImage;
-const behind = (of: Case) => {
-  const head = present(of);
+const isAppend = (of: AdmissionCase) => of.offer.mode === "append";
+const isReplace = (of: AdmissionCase) => of.offer.mode === "replace";
+const isAppendOnly = (of: AdmissionCase) => of.appendOnly;
+const isInFuture = (of: AdmissionCase) => of.offer.version.timestamp - NOW > SKEW;
+const hasPending = (of: AdmissionCase) => of.entry.pending !== null;
+const hasNoPending = (of: AdmissionCase) => of.entry.pending === null;
+const hasCommitted = (of: AdmissionCase) => of.entry.committed !== null;
+const matchesPending = (of: AdmissionCase) => of.entry.pending?.image === of.offer.version.image;
+const matchesCommitted = (of: AdmissionCase) => of.entry.committed?.image === of.offer.version.image;
+const currentVersion = (of: AdmissionCase) => of.entry.pending ?? of.entry.committed;
+const isConditional = (of: AdmissionCase) => of.offer.oldImage !== null;
+const failsPrecondition = (of: AdmissionCase) =>
+  (currentVersion(of) ? currentVersion(of)?.image : null) !== of.offer.oldImage;
+const isOlder = (of: AdmissionCase) => {
+  const head = currentVersion(of);
   if (head === null) return false;
   const offered = of.offer.version;
   return offered.timestamp === head.timestamp
@@ -59,100 +64,112 @@ const behind = (of: Case) => {
     : offered.timestamp < head.timestamp;
 };
 
-const isJustBefore = (of: Case) => of.offer.version.timestamp === (present(of)?.timestamp ?? 0) - 1;
+const isJustBefore = (of: AdmissionCase) =>
+  of.offer.version.timestamp === (currentVersion(of)?.timestamp ?? 0) - 1;
 
-const TABLE: readonly Row[] = [
-  ["dir_is_append_only", isReplace, onlyAppends],
-  ["timestamp_in_future", tooFar],
-  ["already_here promised", runningSame],
-  ["already_here committed", idle, inPlaceSame],
-  ["already_uploading_different_version", isAppend, running],
-  ["already_exists", isAppend, inPlace],
+const DECISION_TABLE: readonly DecisionRow[] = [
+  ["dir_is_append_only", isReplace, isAppendOnly],
+  ["timestamp_in_future", isInFuture],
+  ["already_here promised", matchesPending],
+  ["already_here committed", hasNoPending, matchesCommitted],
+  ["already_uploading_different_version", isAppend, hasPending],
+  ["already_exists", isAppend, hasCommitted],
   ["start append", isAppend],
-  ["replace_doesnt_match_index", conditional, otherThanAsked],
-  ["taken_back", behind, isJustBefore],
-  ["older_than_present", behind],
-  ["already_here committed superseding", running, inPlaceSame],
-  ["start replace superseding", running],
+  ["replace_doesnt_match_index", isConditional, failsPrecondition],
+  ["taken_back", isOlder, isJustBefore],
+  ["older_than_present", isOlder],
+  ["already_here committed superseding", hasPending, matchesCommitted],
+  ["start replace superseding", hasPending],
   ["start replace", isReplace],
 ];
 
-function* cases(): Generator<Case> {
+function* generateCases(): Generator<AdmissionCase> {
   const times = [0, 1, 2, NOW + SKEW, NOW + SKEW + 1];
   const here: (Version | null)[] = [null];
   for (const image of IMAGES) here.push(version(1, image), version(2, image));
-  const wants: Asked[] = [];
+  const uploads: UploadParameters[] = [];
   for (const image of IMAGES) {
     for (const time of times) {
       for (const seed of [1, 2]) {
-        wants.push({ version: version(time, image, seed), mode: "append", oldImage: null });
+        uploads.push({ version: version(time, image, seed), mode: "append", oldImage: null });
         for (const old of [null, ...IMAGES]) {
           const oldImage = old === null ? null : idOf(old);
-          wants.push({ version: version(time, image, seed), mode: "replace", oldImage });
+          uploads.push({ version: version(time, image, seed), mode: "replace", oldImage });
         }
       }
     }
   }
   for (const committed of here) {
-    for (const running of here) {
-      const entry = { ...NOTHING, committed, pending: running === null ? null : promised(running) };
-      for (const offer of wants) for (const appendOnly of [false, true]) yield { entry, offer, appendOnly };
+    for (const pending of here) {
+      const entry = {
+        ...EMPTY_CATALOG_ENTRY,
+        committed,
+        pending: pending === null ? null : pendingVersion(pending),
+      };
+      for (const offer of uploads) for (const appendOnly of [false, true]) yield { entry, offer, appendOnly };
     }
   }
 }
 
 test("decides every combination as the decision table does, without modifying its input", () => {
   const reached = new Map<string, number>();
-  for (const one of cases()) {
-    const before = JSON.stringify(one);
-    const verdict = judge(one.entry, uploadOf(one.offer), rules(one.appendOnly), NOW);
-    if (JSON.stringify(one) !== before) expect(one).toEqual(JSON.parse(before));
-    const row = TABLE.find(([, ...conditions]) => conditions.every((holds) => holds(one)));
-    const answer = row?.[0] ?? "no row";
-    reached.set(answer, (reached.get(answer) ?? 0) + 1);
-    let said: string;
-    if (verdict.kind === "refuse") said = verdict.code;
+  for (const testCase of generateCases()) {
+    const before = JSON.stringify(testCase);
+    const verdict = decideAdmission(
+      testCase.entry,
+      uploadOf(testCase.offer),
+      rules(testCase.appendOnly),
+      NOW,
+    );
+    if (JSON.stringify(testCase) !== before) expect(testCase).toEqual(JSON.parse(before));
+    const row = DECISION_TABLE.find(([, ...conditions]) => conditions.every((holds) => holds(testCase)));
+    const expected = row?.[0] ?? "no row";
+    reached.set(expected, (reached.get(expected) ?? 0) + 1);
+    let actual: string;
+    if (verdict.kind === "refuse") actual = verdict.code;
     else {
-      said = verdict.kind === "start" ? `start ${verdict.mode}` : `already_here ${verdict.at}`;
+      actual = verdict.kind === "start" ? `start ${verdict.mode}` : `already_here ${verdict.at}`;
       if (verdict.supersedes !== null) {
-        expect(verdict.supersedes).toBe(one.entry.pending);
-        said += " superseding";
+        expect(verdict.supersedes).toBe(testCase.entry.pending);
+        actual += " superseding";
       }
     }
-    if (said !== answer) expect({ said, ...one }).toEqual({ said: answer, ...one });
+    if (actual !== expected) expect({ said: actual, ...testCase }).toEqual({ said: expected, ...testCase });
     if (verdict.kind === "already_here") {
-      const here = one.entry[verdict.at] as Version;
+      const here = testCase.entry[verdict.at] as Version;
       const { timestamp, image, signatures } = here;
       const clean = { timestamp, image, signatures };
-      expect(verdict.version).toEqual(signedAgain(clean, mergeVersions(clean, one.offer.version)));
+      expect(verdict.version).toEqual(
+        withOriginalSigning(clean, mergeVersions(clean, testCase.offer.version)),
+      );
       expect(verdict.changed).toBe(JSON.stringify(verdict.version) !== JSON.stringify(clean));
     }
   }
-  expect(new Set(reached.keys())).toEqual(new Set(TABLE.map(([answer]) => answer)));
+  expect(new Set(reached.keys())).toEqual(new Set(DECISION_TABLE.map(([expected]) => expected)));
 });
 
 test("replaces an image's signatures with newer ones, merges those of the same timestamp and ignores older ones", () => {
-  const entry: Entry = { ...NOTHING, committed: version(5, "0a", 1) };
-  const ask = (timestamp: number, seed: number) =>
-    judge(
+  const entry: CatalogEntry = { ...EMPTY_CATALOG_ENTRY, committed: version(5, "0a", 1) };
+  const submit = (timestamp: number, seed: number) =>
+    decideAdmission(
       entry,
       uploadOf({ version: version(timestamp, "0a", seed), mode: "append", oldImage: null }),
       rules(true),
       NOW,
     );
-  expect(ask(6, 2)).toMatchObject({ version: version(6, "0a", 2), changed: true });
-  expect(ask(5, 2)).toMatchObject({
+  expect(submit(6, 2)).toMatchObject({ version: version(6, "0a", 2), changed: true });
+  expect(submit(5, 2)).toMatchObject({
     version: { timestamp: 5, signatures: [new Uint8Array(64).fill(1), new Uint8Array(64).fill(2)] },
     changed: true,
   });
-  expect(ask(5, 1)).toMatchObject({ version: version(5, "0a", 1), changed: false });
-  expect(ask(4, 2)).toMatchObject({ version: version(5, "0a", 1), changed: false });
+  expect(submit(5, 1)).toMatchObject({ version: version(5, "0a", 1), changed: false });
+  expect(submit(4, 2)).toMatchObject({ version: version(5, "0a", 1), changed: false });
 });
 
 test("never starts a download of a version older than the current one", () => {
   let starts = 0;
-  for (const { entry, offer, appendOnly } of cases()) {
-    if (judge(entry, uploadOf(offer), rules(appendOnly), NOW).kind !== "start") continue;
+  for (const { entry, offer, appendOnly } of generateCases()) {
+    if (decideAdmission(entry, uploadOf(offer), rules(appendOnly), NOW).kind !== "start") continue;
     const head = entry.pending ?? entry.committed;
     if (head === null) continue;
     starts += 1;

@@ -2,13 +2,13 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
-  commitPromise,
+  commitPendingUpload,
   createCatalog,
   getEntry,
   listingOf,
-  newestIn,
+  newestEntriesIn,
   putCommitted,
-  putPromise,
+  putPendingUpload,
   removeCommitted,
   setHidden,
 } from "../../../kernel/catalog/catalog.ts";
@@ -32,7 +32,7 @@ function catalogOf(count: number, timeOf = (at: number): number => at): ReturnTy
   return catalog;
 }
 
-const change = fc.record({
+const changeArbitrary = fc.record({
   name: fc.constantFrom("!", "0", "7", "21", "a", "ä", "\uffff", "😀", "n".repeat(200)),
   what: fc.constantFrom("put", "promise", "commit", "remove", "hide", "show"),
   timestamp: fc.constantFrom(1, 300, 1_700_000_000_000),
@@ -40,21 +40,21 @@ const change = fc.record({
 });
 
 test("the cached encoding matches the 0.6.12 encoding after any changes, even when the CBOR header grows", () => {
-  const rounds = fc.array(fc.array(change, { maxLength: 3 }), { minLength: 5, maxLength: 20 });
+  const rounds = fc.array(fc.array(changeArbitrary, { maxLength: 3 }), { minLength: 5, maxLength: 20 });
   fc.assert(
     fc.property(fc.constantFrom(1, 22, 254), rounds, (entries, all) => {
       const catalog = catalogOf(entries);
       let before = "";
       for (const changes of all) {
-        for (const { name, what, timestamp, count } of changes) {
+        for (const { name, what: operation, timestamp, count } of changes) {
           const path = pathOf(name);
-          if (what === "put") putCommitted(catalog, path, version(timestamp, count));
-          if (what === "promise")
-            putPromise(catalog, path, { ...version(timestamp, count), stage: "s", mode: "replace" });
-          if (what === "commit") commitPromise(catalog, path, "s");
-          if (what === "remove")
+          if (operation === "put") putCommitted(catalog, path, version(timestamp, count));
+          if (operation === "promise")
+            putPendingUpload(catalog, path, { ...version(timestamp, count), stage: "s", mode: "replace" });
+          if (operation === "commit") commitPendingUpload(catalog, path, "s");
+          if (operation === "remove")
             removeCommitted(catalog, path, getEntry(catalog, path).committed ?? version(0));
-          if (what === "hide" || what === "show") setHidden(catalog, path, what === "hide");
+          if (operation === "hide" || operation === "show") setHidden(catalog, path, operation === "hide");
         }
         const { bytes, sameSince } = listingBytes(catalog, BASE, 1);
         const text = Buffer.from(bytes).toString("hex");
@@ -78,10 +78,10 @@ test("updates one entry without reading the others, and leaves the encoding unch
   }
   listingBytes(catalog, BASE, 128);
   reads = 0;
-  putPromise(catalog, pathOf("new"), { ...version(9), stage: "s", mode: "replace" });
+  putPendingUpload(catalog, pathOf("new"), { ...version(9), stage: "s", mode: "replace" });
   expect(listingBytes(catalog, BASE, 128).sameSince).toBeNull();
   const { revision } = catalog;
-  commitPromise(catalog, pathOf("new"), "s");
+  commitPendingUpload(catalog, pathOf("new"), "s");
   expect([listingBytes(catalog, BASE, 128).sameSince, reads]).toEqual([revision, 0]);
 });
 
@@ -94,7 +94,7 @@ test.each([
     { length: 1_000 },
     (__, at) => [String(at), version(timeOf(at))] as const,
   ).toSorted((a, b) => b[1].timestamp - a[1].timestamp || (a[0] < b[0] ? -1 : 1));
-  expect(newestIn(catalogOf(1_000, timeOf), BASE, 37, ({ committed }) => committed)).toEqual(
+  expect(newestEntriesIn(catalogOf(1_000, timeOf), BASE, 37, ({ committed }) => committed)).toEqual(
     sorted.slice(0, 37),
   );
 });

@@ -1,8 +1,8 @@
 /** Tests the threshold for low disk space, and the start-up error for an unwritable database disk. */
 import { expect, test } from "vitest";
-import { isShort, RESERVE_BYTES_MAX } from "../../../kernel/chores/space.ts";
+import { isBelowReserve, RESERVE_BYTES_MAX } from "../../../kernel/chores/space.ts";
 import { FsFailure, type RootName } from "../../../kernel/storage/call.ts";
-import { programOf } from "../../../kernel/storage/program.ts";
+import { routineFor } from "../../../kernel/storage/program.ts";
 
 const GIB = 2 ** 30;
 
@@ -13,13 +13,13 @@ test.each([
   [32_000_000, 1_000_000, false],
   [0, 0, false],
 ])("checks a disk of %i bytes with %i free for low space: %s", (totalBytes, freeBytes, expected) => {
-  expect(isShort({ root: null, totalBytes, freeBytes })).toBe(expected);
+  expect(isBelowReserve({ root: null, totalBytes, freeBytes })).toBe(expected);
 });
 
 test("names the database directory and the remedy when a read-only disk prevents start-up", () => {
-  const program = programOf({ kind: "recover", keys: [], tag: "a" }, { db: "/srv/db" as RootName });
-  program.next();
-  expect(program.throw(new FsFailure("read_only", "root", "EROFS")).value).toEqual({
+  const routine = routineFor({ kind: "recover", keys: [], tag: "a" }, { db: "/srv/db" as RootName });
+  routine.next();
+  expect(routine.throw(new FsFailure("read_only", "root", "EROFS")).value).toEqual({
     ok: false,
     code: "read_only",
     detail:

@@ -1,21 +1,30 @@
 /** Tests that the committed version of a path stays visible to clients while a newer version is downloading. */
 import { expect, test } from "vitest";
-import { arrivingIn } from "../../../kernel/client/arriving.ts";
+import { parseReportedDownload } from "../../../kernel/client/arriving.ts";
 import type { MonoMs, UnixMs } from "../../../kernel/ids.ts";
-import { isPage } from "../../../kernel/page.ts";
+import { isJsonObject } from "../../../kernel/page.ts";
 import { statusPage } from "../../../kernel/status.ts";
-import { createSurvey, step, surveyed } from "../../../kernel/client/survey.ts";
+import { createSurvey, step, surveyResults } from "../../../kernel/client/survey.ts";
 import { fromBase64, toBase64, utf8Encode } from "../../../kernel/text.ts";
 import { versionOf } from "../../../kernel/catalog/version.ts";
-import { addressOf, createRig, found, imageOf, pathOf, type Rig, stateOf, WALL } from "../rig.ts";
+import {
+  addressOf,
+  createRig,
+  foundImage,
+  imageOf,
+  pathOf,
+  type Rig,
+  stateOf,
+  START_WALL_MS,
+} from "../rig.ts";
 
 const PATH = pathOf("a");
 const [OLD, NEW] = [imageOf(1), imageOf(2)];
 
 /** Returns a server that has committed the old image and has a pending upload of the new one. */
-function arriving(): Rig {
+function rigWithPendingUpload(): Rig {
   const rig = createRig();
-  rig.start([found(PATH, stateOf(OLD, WALL - 1_000))]);
+  rig.start([foundImage(PATH, stateOf(OLD, START_WALL_MS - 1_000))]);
   rig.open(2);
   rig.upload(2, 1, "a", NEW);
   rig.done("put_promise");
@@ -23,13 +32,16 @@ function arriving(): Rig {
 }
 
 test("the downloads page includes the currently committed version with its signatures", () => {
-  const { node } = arriving();
+  const { node } = rigWithPendingUpload();
   const page = statusPage(node, "/downloading/");
-  if (!isPage(page)) throw new Error("a page is an object");
-  const there = arrivingIn(page, PATH);
-  expect(there?.image).toBe(NEW);
-  expect(versionOf(there?.committed ?? stateOf(NEW))).toMatchObject({ image: OLD, timestamp: WALL - 1_000 });
-  expect(arrivingIn(page, pathOf("b"))).toBeNull();
+  if (!isJsonObject(page)) throw new Error("a page is an object");
+  const download = parseReportedDownload(page, PATH);
+  expect(download?.image).toBe(NEW);
+  expect(versionOf(download?.committed ?? stateOf(NEW))).toMatchObject({
+    image: OLD,
+    timestamp: START_WALL_MS - 1_000,
+  });
+  expect(parseReportedDownload(page, pathOf("b"))).toBeNull();
 });
 
 test("reports the committed version as null for a new path, and as unknown for a 0.6.12 server", () => {
@@ -39,22 +51,27 @@ test("reports the committed version as null for a new path, and as unknown for a
   rig.upload(2, 1, "a", NEW);
   rig.done("put_promise");
   const page = statusPage(rig.node, "/downloading/");
-  expect(isPage(page) && arrivingIn(page, PATH)).toEqual({
+  expect(isJsonObject(page) && parseReportedDownload(page, PATH)).toEqual({
     image: NEW,
     committed: null,
     hasSource: true,
     hold: null,
   });
-  const theirs = { [PATH]: { image_id: NEW, mask: 0, stalled: false, source: true } };
-  expect(arrivingIn(theirs, PATH)).toEqual({ image: NEW, committed: undefined, hasSource: true, hold: null });
+  const legacyPage = { [PATH]: { image_id: NEW, mask: 0, stalled: false, source: true } };
+  expect(parseReportedDownload(legacyPage, PATH)).toEqual({
+    image: NEW,
+    committed: undefined,
+    hasSource: true,
+    hold: null,
+  });
 });
 
 test("a survey reports the old version as complete and the new version as downloading", () => {
-  const { node } = arriving();
+  const { node } = rigWithPendingUpload();
   const now = { mono: 0 as MonoMs, wall: 0 as UnixMs };
   const survey = createSurvey({ path: PATH, entryPoints: ["n0"], deadlineMs: 1_000 }, now);
   let effects = step(survey, { kind: "wake" }, now);
-  for (let turns = 0; turns < 5; turns++)
+  for (let rounds = 0; rounds < 5; rounds++)
     effects = effects.flatMap((effect) => {
       if (effect.kind === "resolve")
         return step(survey, { kind: "resolved", op: effect.op, addresses: [addressOf(9)] }, now);
@@ -62,7 +79,7 @@ test("a survey reports the old version as complete and the new version as downlo
       const body = utf8Encode(JSON.stringify(statusPage(node, effect.path)));
       return step(survey, { kind: "http_got", op: effect.op, body }, now);
     });
-  expect(surveyed(survey)[0]?.holdings).toMatchObject([
+  expect(surveyResults(survey)[0]?.holdings).toMatchObject([
     { path: PATH, image: OLD, state: "complete" },
     { path: PATH, image: NEW, state: "downloading" },
   ]);

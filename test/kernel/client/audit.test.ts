@@ -1,8 +1,14 @@
 /** Tests how an audit distinguishes real differences between servers from a rollout in progress. */
 import { expect, test } from "vitest";
-import { type Finding, judged, mayBeChanging, nowhere, stalledAt } from "../../../kernel/client/audit.ts";
+import {
+  type AuditFinding,
+  adjustFinding,
+  mayBeChanging,
+  reasonNothingToAudit,
+  stalledImageOf,
+} from "../../../kernel/client/audit.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
-import type { Holding, Surveyed } from "../../../kernel/client/survey.ts";
+import type { ServerHolding, SurveyedServer } from "../../../kernel/client/survey.ts";
 
 const [OLD, NEW, OTHER] = ["a", "b", "c"].map((digit) => digit.repeat(64) as ImageId) as [
   ImageId,
@@ -11,11 +17,11 @@ const [OLD, NEW, OTHER] = ["a", "b", "c"].map((digit) => digit.repeat(64) as Ima
 ];
 const [EARLY, LATE] = ["2026-12-20T10:00:00.000Z", "2026-12-20T11:00:00.000Z"];
 
-function holds(image: ImageId, state: Holding["state"], since: string): Holding {
+function holding(image: ImageId, state: ServerHolding["state"], since: string): ServerHolding {
   return { path: "/site/current" as VPath, image, state, since };
 }
 
-function server(holdings: readonly Holding[], more: Partial<Surveyed> = {}): Surveyed {
+function server(holdings: readonly ServerHolding[], overrides: Partial<SurveyedServer> = {}): SurveyedServer {
   return {
     address: "10.0.0.1:1" as Address,
     addresses: ["10.0.0.1:1" as Address],
@@ -33,81 +39,116 @@ function server(holdings: readonly Holding[], more: Partial<Surveyed> = {}): Sur
     silence: null,
     isHeard: true,
     isCopy: false,
-    ...more,
+    ...overrides,
   };
 }
 
-const FETCHING = server([holds(NEW, "downloading", LATE)]);
-const SHOWS_BEFORE = server([holds(OLD, "complete", EARLY), holds(NEW, "downloading", LATE)]);
-const BEFORE = server([holds(OLD, "complete", EARLY)]);
-const AFTER = server([holds(NEW, "complete", LATE)]);
+const DOWNLOADING = server([holding(NEW, "downloading", LATE)]);
+const OLD_AND_DOWNLOADING = server([holding(OLD, "complete", EARLY), holding(NEW, "downloading", LATE)]);
+const HAS_OLD = server([holding(OLD, "complete", EARLY)]);
+const HAS_NEW = server([holding(NEW, "complete", LATE)]);
 const EMPTY = server([]);
-const FULL = server([holds(OLD, "complete", EARLY)], {
+const DISK_FULL = server([holding(OLD, "complete", EARLY)], {
   problems: [{ about: "space in /srv/site", what: "less than 6 MiB are free" }],
 });
-const wrong = (image: ImageId): Finding => ({ kind: "wrong_image", image, differences: [] });
-const unlisted: Finding = { kind: "not_as_listed", detail: "" };
-const corrupt: Finding = { kind: "corrupt_index", detail: "", differences: [] };
+const wrongImage = (image: ImageId): AuditFinding => ({ kind: "wrong_image", image, differences: [] });
+const unlisted: AuditFinding = { kind: "not_as_listed", detail: "" };
+const corrupt: AuditFinding = { kind: "corrupt_index", detail: "", differences: [] };
 
 test.each([
   [
     "downloads the newest image and still sends the old one",
-    FETCHING,
+    DOWNLOADING,
     unlisted,
     null,
-    [FETCHING],
+    [DOWNLOADING],
     "arriving",
   ],
-  ["lists the previous version during the download", SHOWS_BEFORE, null, null, [SHOWS_BEFORE], "arriving"],
-  ["lists the previous version, which the user expects", SHOWS_BEFORE, null, OLD, [SHOWS_BEFORE], "ok"],
-  ["has not started while others are downloading", BEFORE, wrong(OLD), null, [BEFORE, FETCHING], "arriving"],
+  [
+    "lists the previous version during the download",
+    OLD_AND_DOWNLOADING,
+    null,
+    null,
+    [OLD_AND_DOWNLOADING],
+    "arriving",
+  ],
+  [
+    "lists the previous version, which the user expects",
+    OLD_AND_DOWNLOADING,
+    null,
+    OLD,
+    [OLD_AND_DOWNLOADING],
+    "ok",
+  ],
+  [
+    "has not started while others are downloading",
+    HAS_OLD,
+    wrongImage(OLD),
+    null,
+    [HAS_OLD, DOWNLOADING],
+    "arriving",
+  ],
   [
     "has no image yet while others are downloading",
     EMPTY,
     { kind: "absent" },
     NEW,
-    [EMPTY, FETCHING],
+    [EMPTY, DOWNLOADING],
     "arriving",
   ],
   [
     "has the previous version while no server is downloading",
-    BEFORE,
-    wrong(OLD),
+    HAS_OLD,
+    wrongImage(OLD),
     null,
-    [BEFORE, AFTER],
+    [HAS_OLD, HAS_NEW],
     "wrong_image",
   ],
-  ["has a newer image than the others", AFTER, wrong(NEW), null, [AFTER, BEFORE], "wrong_image"],
-  ["downloads an image other than the expected one", FETCHING, wrong(OLD), OTHER, [FETCHING], "wrong_image"],
-  ["reports a problem that blocks the download", FULL, wrong(OLD), null, [FULL, FETCHING], "wrong_image"],
-  ["sends a corrupted index", FETCHING, corrupt, null, [FETCHING], "corrupt_index"],
+  ["has a newer image than the others", HAS_NEW, wrongImage(NEW), null, [HAS_NEW, HAS_OLD], "wrong_image"],
+  [
+    "downloads an image other than the expected one",
+    DOWNLOADING,
+    wrongImage(OLD),
+    OTHER,
+    [DOWNLOADING],
+    "wrong_image",
+  ],
+  [
+    "reports a problem that blocks the download",
+    DISK_FULL,
+    wrongImage(OLD),
+    null,
+    [DISK_FULL, DOWNLOADING],
+    "wrong_image",
+  ],
+  ["sends a corrupted index", DOWNLOADING, corrupt, null, [DOWNLOADING], "corrupt_index"],
   [
     "is not configured for the path",
     server([], { isConfigured: false }),
     { kind: "absent" },
     null,
-    [AFTER],
+    [HAS_NEW],
     "not_configured",
   ],
-] as const)("classifies a server that %s", (_, own, finding, named, all, kind) => {
-  expect(judged(finding, own, named, all)?.kind ?? "ok").toBe(kind);
+] as const)("classifies a server that %s", (_, own, finding, expectedImage, all, kind) => {
+  expect(adjustFinding(finding, own, expectedImage, all)?.kind ?? "ok").toBe(kind);
 });
 
 test("rechecks servers only if they disagree or one of them is switching versions", () => {
-  expect(mayBeChanging([null, wrong(OLD)])).toBe(true);
+  expect(mayBeChanging([null, wrongImage(OLD)])).toBe(true);
   expect(mayBeChanging([unlisted])).toBe(true);
-  expect(mayBeChanging([wrong(OLD), wrong(OLD)])).toBe(false);
-  expect(mayBeChanging([wrong(OLD), { kind: "not_configured" }])).toBe(false);
+  expect(mayBeChanging([wrongImage(OLD), wrongImage(OLD)])).toBe(false);
+  expect(mayBeChanging([wrongImage(OLD), { kind: "not_configured" }])).toBe(false);
   expect(mayBeChanging([null, null])).toBe(false);
   expect(mayBeChanging([null, corrupt])).toBe(false);
 });
 
-const STUCK = server(FETCHING.holdings, {
+const STALLED = server(DOWNLOADING.holdings, {
   problems: [{ about: "download /site/current", what: "nothing has arrived" }],
 });
 
 test("treats a download as stalled when its server reports a problem for that path", () => {
-  expect([STUCK, FETCHING, FULL].map(stalledAt)).toEqual([NEW, null, null]);
+  expect([STALLED, DOWNLOADING, DISK_FULL].map(stalledImageOf)).toEqual([NEW, null, null]);
 });
 
 test.each([
@@ -115,11 +156,11 @@ test.each([
   [["not_configured", "silent"], EMPTY, "not_configured"],
   [["absent", "arriving"], EMPTY, null],
   [["absent", null], EMPTY, null],
-  [["absent"], STUCK, null],
+  [["absent"], STALLED, null],
 ] as const)(
   "decides from the findings %j whether the path is absent everywhere (case %#)",
   (kinds, each, expected) => {
-    const findings = kinds.map((kind): Finding | null => kind && { kind, detail: "" });
-    expect(nowhere(findings.map((finding) => ({ server: each, finding })))).toBe(expected);
+    const findings = kinds.map((kind): AuditFinding | null => kind && { kind, detail: "" });
+    expect(reasonNothingToAudit(findings.map((finding) => ({ server: each, finding })))).toBe(expected);
   },
 );

@@ -3,11 +3,11 @@ import { expect, test } from "vitest";
 import type { VPath } from "../../../kernel/ids.ts";
 import { listPagePath } from "../../../kernel/page.ts";
 import { statusPage } from "../../../kernel/status.ts";
-import { createRig, found, imageOf, pathOf, stateOf, WALL } from "../rig.ts";
+import { createRig, foundImage, imageOf, pathOf, stateOf, START_WALL_MS } from "../rig.ts";
 
 test("serves a directory's listing only under its canonical path", () => {
   const rig = createRig();
-  rig.start([found(pathOf("x"), stateOf(imageOf(1), WALL))]);
+  rig.start([foundImage(pathOf("x"), stateOf(imageOf(1), START_WALL_MS))]);
   const pendingBefore = rig.pending.length;
   for (const path of ["/list-dir/site", "/list-dir/site/"])
     expect(statusPage(rig.node, path)).toMatchObject({ x: { image: imageOf(1) } });
@@ -32,10 +32,10 @@ test.each([
   ["a%20b", "/list-dir/a%20b"],
   ["größe #1?", "/list-dir/gr%C3%B6%C3%9Fe%20%231%3F"],
   ["100% of", "/list-dir/100%25%20of"],
-])("requests the listing of a directory named %j as %s", (key, asked) => {
+])("requests the listing of a directory named %j as %s", (key, url) => {
   const path = `/${key}` as VPath;
-  expect(listPagePath(path)).toBe(asked);
+  expect(listPagePath(path)).toBe(url);
   const rig = createRig({ keys: [key] });
-  rig.start([found(`${path}/x` as VPath, stateOf(imageOf(1), WALL))]);
-  expect(statusPage(rig.node, asked)).toMatchObject({ x: { image: imageOf(1) } });
+  rig.start([foundImage(`${path}/x` as VPath, stateOf(imageOf(1), START_WALL_MS))]);
+  expect(statusPage(rig.node, url)).toMatchObject({ x: { image: imageOf(1) } });
 });

@@ -12,28 +12,28 @@ import { addDirectory, addFile, build, createBuilder } from "../../../kernel/ind
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import {
   createReader,
-  type Opened,
-  openedBy,
-  type Reading,
-  readingOf,
+  type OpenedIndex,
+  openedIndexOf,
+  type ReadResult,
+  readResultOf,
   step,
   wakeAt,
 } from "../../../kernel/client/reader.ts";
-import { bitsOf } from "../../../kernel/index/some-blocks.ts";
+import { bitmapOf } from "../../../kernel/index/some-blocks.ts";
 import { type ByteString, toHex } from "../../../kernel/text.ts";
 import { decodeFrame, encodeFrame } from "../../../kernel/wire/frame.ts";
-import { TIMES_ENTRIES } from "../../../kernel/wire/limits.ts";
+import { MTIMES_PER_RESPONSE } from "../../../kernel/wire/limits.ts";
 import type { Request, Response } from "../../../kernel/wire/message.ts";
 
-const BLOCK = 32_768;
-const CONTENT = new Uint8Array(3 * BLOCK).map((_, at) => (at * at) >> 7);
-const blockAt = (at: number): Uint8Array => CONTENT.subarray(at * BLOCK, (at + 1) * BLOCK);
+const BLOCK_BYTES = 32_768;
+const CONTENT = new Uint8Array(3 * BLOCK_BYTES).map((_, at) => (at * at) >> 7);
+const blockAt = (at: number): Uint8Array => CONTENT.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES);
 const IMAGE = "ab".repeat(32) as ImageId;
-const TEXT = new Uint8Array([1]);
+const INDEX_TEXT = new Uint8Array([1]);
 
 /** Builds an index with one file of three blocks and `empty` empty files. */
 function indexWith(empty: number): PackedIndex {
-  const builder = createBuilder("blake2b/256", BLOCK);
+  const builder = createBuilder("blake2b/256", BLOCK_BYTES);
   addDirectory(builder, "/" as ByteString);
   addFile(builder, "a" as ByteString, false, CONTENT.length);
   for (let at = 0; at < empty; at++)
@@ -44,9 +44,9 @@ function indexWith(empty: number): PackedIndex {
 }
 
 /** A fake server. It returns `silent` to never respond, or `gone` to close the connection. */
-type Server = (request: Request) => Response | "silent" | "gone";
+type FakeServer = (request: Request) => Response | "silent" | "gone";
 
-type Case = {
+type OpenOptions = {
   readonly index?: PackedIndex;
   readonly offer?: Features;
   readonly times?: boolean;
@@ -56,13 +56,13 @@ type Case = {
   readonly resolvesFrom?: number;
 };
 
-type Outcome = {
+type OpenOutcome = {
   readonly blocks: ReadonlyMap<number, Uint8Array>;
   readonly missed: readonly string[];
   /** The block numbers in each `GetBlocks` request. */
   readonly requested: readonly (readonly number[])[];
-  readonly opened: Opened | null;
-  readonly reading: Reading | null;
+  readonly opened: OpenedIndex | null;
+  readonly reading: ReadResult | null;
   /** Kinds of the effects that the reader emitted before it became ready at `readyMs`. */
   readonly effectsBeforeReady: readonly Effect["kind"][];
   readonly readyMs: number;
@@ -70,16 +70,27 @@ type Outcome = {
 };
 
 /** Opens a version on `server`, requests all of its blocks at once and returns the outcome. */
-function open(
-  server: Server,
-  { index = indexWith(0), offer = ["many-blocks", "times"], times = false, cachedImage: own, resolvesFrom = 1 }: Case = {},
-): Outcome {
+function openVersion(
+  server: FakeServer,
+  {
+    index = indexWith(0),
+    offer = ["many-blocks", "times"],
+    times = false,
+    cachedImage,
+    resolvesFrom = 1,
+  }: OpenOptions = {},
+): OpenOutcome {
   let mono = 0;
   const now = () => ({ mono: mono as MonoMs, wall: 1 as UnixMs });
   const config = {
     path: "/k/x" as VPath,
-    ...(own === undefined ? {} : { version: own }),
-    wanted: { kind: "blocks", blockMs: 30_000, times, ...(own === undefined ? {} : { text: TEXT }) },
+    ...(cachedImage === undefined ? {} : { version: cachedImage }),
+    wanted: {
+      kind: "blocks",
+      blockMs: 30_000,
+      times,
+      ...(cachedImage === undefined ? {} : { text: INDEX_TEXT }),
+    },
     entryPoints: ["c"],
     deadlineMs: 60_000,
     keys: [],
@@ -90,18 +101,18 @@ function open(
   const state = createReader(config, "seed", now());
   const blocks = new Map<number, Uint8Array>();
   const missed: string[] = [];
-  const asked: number[][] = [];
-  const before: Effect["kind"][] = [];
+  const requested: number[][] = [];
+  const effectsBeforeReady: Effect["kind"][] = [];
   let readyMs = -1;
   let dials = 0;
-  let lookUps = 0;
+  let lookups = 0;
   const waiting: Event[] = [{ kind: "wake" }];
 
   function perform(effect: Effect): void {
-    if (readyMs < 0 && effect.kind !== "ready") before.push(effect.kind);
+    if (readyMs < 0 && effect.kind !== "ready") effectsBeforeReady.push(effect.kind);
     if (effect.kind === "resolve") {
-      lookUps += 1;
-      const addresses = lookUps < resolvesFrom ? [] : ["10.0.0.1:24783" as Address];
+      lookups += 1;
+      const addresses = lookups < resolvesFrom ? [] : ["10.0.0.1:24783" as Address];
       waiting.push({ kind: "resolved", op: effect.op, addresses });
     } else if (effect.kind === "dial") {
       const { conn, address } = effect;
@@ -121,60 +132,64 @@ function open(
       waiting.push({ kind: "want_blocks", first: 0, count: 3, isAhead: false });
     } else if (effect.kind === "block" && effect.given.ok) blocks.set(effect.block, effect.given.value);
     else if (effect.kind === "block" && !effect.given.ok) missed.push(effect.given.code);
-    else if (effect.kind === "send_frame") answer(effect.conn, effect.bytes);
+    else if (effect.kind === "send_frame") respond(effect.conn, effect.bytes);
   }
 
-  function answer(conn: ConnId, bytes: Uint8Array): void {
+  function respond(conn: ConnId, bytes: Uint8Array): void {
     const decoded = decodeFrame(bytes);
     if (!decoded.ok || decoded.message.kind !== "request") return;
     const { id, request } = decoded.message;
-    if (request.type === "GetBlocks") asked.push([...request.blocks]);
+    if (request.type === "GetBlocks") requested.push([...request.blocks]);
     const response = server(request);
     if (response === "gone") waiting.push({ kind: "conn_closed", conn, why: "closed" });
     else if (response !== "silent")
       waiting.push({ kind: "frame", conn, bytes: encodeFrame({ kind: "response", id, response }) });
   }
 
-  for (let turn = 0; turn < 400 && blocks.size + missed.length < 3 && readingOf(state) === null; turn++) {
+  for (
+    let iteration = 0;
+    iteration < 400 && blocks.size + missed.length < 3 && readResultOf(state) === null;
+    iteration++
+  ) {
     const event = waiting.shift() ?? { kind: "wake" };
     if (event.kind === "wake") mono = Math.max(mono, wakeAt(state));
     for (const effect of step(state, event, now())) perform(effect);
   }
-  const [opened, reading] = [openedBy(state), readingOf(state)];
-  return { blocks, missed, requested: asked, opened, reading, effectsBeforeReady: before, readyMs, dials };
+  const [opened, reading] = [openedIndexOf(state), readResultOf(state)];
+  return { blocks, missed, requested, opened, reading, effectsBeforeReady, readyMs, dials };
 }
 
 /** A well-behaved server that has the version and returns every requested block. */
-const honest = (request: Request): Response => {
-  if (request.type === "GetIndexAt") return { type: "GetIndexAt", data: TEXT, hosts: new Map() };
+const honestServer = (request: Request): Response => {
+  if (request.type === "GetIndexAt") return { type: "GetIndexAt", data: INDEX_TEXT, hosts: new Map() };
   if (request.type !== "GetBlocks") return { type: "Error", text: "no" };
   const { blocks } = request;
   const data = Buffer.concat(blocks.map(blockAt));
-  return { type: "GetBlocks", given: bitsOf(blocks.map((_, at) => at)), data };
+  return { type: "GetBlocks", given: bitmapOf(blocks.map((_, at) => at)), data };
 };
 
-const isWhole = ({ blocks }: Outcome): boolean =>
+const hasAllBlocks = ({ blocks }: OpenOutcome): boolean =>
   [0, 1, 2].every((at) => toHex(blocks.get(at) ?? new Uint8Array()) === toHex(blockAt(at)));
 
 test("requests blocks again that did not fit in a response", () => {
-  const outcome = open((request) =>
+  const outcome = openVersion((request) =>
     request.type === "GetBlocks"
-      ? { type: "GetBlocks", given: bitsOf([0]), data: blockAt(request.blocks[0] ?? 0) }
-      : honest(request),
+      ? { type: "GetBlocks", given: bitmapOf([0]), data: blockAt(request.blocks[0] ?? 0) }
+      : honestServer(request),
   );
   expect(outcome.requested).toEqual([[0, 1, 2], [1, 2], [2]]);
-  expect(isWhole(outcome)).toBe(true);
+  expect(hasAllBlocks(outcome)).toBe(true);
 });
 
 describe("file modification times", () => {
   const timeOf = (entry: number): number => 1_700_000_000_123 + entry;
 
   /** Returns a server that reports the modification times of `count` entries. */
-  const dated = (count: number): Server => {
+  const serverWithTimes = (count: number): FakeServer => {
     return (request) => {
-      if (request.type !== "GetTimes") return honest(request);
+      if (request.type !== "GetTimes") return honestServer(request);
       const { from } = request;
-      const times = BigUint64Array.from({ length: Math.min(TIMES_ENTRIES, count - from) }, (_, at) =>
+      const times = BigUint64Array.from({ length: Math.min(MTIMES_PER_RESPONSE, count - from) }, (_, at) =>
         BigInt(timeOf(from + at)),
       );
       return { type: "GetTimes", data: new Uint8Array(times.buffer) };
@@ -182,67 +197,72 @@ describe("file modification times", () => {
   };
 
   test("are fetched in consecutive ranges before the version opens", () => {
-    const index = indexWith(2 * TIMES_ENTRIES);
+    const index = indexWith(2 * MTIMES_PER_RESPONSE);
     const { entryCount } = index;
-    const outcome = open(dated(entryCount), { index, times: true });
+    const outcome = openVersion(serverWithTimes(entryCount), { index, times: true });
     const { times } = outcome.opened ?? {};
     expect(times).toHaveLength(entryCount);
-    expect([0, 1, TIMES_ENTRIES, entryCount - 1].map((at) => times?.[at])).toEqual(
-      [0, 1, TIMES_ENTRIES, entryCount - 1].map(timeOf),
+    expect([0, 1, MTIMES_PER_RESPONSE, entryCount - 1].map((at) => times?.[at])).toEqual(
+      [0, 1, MTIMES_PER_RESPONSE, entryCount - 1].map(timeOf),
     );
-    expect(isWhole(outcome)).toBe(true);
+    expect(hasAllBlocks(outcome)).toBe(true);
   });
 
-  const instead = (answer: ReturnType<Server>): Server => {
-    return (request) => (request.type === "GetTimes" ? answer : honest(request));
+  const serverWithTimesResponse = (answer: ReturnType<FakeServer>): FakeServer => {
+    return (request) => (request.type === "GetTimes" ? answer : honestServer(request));
   };
 
-  test.each<[string, Server, Case, number]>([
-    ["has other files", instead({ type: "GetTimes", data: null }), {}, 1],
-    ["refuses", instead({ type: "Error", text: "no" }), {}, 1],
-    ["sends too few", dated(1), {}, 1],
-    ["sends too many", dated(3), {}, 1],
-    ["sends the wrong response type", instead({ type: "GetBlock", data: TEXT }), {}, 1],
-    ["sends nothing", instead("silent"), {}, 1],
-    ["closes the connection", instead("gone"), {}, 2],
-    ["does not support GetTimes", instead("gone"), { offer: ["many-blocks"] }, 1],
-  ])("stay unknown if the server %s, and the version still opens", (_, server, more, dials) => {
-    const outcome = open(server, { times: true, ...more });
+  test.each<[string, FakeServer, OpenOptions, number]>([
+    ["has other files", serverWithTimesResponse({ type: "GetTimes", data: null }), {}, 1],
+    ["refuses", serverWithTimesResponse({ type: "Error", text: "no" }), {}, 1],
+    ["sends too few", serverWithTimes(1), {}, 1],
+    ["sends too many", serverWithTimes(3), {}, 1],
+    ["sends the wrong response type", serverWithTimesResponse({ type: "GetBlock", data: INDEX_TEXT }), {}, 1],
+    ["sends nothing", serverWithTimesResponse("silent"), {}, 1],
+    ["closes the connection", serverWithTimesResponse("gone"), {}, 2],
+    ["does not support GetTimes", serverWithTimesResponse("gone"), { offer: ["many-blocks"] }, 1],
+  ])("stay unknown if the server %s, and the version still opens", (_, server, overrides, dials) => {
+    const outcome = openVersion(server, { times: true, ...overrides });
     expect(outcome.opened?.times).toBeNull();
     expect(outcome.readyMs).toBeLessThanOrEqual(5_250);
-    expect(isWhole(outcome)).toBe(true);
+    expect(hasAllBlocks(outcome)).toBe(true);
     expect(outcome.dials).toBe(dials);
   });
 
   test("are requested only if the caller needs them", () => {
-    expect(open(dated(2)).opened?.times).toBeNull();
+    expect(openVersion(serverWithTimes(2)).opened?.times).toBeNull();
   });
 });
 
 describe("a reader with a cached index", () => {
   test("opens the version before any DNS lookup, and fetches blocks once a server is found", () => {
     for (const resolvesFrom of [1, 4]) {
-      const outcome = open(honest, { cachedImage: IMAGE, times: true, resolvesFrom });
+      const outcome = openVersion(honestServer, { cachedImage: IMAGE, times: true, resolvesFrom });
       expect(outcome.effectsBeforeReady).toEqual(["disk"]);
-      expect(outcome.opened).toMatchObject({ times: null, text: TEXT, origin: { address: null } });
-      expect(isWhole(outcome)).toBe(true);
+      expect(outcome.opened).toMatchObject({ times: null, text: INDEX_TEXT, origin: { address: null } });
+      expect(hasAllBlocks(outcome)).toBe(true);
     }
   });
 
   test("reports a deadline error for each block that no server delivers in time", () => {
-    expect(open(honest, { cachedImage: IMAGE, resolvesFrom: Infinity }).missed).toEqual(Array(3).fill("deadline"));
-    expect(open(() => "silent", { cachedImage: IMAGE }).missed).toEqual(Array(3).fill("deadline"));
+    expect(openVersion(honestServer, { cachedImage: IMAGE, resolvesFrom: Infinity }).missed).toEqual(
+      Array(3).fill("deadline"),
+    );
+    expect(openVersion(() => "silent", { cachedImage: IMAGE }).missed).toEqual(Array(3).fill("deadline"));
   });
 
   test("distinguishes a server that denies read access from one that no longer has the blocks", () => {
-    const missed = (text: string) => open(() => ({ type: "Error", text }), { cachedImage: IMAGE }).missed;
+    const missed = (text: string) =>
+      openVersion(() => ({ type: "Error", text }), { cachedImage: IMAGE }).missed;
     expect(missed("may_not_read")).toEqual(Array(3).fill("may_not_read"));
     expect(missed("no")).toEqual(Array(3).fill("gone"));
   });
 
   test("fails to open if the cached index belongs to a different version", () => {
-    const { reading, effectsBeforeReady: before } = open(honest, { cachedImage: "cd".repeat(32) as ImageId });
-    expect(reading).toMatchObject({ ok: false, code: "index_invalid", text: TEXT });
-    expect(before).not.toContain("resolve");
+    const { reading, effectsBeforeReady } = openVersion(honestServer, {
+      cachedImage: "cd".repeat(32) as ImageId,
+    });
+    expect(reading).toMatchObject({ ok: false, code: "index_invalid", text: INDEX_TEXT });
+    expect(effectsBeforeReady).not.toContain("resolve");
   });
 });

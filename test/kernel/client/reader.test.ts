@@ -18,7 +18,7 @@ import type {
 } from "../../../kernel/ids.ts";
 import { addDirectory, addFile, build, createBuilder } from "../../../kernel/index/builder.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
-import { createReader, type Reading, readingOf, step } from "../../../kernel/client/reader.ts";
+import { createReader, type ReadResult, readResultOf, step } from "../../../kernel/client/reader.ts";
 import type { PublicKey } from "../../../kernel/signature/public-key.ts";
 import { uploadPayload } from "../../../kernel/signature/payload.ts";
 import { publicKeyOf, signWithSeed, verifySignature } from "../../../kernel/signature/verify.ts";
@@ -55,68 +55,69 @@ function listing(image: ImageId, seed = SEED): Response {
   };
 }
 
-type Server = (request: Request) => Response | null;
-const index: Server = ({ type }) =>
+type FakeServer = (request: Request) => Response | null;
+const indexOnlyServer: FakeServer = ({ type }) =>
   type === "GetBaseDir"
     ? listing(INDEX.image)
     : { type: "GetIndexAt", data: new Uint8Array([1]), hosts: new Map() };
-const honest: Server = (request) => {
-  if (request.type !== "GetBlock") return index(request);
+const honest: FakeServer = (request) => {
+  if (request.type !== "GetBlock") return indexOnlyServer(request);
   const at = BLOCKS.findIndex((block) => toHex(blake2b(block, { dkLen: 32 })) === request.hash);
   return { type: "GetBlock", data: BLOCKS[at] ?? new Uint8Array() };
 };
-const silent: Server = () => null;
-const empty: Server = () => ({ type: "GetIndexAt", data: null, hosts: new Map() });
-const failing: Server = () => ({ type: "Error", text: "no" });
+const silent: FakeServer = () => null;
+const empty: FakeServer = () => ({ type: "GetIndexAt", data: null, hosts: new Map() });
+const failing: FakeServer = () => ({ type: "Error", text: "no" });
 /** A server whose index takes longer than the response timeout, but whose bytes keep arriving. */
-const slow: Server = (request) => honest(request);
+const slow: FakeServer = (request) => honest(request);
 const SLOW_MS = 25_000;
 /** A server whose index takes `SLOW_MS`, with no bytes arriving in the meantime. */
-const busy: Server = (request) => honest(request);
-const refusing: Server = () => null;
+const busy: FakeServer = (request) => honest(request);
+const refusing: FakeServer = () => null;
 /** Maps each paused server to the time at which it resumes. */
-const STOPPED = new Map<Server, number>();
+const PAUSED_UNTIL = new Map<FakeServer, number>();
 const HANDSHAKE_MS = 3_000;
 /** A bandwidth-limited server that delivers one block every `BLOCK_MS`. */
-const bounded: Server = (request) => honest(request);
+const throttled: FakeServer = (request) => honest(request);
 const BLOCK_MS = 8_000;
 /** Subnet of the servers that the reader learns about through referrals. */
-const OTHERS_HOST = "10.0.1";
-const nameOther = (at: number): string => `${OTHERS_HOST}.${at}`;
+const REFERRAL_SUBNET = "10.0.1";
+const referralHost = (at: number): string => `${REFERRAL_SUBNET}.${at}`;
 /** Returns a server that does not have the path and refers the reader to the servers in `names`. */
-function naming(names: readonly string[]): Server {
+function referringTo(names: readonly string[]): FakeServer {
   const hosts = new Map(names.map((name, at) => [String(at).padStart(32, "0") as MachineId, name]));
   return () => ({ type: "GetIndexAt", data: null, hosts });
 }
 /** A server that sends an index that fails the client's validation. */
-const forged: Server = () => ({ type: "GetIndexAt", data: new Uint8Array([0]), hosts: new Map() });
-const lying: Server = (request) =>
-  request.type === "GetBlock" ? { type: "GetBlock", data: new Uint8Array(32_768) } : index(request);
+const invalidIndex: FakeServer = () => ({ type: "GetIndexAt", data: new Uint8Array([0]), hosts: new Map() });
+const corruptBlocks: FakeServer = (request) =>
+  request.type === "GetBlock" ? { type: "GetBlock", data: new Uint8Array(32_768) } : indexOnlyServer(request);
 /** A server that has the index but returns an error for every block. */
-const losing: Server = (request) =>
-  request.type === "GetBlock" ? { type: "Error", text: "missing" } : index(request);
+const missingBlocks: FakeServer = (request) =>
+  request.type === "GetBlock" ? { type: "Error", text: "missing" } : indexOnlyServer(request);
 /** A server whose image is signed by an untrusted key. */
-const usurping: Server = (request) =>
+const untrustedSigner: FakeServer = (request) =>
   request.type === "GetBaseDir" ? listing(INDEX.image, new Uint8Array(32).fill(8)) : honest(request);
-const unlisting: Server = (request) =>
+const noListing: FakeServer = (request) =>
   request.type === "GetBaseDir" ? { type: "Error", text: "No such config" } : honest(request);
 const OTHER = "cd".repeat(32) as ImageId;
-const listsOther: Server = (request) => (request.type === "GetBaseDir" ? listing(OTHER) : honest(request));
+const listsOther: FakeServer = (request) =>
+  request.type === "GetBaseDir" ? listing(OTHER) : honest(request);
 
 /** The `/downloading/` page of each server that has one. Requests to other servers fail. */
-const PAGES = new Map<Server, () => object>();
+const DOWNLOAD_PAGES = new Map<FakeServer, () => object>();
 
 /**
  * Returns a server that is downloading another image while it serves `committed`. If `committed` is undefined, the page
  * omits it, as 0.6.12 does.
  */
-function whileArriving(committed: ImageId | null | undefined): Server {
-  const server: Server = (request) => listsOther(request);
+function downloadingServer(committed: ImageId | null | undefined): FakeServer {
+  const server: FakeServer = (request) => listsOther(request);
   const here = committed && {
     image: committed,
     signatures: [{ timestamp: new Date(SIGNED_AT).toISOString(), signature: signatureText(committed) }],
   };
-  PAGES.set(server, () => ({ [PATH]: { image_id: OTHER, mask: 0, committed: here } }));
+  DOWNLOAD_PAGES.set(server, () => ({ [PATH]: { image_id: OTHER, mask: 0, committed: here } }));
   return server;
 }
 
@@ -134,13 +135,13 @@ type FullDisk = { readonly isFast: boolean; readonly done: string[] };
  * @param disk  if set, the reader downloads the whole tree to this disk; otherwise it reads one file
  */
 function read(
-  servers: readonly Server[],
+  servers: readonly FakeServer[],
   mustExist = true,
   mustBeSigned = true,
   disk: FullDisk | null = null,
-  others: ReadonlyMap<string, Server> = new Map(),
-  asksOthers = true,
-): { reading: Reading | null; seconds: number; digested: readonly Uint8Array[] } {
+  others: ReadonlyMap<string, FakeServer> = new Map(),
+  followsReferrals = true,
+): { reading: ReadResult | null; seconds: number; digested: readonly Uint8Array[] } {
   let mono = 0;
   const now = () => ({ mono: mono as MonoMs, wall: 1 as UnixMs });
   const file = "/a" as ByteString;
@@ -154,20 +155,22 @@ function read(
     deadlineMs: 60_000,
     keys: [KEY],
     mustBeSigned,
-    asksOthers,
+    asksOthers: followsReferrals,
     features: [],
   };
   const state = createReader(config, "seed", now());
-  const serverOf = new Map<ConnId, Server>();
+  const serverOf = new Map<ConnId, FakeServer>();
   const waiting: Event[] = [{ kind: "wake" }];
   const writes = new Set<Event>();
   const digested: Uint8Array[] = [];
-  const coming: { readonly event: Extract<Event, { kind: "frame" | "conn_closed" }>; readonly at: number }[] =
-    [];
+  const inFlight: {
+    readonly event: Extract<Event, { kind: "frame" | "conn_closed" }>;
+    readonly at: number;
+  }[] = [];
   const arrive = (): void => {
-    for (const each of coming.splice(0)) {
+    for (const each of inFlight.splice(0)) {
       if (mono >= each.at) waiting.push(each.event);
-      else coming.push(each);
+      else inFlight.push(each);
       if (mono % 1_000 === 0 && serverOf.get(each.event.conn) === slow)
         waiting.unshift({ kind: "arriving", conn: each.event.conn });
     }
@@ -186,12 +189,12 @@ function read(
       if (server !== undefined) serverOf.set(effect.conn, server);
       const closed = { kind: "conn_closed", conn: effect.conn } as const;
       if (server === refusing) waiting.push({ ...closed, why: "refused" });
-      else if (server !== undefined && mono < (STOPPED.get(server) ?? 0))
-        coming.push({ event: { ...closed, why: "silent" }, at: mono + HANDSHAKE_MS });
+      else if (server !== undefined && mono < (PAUSED_UNTIL.get(server) ?? 0))
+        inFlight.push({ event: { ...closed, why: "silent" }, at: mono + HANDSHAKE_MS });
       else waiting.push({ kind: "conn_open", conn: effect.conn, address: effect.address, side: "dialled" });
     } else if (effect.kind === "http_get") {
       const server = servers[Number(effect.address.split(":")[0]?.split(".")[3])];
-      const page = server === undefined ? undefined : PAGES.get(server);
+      const page = server === undefined ? undefined : DOWNLOAD_PAGES.get(server);
       const body = page === undefined ? null : utf8Encode(JSON.stringify(page()));
       waiting.push({ kind: "http_got", op: effect.op, body });
     } else if (effect.kind === "close") {
@@ -206,9 +209,9 @@ function read(
       const bytes = encodeFrame({ kind: "response", id: decoded.message.id, response });
       const event = { kind: "frame", conn: effect.conn, bytes } as const;
       if ((server === slow || server === busy) && request.type === "GetIndexAt")
-        coming.push({ event, at: mono + SLOW_MS });
-      else if (server === bounded && request.type === "GetBlock")
-        coming.push({ event, at: mono + BLOCK_MS * (coming.length + 1) });
+        inFlight.push({ event, at: mono + SLOW_MS });
+      else if (server === throttled && request.type === "GetBlock")
+        inFlight.push({ event, at: mono + BLOCK_MS * (inFlight.length + 1) });
       else waiting.push(event);
     } else if (effect.kind === "disk" && effect.request.kind === "check_index") {
       const good = effect.request.text[0] === 1;
@@ -237,7 +240,7 @@ function read(
       waiting.push({ kind: "digested", op: effect.op, digest });
     }
   };
-  while (readingOf(state) === null && mono < 120_000) {
+  while (readResultOf(state) === null && mono < 120_000) {
     const event = waiting.shift();
     if (event === undefined) {
       mono += 250;
@@ -245,11 +248,21 @@ function read(
     } else if (writes.has(event)) disk?.done.push("written");
     for (const effect of step(state, event ?? { kind: "wake" }, now())) perform(effect);
   }
-  return { reading: readingOf(state), seconds: mono / 1000, digested };
+  return { reading: readResultOf(state), seconds: mono / 1000, digested };
 }
 
 test("reads the whole file from the one honest server, however the others misbehave", () => {
-  for (const bad of [silent, empty, failing, forged, lying, losing, usurping, unlisting, listsOther]) {
+  for (const bad of [
+    silent,
+    empty,
+    failing,
+    invalidIndex,
+    corruptBlocks,
+    missingBlocks,
+    untrustedSigner,
+    noListing,
+    listsOther,
+  ]) {
     for (const servers of [
       [bad, honest],
       [honest, bad],
@@ -275,50 +288,55 @@ test("waits for a slow index as long as bytes keep arriving", () => {
 });
 
 test("follows referrals from a server that does not have the path", () => {
-  const names = [nameOther(0), nameOther(1), nameOther(2)];
-  const others = new Map([empty, honest, failing].map((server, at) => [nameOther(at), server]));
-  const { reading, seconds } = read([naming(names)], true, true, null, others);
+  const names = [referralHost(0), referralHost(1), referralHost(2)];
+  const others = new Map([empty, honest, failing].map((server, at) => [referralHost(at), server]));
+  const { reading, seconds } = read([referringTo(names)], true, true, null, others);
   expect(reading).toMatchObject({ ok: true, origin: { signers: [KEY] } });
   expect(seconds).toBe(0);
   // A client that queries one specific server does not follow referrals.
-  const alone = read([naming(names)], true, true, null, others, false);
+  const alone = read([referringTo(names)], true, true, null, others, false);
   expect(alone.reading).toMatchObject({ ok: false, code: "nothing_there" });
 });
 
 test("follows at most four referrals, and contacts each server once", () => {
-  const names = Array.from({ length: 200 }, (_, at) => nameOther(at));
-  const asked: string[] = [];
-  const answer = naming(names);
+  const names = Array.from({ length: 200 }, (_, at) => referralHost(at));
+  const requests: string[] = [];
+  const referrer = referringTo(names);
   const others = new Map(
-    names.map((name): [string, Server] => [
+    names.map((name): [string, FakeServer] => [
       name,
       (request) => {
-        asked.push(name);
-        return answer(request);
+        requests.push(name);
+        return referrer(request);
       },
     ]),
   );
-  expect(read([answer, answer], true, true, null, others).reading).toMatchObject({ code: "nothing_there" });
-  expect(asked.length).toBe(4);
-  expect(new Set(asked).size).toBe(4);
+  expect(read([referrer, referrer], true, true, null, others).reading).toMatchObject({
+    code: "nothing_there",
+  });
+  expect(requests.length).toBe(4);
+  expect(new Set(requests).size).toBe(4);
 });
 
 test("still reports nothing_there when the referred servers stay silent until the deadline", () => {
-  const names = [1, 2, 3, 4].map(nameOther);
+  const names = [1, 2, 3, 4].map(referralHost);
   const others = new Map(names.map((name) => [name, silent]));
-  const { reading, seconds } = read([silent, silent, silent, naming(names)], true, true, null, others);
+  const { reading, seconds } = read([silent, silent, silent, referringTo(names)], true, true, null, others);
   expect([reading, seconds]).toMatchObject([{ code: "nothing_there" }, 60]);
 });
 
 test("ignores a remote server's referral to a loopback address", () => {
-  const near = "127.0.0.1";
-  const { reading } = read([naming([near])], true, true, null, new Map([[near, honest]]));
+  const loopback = "127.0.0.1";
+  const { reading } = read([referringTo([loopback])], true, true, null, new Map([[loopback, honest]]));
   expect(reading).toMatchObject({ ok: false, code: "nothing_there" });
 });
 
 test("fails immediately with a specific reason when no server can supply the path", () => {
   expect(read([empty, failing])).toMatchObject({ reading: { code: "nothing_there" }, seconds: 0 });
-  expect(read([lying, forged])).toMatchObject({ reading: { code: "index_invalid" }, seconds: 0 });
+  expect(read([corruptBlocks, invalidIndex])).toMatchObject({
+    reading: { code: "index_invalid" },
+    seconds: 0,
+  });
   expect(read([])).toMatchObject({ reading: { code: "unreachable" }, seconds: 0 });
 });
 
@@ -326,19 +344,14 @@ test("fails immediately with a specific reason when no server can supply the pat
  * Returns a server whose process is paused for `ms`. The operating system accepts its connections, but the handshake
  * times out.
  */
-function stoppedFor(ms: number): Server {
-  const server: Server = (request) => honest(request);
-  STOPPED.set(server, ms);
+function pausedFor(ms: number): FakeServer {
+  const server: FakeServer = (request) => honest(request);
+  PAUSED_UNTIL.set(server, ms);
   return server;
 }
 
 test("waits 30 s for silent servers, but not for servers that refuse the connection", () => {
-  for (const servers of [
-    [silent],
-    [silent, silent],
-    [stoppedFor(Infinity)],
-    [refusing, stoppedFor(Infinity)],
-  ])
+  for (const servers of [[silent], [silent, silent], [pausedFor(Infinity)], [refusing, pausedFor(Infinity)]])
     expect(read(servers)).toMatchObject({
       reading: { code: "unreachable" },
       seconds: expect.toBeOneOf([30, 31]),
@@ -347,19 +360,19 @@ test("waits 30 s for silent servers, but not for servers that refuse the connect
 });
 
 test("reads from a paused server once it resumes, unless another server responds sooner", () => {
-  expect(read([stoppedFor(26_000)])).toMatchObject({ reading: { ok: true }, seconds: 28 });
-  expect(read([stoppedFor(26_000), stoppedFor(3_000), refusing]).seconds).toBeLessThanOrEqual(7);
+  expect(read([pausedFor(26_000)])).toMatchObject({ reading: { ok: true }, seconds: 28 });
+  expect(read([pausedFor(26_000), pausedFor(3_000), refusing]).seconds).toBeLessThanOrEqual(7);
 });
 
 test("waits 25 s for the only server's response, but gives up on servers that never send a block", () => {
   expect(read([busy])).toMatchObject({ reading: { ok: true }, seconds: SLOW_MS / 1000 });
-  const noBlocks: Server = (request) => (request.type === "GetBlock" ? null : honest(request));
+  const noBlocks: FakeServer = (request) => (request.type === "GetBlock" ? null : honest(request));
   const { reading, seconds } = read([noBlocks, noBlocks]);
   expect([reading, seconds <= 40]).toMatchObject([{ code: "unreachable" }, true]);
 });
 
 test("rejects an image without a trusted signature, or reports no signers if none is required", () => {
-  for (const server of [usurping, unlisting]) {
+  for (const server of [untrustedSigner, noListing]) {
     expect(read([server]).reading).toMatchObject({ ok: false, code: "not_signed" });
     const { reading } = read([server], true, false);
     expect(reading?.ok && reading.origin.signers).toEqual([]);
@@ -368,17 +381,17 @@ test("rejects an image without a trusted signature, or reports no signers if non
 
 test("retries a server whose listing and index disagree until they match", () => {
   expect(read([listsOther])).toMatchObject({ reading: { code: "not_as_listed" }, seconds: 60 });
-  let asked = 0;
-  const settling: Server = (request) =>
-    request.type === "GetBaseDir" && ++asked <= 3 ? listing(OTHER) : honest(request);
+  let requests = 0;
+  const settling: FakeServer = (request) =>
+    request.type === "GetBaseDir" && ++requests <= 3 ? listing(OTHER) : honest(request);
   const { reading, seconds } = read([settling, settling]);
   expect(reading?.ok && reading.index).toBe(INDEX);
-  expect(asked).toBe(4);
+  expect(requests).toBe(4);
   expect(seconds).toBeLessThan(3);
 });
 
 test("reads the committed version and its signatures while a newer version is downloading", () => {
-  const { reading, seconds } = read([whileArriving(INDEX.image)]);
+  const { reading, seconds } = read([downloadingServer(INDEX.image)]);
   expect(reading).toMatchObject({
     ok: true,
     index: INDEX,
@@ -388,17 +401,17 @@ test("reads the committed version and its signatures while a newer version is do
 });
 
 test("accepts a server that omits its committed version during a download only if no signature is required", () => {
-  const { reading, seconds } = read([whileArriving(undefined)], true, false);
+  const { reading, seconds } = read([downloadingServer(undefined)], true, false);
   expect([reading, seconds]).toMatchObject([{ ok: true, origin: { timestamp: null, signers: [] } }, 0]);
-  expect(read([whileArriving(undefined)]).reading).toMatchObject({ code: "not_as_listed" });
+  expect(read([downloadingServer(undefined)]).reading).toMatchObject({ code: "not_as_listed" });
   // The server reports a committed version that differs from the image it sends.
   for (const other of [OTHER, null])
-    expect(read([whileArriving(other)], true, false).reading).toMatchObject({ code: "not_as_listed" });
+    expect(read([downloadingServer(other)], true, false).reading).toMatchObject({ code: "not_as_listed" });
 });
 
 test("restarts with the new version when the version is replaced during the read", () => {
   let refusals = 1;
-  const committing: Server = (request) => {
+  const committing: FakeServer = (request) => {
     if (request.type === "GetBlock" && refusals > 0) {
       refusals -= 1;
       return { type: "Error", text: "block not found" };
@@ -416,20 +429,20 @@ test("restarts with the new version when the version is replaced during the read
 });
 
 test("distinguishes missing blocks from an image that was replaced during the read", () => {
-  expect(read([losing])).toMatchObject({
+  expect(read([missingBlocks])).toMatchObject({
     reading: { code: "incomplete", detail: "10.0.0.0:1: missing" },
     seconds: 0,
   });
   let replaced = false;
-  const replacing: Server = (request) => {
+  const replacing: FakeServer = (request) => {
     if (request.type === "GetBlock") replaced = true;
-    return request.type === "GetBaseDir" && replaced ? listing(OTHER) : losing(request);
+    return request.type === "GetBaseDir" && replaced ? listing(OTHER) : missingBlocks(request);
   };
   expect(read([replacing]).reading).toMatchObject({ code: "gone" });
 });
 
 test("requests no blocks when the caller only needs to know whether the file exists", () => {
-  expect(read([lying], false).reading).toMatchObject({ ok: true, file: { executable: true } });
+  expect(read([corruptBlocks], false).reading).toMatchObject({ ok: true, file: { executable: true } });
 });
 
 test("removes a partial tree after the last write finishes when the disk is full", () => {
@@ -443,13 +456,14 @@ test("removes a partial tree after the last write finishes when the disk is full
 });
 
 test("gives each response its own timeout when a server sends them sequentially", () => {
-  const { reading, seconds } = read([bounded]);
+  const { reading, seconds } = read([throttled]);
   expect(reading).toMatchObject({ ok: true });
   expect(seconds).toBeGreaterThanOrEqual((BLOCKS.length * BLOCK_MS) / 1_000 - 1);
 });
 
 test("abandons a server immediately when its response does not match the request", () => {
-  const confused: Server = (request) => (request.type === "GetBlock" ? index(request) : honest(request));
+  const confused: FakeServer = (request) =>
+    request.type === "GetBlock" ? indexOnlyServer(request) : honest(request);
   const { reading, seconds } = read([confused]);
   expect(reading).toMatchObject({
     ok: false,
@@ -460,12 +474,12 @@ test("abandons a server immediately when its response does not match the request
 });
 
 test("retries a block request after a busy response", () => {
-  let asked = 0;
-  const busy: Server = (request) => {
-    if (request.type !== "GetBlock") return index(request);
-    asked += 1;
-    return asked > 2 ? honest(request) : { type: "Error", text: "busy" };
+  let requests = 0;
+  const busy: FakeServer = (request) => {
+    if (request.type !== "GetBlock") return indexOnlyServer(request);
+    requests += 1;
+    return requests > 2 ? honest(request) : { type: "Error", text: "busy" };
   };
   expect(read([busy]).reading).toMatchObject({ ok: true, file: { bytes: CONTENT } });
-  expect(asked).toBe(BLOCKS.length + 2);
+  expect(requests).toBe(BLOCKS.length + 2);
 });

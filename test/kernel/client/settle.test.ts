@@ -5,18 +5,18 @@
 import { expect, test } from "vitest";
 import type { Address, ImageId, MachineId, VPath } from "../../../kernel/ids.ts";
 import {
-  createContest,
-  hasChange,
-  isContested,
-  isOnHalf,
-  isUndecided,
-  looked,
-  outcomeOf,
-  replacedAt,
-  settled,
-  wasOnHalf,
+  createReplaceAttempt,
+  containsChange,
+  areAllConflicts,
+  isServedByHalf,
+  isUndecidedConflict,
+  evaluateReplacePoll,
+  decideReplaceOutcome,
+  serversThatReplaced,
+  checkConvergence,
+  wasServedByHalf,
 } from "../../../kernel/client/settle.ts";
-import type { Holding, ListedVersion, Surveyed } from "../../../kernel/client/survey.ts";
+import type { ServerHolding, ListedVersion, SurveyedServer } from "../../../kernel/client/survey.ts";
 import { indexOf } from "../trees.ts";
 
 const [before, ours, theirs] = ["a", "b", "c"].map((digit) => digit.repeat(64) as ImageId) as [
@@ -25,7 +25,7 @@ const [before, ours, theirs] = ["a", "b", "c"].map((digit) => digit.repeat(64) a
   ImageId,
 ];
 
-function server(image: ImageId | null, state: Holding["state"] = "complete"): Surveyed {
+function server(image: ImageId | null, state: ServerHolding["state"] = "complete"): SurveyedServer {
   const holding = { path: "/k/x" as VPath, since: "", state };
   return {
     address: "10.0.0.1:1" as Address,
@@ -52,20 +52,20 @@ test.each([
   [[server(ours), server(before), server(before)], false],
   [[server(ours), server(ours, "downloading"), server(null)], false],
   [[server(ours), server(ours), server(before)], true],
-] as const)("checks whether at least half of the servers have an image (case %#)", (servers, is) => {
-  expect(isOnHalf(servers, ours)).toBe(is);
+] as const)("checks whether at least half of the servers have an image (case %#)", (servers, expected) => {
+  expect(isServedByHalf(servers, ours)).toBe(expected);
 });
 
 test("considers a version replaced when at least half of the servers have another image", () => {
-  expect(replacedAt([server(before), server(ours), server(theirs)], before)).toHaveLength(2);
-  expect(replacedAt([server(null), server(theirs), server(theirs)], before)).toHaveLength(2);
-  expect(replacedAt([server(before), server(null), server(theirs)], before)).toHaveLength(0);
+  expect(serversThatReplaced([server(before), server(ours), server(theirs)], before)).toHaveLength(2);
+  expect(serversThatReplaced([server(null), server(theirs), server(theirs)], before)).toHaveLength(2);
+  expect(serversThatReplaced([server(before), server(null), server(theirs)], before)).toHaveLength(0);
 });
 
 test("considers a version to have been live when at least half of the servers retain it", () => {
-  const keeper = { ...server(theirs), versions: [{ image: ours } as ListedVersion] };
-  expect(wasOnHalf([keeper, server(theirs), server(null)], ours)).toBe(false);
-  expect(wasOnHalf([keeper, keeper, server(null)], ours)).toBe(true);
+  const retainingServer = { ...server(theirs), versions: [{ image: ours } as ListedVersion] };
+  expect(wasServedByHalf([retainingServer, server(theirs), server(null)], ours)).toBe(false);
+  expect(wasServedByHalf([retainingServer, retainingServer, server(null)], ours)).toBe(true);
 });
 
 test.each([
@@ -82,53 +82,63 @@ test.each([
   [[server(ours), server(null), { ...server(null), isConfigured: false }], "ours"],
   [[server(theirs), server(theirs)], "superseded"],
 ] as const)("determines the winner from the images that the servers report (case %#)", (servers, kind) => {
-  const found = settled(servers, before, ours);
+  const found = checkConvergence(servers, before, ours);
   expect(found.kind).toBe(kind);
   if (found.kind === "superseded") expect(found.by).toBe(theirs);
 });
 
 test("lets the previous image win if a server reported a version newer than ours", () => {
-  expect(settled([server(before), server(before)], null, ours)).toEqual({ kind: "superseded", by: before });
+  expect(checkConvergence([server(before), server(before)], null, ours)).toEqual({
+    kind: "superseded",
+    by: before,
+  });
 });
 
 test("waits for convergence only if every rejection was caused by a concurrent change", () => {
-  expect(isContested(["replace_doesnt_match_index", "superseded_by_newer"])).toBe(true);
-  expect(isContested(["replace_doesnt_match_index", "signature_mismatch"])).toBe(false);
-  expect(isContested([])).toBe(false);
+  expect(areAllConflicts(["replace_doesnt_match_index", "superseded_by_newer"])).toBe(true);
+  expect(areAllConflicts(["replace_doesnt_match_index", "signature_mismatch"])).toBe(false);
+  expect(areAllConflicts([])).toBe(false);
 });
 
 test("treats a rejection as final unless it is a failed replace precondition", () => {
-  expect(isUndecided("replace_doesnt_match_index")).toBe(true);
+  expect(isUndecidedConflict("replace_doesnt_match_index")).toBe(true);
   for (const reason of ["older_than_present", "superseded_by_newer", "disk_full"])
-    expect(isUndecided(reason), reason).toBe(false);
+    expect(isUndecidedConflict(reason), reason).toBe(false);
 });
 
-const RUNNING = { isOvertaken: false, hasEnded: false, mustSay: false };
+const UPLOAD_RUNNING = { isOvertaken: false, hasEnded: false, mustSay: false };
 test.each([
-  [2, false, RUNNING, "ours"],
-  [1, false, RUNNING, "open"],
-  [2, true, RUNNING, "open"],
-  [2, false, { ...RUNNING, mustSay: true }, "open"],
-  [0, false, { ...RUNNING, hasEnded: true }, "ours"],
+  [2, false, UPLOAD_RUNNING, "ours"],
+  [1, false, UPLOAD_RUNNING, "open"],
+  [2, true, UPLOAD_RUNNING, "open"],
+  [2, false, { ...UPLOAD_RUNNING, mustSay: true }, "open"],
+  [0, false, { ...UPLOAD_RUNNING, hasEnded: true }, "ours"],
 ] as const)(
   "declares a winner when two servers have our image, %i sent receipts, hook failure is %j and the poll is %j: %s",
-  (count, isTroubled, look, kind) => {
+  (count, hasHookFailure, poll, kind) => {
     const received = new Set(["1", "2"].slice(0, count) as MachineId[]);
-    const contest = { ...createContest(before), ours, received, hasHookFailed: isTroubled };
-    expect(looked(contest, [server(ours), server(ours)], look).kind).toBe(kind);
+    const conflict = { ...createReplaceAttempt(before), ours, received, hasHookFailed: hasHookFailure };
+    expect(evaluateReplacePoll(conflict, [server(ours), server(ours)], poll).kind).toBe(kind);
   },
 );
 
 test("treats the winner as a successor of our image only if an earlier poll saw our image", () => {
-  const contest = { ...createContest(before), ours };
-  expect(looked(contest, [server(theirs)], RUNNING)).toEqual({ kind: "superseded", by: theirs });
-  looked(contest, [server(ours)], RUNNING);
-  expect(looked(contest, [server(theirs)], RUNNING)).toEqual({ kind: "superseded", by: theirs, isIn: true });
+  const conflict = { ...createReplaceAttempt(before), ours };
+  expect(evaluateReplacePoll(conflict, [server(theirs)], UPLOAD_RUNNING)).toEqual({
+    kind: "superseded",
+    by: theirs,
+  });
+  evaluateReplacePoll(conflict, [server(ours)], UPLOAD_RUNNING);
+  expect(evaluateReplacePoll(conflict, [server(theirs)], UPLOAD_RUNNING)).toEqual({
+    kind: "superseded",
+    by: theirs,
+    isIn: true,
+  });
 });
 
 /** Builds an index of the files `/a`, `/b` and so on. Each digit selects one file's content, and `-` omits the file. */
-function files(marks: string) {
-  const leaves = marks
+function files(digits: string) {
+  const leaves = digits
     .split("")
     .map((mark, at) => [`/${"abcd"[at]}`, { size: 1, mark: Number(mark), executable: false }] as const);
   return indexOf(Object.fromEntries(leaves.filter(([, { mark }]) => !Number.isNaN(mark))));
@@ -144,7 +154,7 @@ test.each([
 ])(
   "given base %s, our version %s and winner %s, detects whether the winner includes our change: %j",
   (old, own, later, has) => {
-    expect(hasChange(files(old), files(own), files(later))).toBe(has);
+    expect(containsChange(files(old), files(own), files(later))).toBe(has);
   },
 );
 
@@ -165,8 +175,8 @@ test.each([
   [false, { ...lost, isIn: true }, true, 1, "redo"],
 ] as const)(
   "picks the outcome for upload success %j, poll result %j, direct confirmation %j and %i retries left: %s",
-  (succeeded, seen, mustSay, left, kind) => {
-    const outcome = outcomeOf(succeeded, seen, mustSay, left);
+  (succeeded, seen, needsConfirmation, retriesLeft, kind) => {
+    const outcome = decideReplaceOutcome(succeeded, seen, needsConfirmation, retriesLeft);
     expect(outcome.kind).toBe(kind);
     if ("by" in outcome) expect(outcome.by).toBe(theirs);
   },

@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import type { Address, MonoMs, UnixMs, VPath } from "../../../kernel/ids.ts";
-import { createSurvey, step, type Surveyed, surveyed } from "../../../kernel/client/survey.ts";
+import { createSurvey, step, type SurveyedServer, surveyResults } from "../../../kernel/client/survey.ts";
 import { utf8Encode } from "../../../kernel/text.ts";
 import type { Event } from "../../../kernel/event.ts";
 
@@ -14,13 +14,17 @@ const IMAGE = "ab".repeat(32);
 const idOf = (number: number): string => String(number).padStart(32, "0");
 const silentAt = (addr: string, name = addr, since: string | null = null) => ({ addr, name, since });
 
-type Pages = Readonly<Record<string, object>>;
+type StatusPages = Readonly<Record<string, object>>;
 
 /**
  * Returns the status pages of a server that has the image. If `silent` is null, the server does not report its silent
  * peers.
  */
-function server(number: number, silent: readonly object[] | null = [], more: Pages = {}): Pages {
+function server(
+  number: number,
+  silent: readonly object[] | null = [],
+  overrides: StatusPages = {},
+): StatusPages {
   const peers = silent === null ? {} : { silent };
   return {
     "/status/": { machine_id: idOf(number), hostname: `n${number}`, peers, problems: [] },
@@ -30,7 +34,7 @@ function server(number: number, silent: readonly object[] | null = [], more: Pag
     "/downloading/": {},
     "/base-dirs/": { "/site": {} },
     "/list-dir/site": { current: { image: IMAGE, signatures: [{ timestamp: "2026-12-20T12:00:00.000Z" }] } },
-    ...more,
+    ...overrides,
   };
 }
 
@@ -38,7 +42,10 @@ function server(number: number, silent: readonly object[] | null = [], more: Pag
  * Runs a survey with the first of `servers` as the entry point. Other addresses do not respond. An array of pages is
  * served one element per request.
  */
-function look(servers: Readonly<Record<string, Pages>>, path: VPath | null = PATH): readonly Surveyed[] {
+function runSurvey(
+  servers: Readonly<Record<string, StatusPages>>,
+  path: VPath | null = PATH,
+): readonly SurveyedServer[] {
   const [first = ""] = Object.keys(servers);
   const state = createSurvey({ path, entryPoints: [first], deadlineMs: 1_000 }, NOW);
   const events: Event[] = [{ kind: "wake" }];
@@ -52,20 +59,20 @@ function look(servers: Readonly<Record<string, Pages>>, path: VPath | null = PAT
       const body = page === undefined ? null : utf8Encode(JSON.stringify(page));
       events.push({ kind: "http_got", op: effect.op, body });
     }
-  return surveyed(state);
+  return surveyResults(state);
 }
 
-const briefly = (servers: readonly Surveyed[]) =>
+const summarise = (servers: readonly SurveyedServer[]) =>
   servers.map(({ address, answered, silence }) => [address, answered, silence?.since]);
 const [ONE, TWO, THREE, FOUR] = ["10.0.0.1:5", "10.0.0.2:5", "10.0.0.3:5", "[fd00::3]:5"] as const;
-const heardAt = (number: number, addr: string, last_heard?: string) => ({
+const peerEntry = (number: number, addr: string, last_heard?: string) => ({
   [idOf(number)]: { id: idOf(number), addr, hostname: `n${number}`, name: addr, last_heard },
 });
 
 test("reports a listed server that no peer has ever seen as unresponsive", () => {
-  const one = server(1, [silentAt(THREE, "node3")], { "/peers/": heardAt(2, TWO) });
-  const found = look({ [ONE]: one, [TWO]: server(2, [silentAt(THREE, "node3")]) });
-  expect(briefly(found)).toEqual([
+  const one = server(1, [silentAt(THREE, "node3")], { "/peers/": peerEntry(2, TWO) });
+  const found = runSurvey({ [ONE]: one, [TWO]: server(2, [silentAt(THREE, "node3")]) });
+  expect(summarise(found)).toEqual([
     [ONE, true, undefined],
     [TWO, true, undefined],
     [THREE, false, null],
@@ -75,9 +82,9 @@ test("reports a listed server that no peer has ever seen as unresponsive", () =>
 
 test("takes a silent server's last-seen time from the peer that saw it most recently", () => {
   const [early, late] = ["2026-12-20T10:00:00.000Z", "2026-12-20T11:00:00.000Z"];
-  const pages = { "/peers/": { ...heardAt(2, TWO), ...heardAt(3, THREE, late) } };
+  const pages = { "/peers/": { ...peerEntry(2, TWO), ...peerEntry(3, THREE, late) } };
   const two = server(2, [silentAt(THREE, "node3", early)]);
-  expect(briefly(look({ [ONE]: server(1, [silentAt(THREE)], pages), [TWO]: two }))).toContainEqual([
+  expect(summarise(runSurvey({ [ONE]: server(1, [silentAt(THREE)], pages), [TWO]: two }))).toContainEqual([
     THREE,
     false,
     late,
@@ -85,33 +92,33 @@ test("takes a silent server's last-seen time from the peer that saw it most rece
 });
 
 test("does not count an extra address of a known machine as another server", () => {
-  const one = server(1, [silentAt("10.1.0.1:5"), silentAt("10.1.0.2:5")], { "/peers/": heardAt(2, TWO) });
+  const one = server(1, [silentAt("10.1.0.1:5"), silentAt("10.1.0.2:5")], { "/peers/": peerEntry(2, TWO) });
   const two = server(2);
-  expect(briefly(look({ [ONE]: one, [TWO]: two, "10.1.0.1:5": one, "10.1.0.2:5": two }))).toEqual([
+  expect(summarise(runSurvey({ [ONE]: one, [TWO]: two, "10.1.0.1:5": one, "10.1.0.2:5": two }))).toEqual([
     [ONE, true, undefined],
     [TWO, true, undefined],
   ]);
 });
 
 test("counts a machine that is down once, even if peers know it by different addresses", () => {
-  const one = server(1, [], { "/peers/": { ...heardAt(2, TWO), ...heardAt(3, THREE) } });
-  const two = server(2, [], { "/peers/": heardAt(3, "10.1.0.3:5") });
-  expect(briefly(look({ [ONE]: one, [TWO]: two }))).toHaveLength(3);
+  const one = server(1, [], { "/peers/": { ...peerEntry(2, TWO), ...peerEntry(3, THREE) } });
+  const two = server(2, [], { "/peers/": peerEntry(3, "10.1.0.3:5") });
+  expect(summarise(runSurvey({ [ONE]: one, [TWO]: two }))).toHaveLength(3);
 });
 
 test("counts a name with one IPv4 and one IPv6 address as one machine, and a name with two IPv4 addresses as two", () => {
   const both = server(1, [silentAt(THREE, "node3"), silentAt(FOUR, "node3")]);
-  expect(look({ [ONE]: both })).toHaveLength(2);
+  expect(runSurvey({ [ONE]: both })).toHaveLength(2);
   const service = [TWO, THREE, FOUR].map((addr) => silentAt(addr, "tasks.site"));
-  expect(look({ [ONE]: server(1, service) })).toHaveLength(3);
+  expect(runSurvey({ [ONE]: server(1, service) })).toHaveLength(3);
 });
 
-const copyAt = (addr: string) => ({ addr, name: addr, machine_id: idOf(2) });
+const cloneAt = (addr: string) => ({ addr, name: addr, machine_id: idOf(2) });
 /**
  * Returns the status page of a server with this machine ID and incarnation. Null stands for 0.6.12, which has no
  * incarnation.
  */
-const run = (number: number, text: string | null): Pages => ({
+const statusWithIncarnation = (number: number, text: string | null): StatusPages => ({
   "/status/": { machine_id: idOf(number), ...(text === null ? {} : { run: text }), peers: { silent: [] } },
 });
 
@@ -121,11 +128,11 @@ test.each<readonly [string, string | null, string | null, number]>([
   ["only one incarnation as a current server and a 0.6.12 server", "a", null, 2],
   ["no incarnation as one 0.6.12 server", null, null, 1],
 ])("counts two addresses with the same machine ID and %s", (_, first, second, count) => {
-  const peers = { "/peers/": { ...heardAt(2, TWO), ...heardAt(3, THREE) } };
-  const found = look({
+  const peers = { "/peers/": { ...peerEntry(2, TWO), ...peerEntry(3, THREE) } };
+  const found = runSurvey({
     [ONE]: server(1, [], peers),
-    [TWO]: server(2, [], run(2, first)),
-    [THREE]: server(2, [], run(2, second)),
+    [TWO]: server(2, [], statusWithIncarnation(2, first)),
+    [THREE]: server(2, [], statusWithIncarnation(2, second)),
   });
   expect(found.slice(1).map(({ machine, isCopy }) => [machine, isCopy])).toEqual(
     Array.from({ length: count }, () => [idOf(2), count > 1]),
@@ -134,9 +141,11 @@ test.each<readonly [string, string | null, string | null, number]>([
 
 test("counts a cloned machine that is down as a separate server, but not a machine's former address", () => {
   const found = (copies: readonly string[]) => {
-    const status = { machine_id: idOf(1), peers: { silent: [silentAt(TWO)], copies: copies.map(copyAt) } };
-    const one = server(1, [], { "/status/": status, "/peers/": { ...heardAt(2, THREE) } });
-    return look({ [ONE]: one, [TWO]: server(2, [], run(2, "a")) }).map(({ address }) => address);
+    const status = { machine_id: idOf(1), peers: { silent: [silentAt(TWO)], copies: copies.map(cloneAt) } };
+    const one = server(1, [], { "/status/": status, "/peers/": { ...peerEntry(2, THREE) } });
+    return runSurvey({ [ONE]: one, [TWO]: server(2, [], statusWithIncarnation(2, "a")) }).map(
+      ({ address }) => address,
+    );
   };
   expect(found([TWO, THREE])).toEqual([ONE, TWO, THREE]);
   expect(found([])).toEqual([ONE, TWO]);
@@ -145,20 +154,20 @@ test("counts a cloned machine that is down as a separate server, but not a machi
 test("counts a silent address only if no other address of its host name belongs to a known server", () => {
   const named = { [idOf(2)]: { id: idOf(2), addr: TWO, name: "node2" } };
   const silent = [silentAt("[fd00::2]:5", "node2"), silentAt(THREE, "node3"), silentAt(FOUR, "node3")];
-  const found = look({ [ONE]: server(1, silent, { "/peers/": named }), [TWO]: server(2) });
+  const found = runSurvey({ [ONE]: server(1, silent, { "/peers/": named }), [TWO]: server(2) });
   expect(found.map(({ address }) => address)).toEqual([ONE, TWO, THREE]);
 });
 
 test("classifies a connectivity fault from the server's own responses and its peers' last-seen times", () => {
-  const long = "2023-11-10T00:00:00.000Z";
+  const longAgo = "2023-11-10T00:00:00.000Z";
   const at = (second: number) => `2023-11-14T22:13:0${second}.000Z`;
-  const down = [silentAt("10.0.0.5:5", "node5", long), silentAt(TWO)];
+  const down = [silentAt("10.0.0.5:5", "node5", longAgo), silentAt(TWO)];
   const peers = [0, 2].map((second) => ({
-    ...heardAt(3, THREE, at(second)),
-    ...heardAt(4, "10.0.0.4:5"),
-    ...heardAt(6, "10.0.0.6:5", at(0)), // This server has just crashed.
+    ...peerEntry(3, THREE, at(second)),
+    ...peerEntry(4, "10.0.0.4:5"),
+    ...peerEntry(6, "10.0.0.6:5", at(0)), // This server has just crashed.
   }));
-  const found = look({
+  const found = runSurvey({
     [ONE]: server(1, down, { "/peers/": peers }),
     [TWO]: server(2),
     "10.0.0.4:5": { "/status/": {} },
@@ -176,15 +185,19 @@ test("classifies a connectivity fault from the server's own responses and its pe
 
 test("blames the reporting server if it receives no gossip at all or is missing the cluster key", () => {
   const now = "2023-11-14T22:13:20.000Z";
-  const silenceOfOne = (peers: object, problems: readonly object[], heard = heardAt(1, ONE, now)) => {
+  const silenceOfOne = (peers: object, problems: readonly object[], peerPage = peerEntry(1, ONE, now)) => {
     const status = { hostname: "n3", peers: { ...peers, silent: [silentAt(ONE), silentAt(TWO)] }, problems };
     const three = server(3, [], { "/status/": { machine_id: idOf(3), ...status } });
-    const found = look({ [THREE]: three, [ONE]: server(1), [TWO]: server(2, [], { "/peers/": heard }) });
+    const found = runSurvey({
+      [THREE]: three,
+      [ONE]: server(1),
+      [TWO]: server(2, [], { "/peers/": peerPage }),
+    });
     return found.find(({ address }) => address === ONE)?.silence;
   };
-  const OWN = /^n3 receives no UDP traffic from any other server: open port 5 on n3 for UDP/;
-  expect(silenceOfOne({ known: 0 }, [])?.cause).toMatch(OWN);
-  expect(silenceOfOne({ known: 2 }, [{ about: "network", what: "" }])?.cause).toMatch(OWN);
+  const OWN_PORT_BLOCKED = /^n3 receives no UDP traffic from any other server: open port 5 on n3 for UDP/;
+  expect(silenceOfOne({ known: 0 }, [])?.cause).toMatch(OWN_PORT_BLOCKED);
+  expect(silenceOfOne({ known: 2 }, [{ about: "network", what: "" }])?.cause).toMatch(OWN_PORT_BLOCKED);
   expect(silenceOfOne({ known: 0 }, [{ about: `key of ${ONE}`, what: "no key" }])?.cause).toBe(
     "n3 reports: no key",
   );
@@ -195,31 +208,34 @@ test("blames the reporting server if it receives no gossip at all or is missing 
 
 test("distinguishes a server that is not configured for the path from one that is missing the image", () => {
   const configs = { [idOf(3)]: { hash: "", configs: ["/other"] }, [idOf(4)]: { hash: null, configs: [] } };
-  const peers = { ...heardAt(2, TWO), ...heardAt(3, THREE), ...heardAt(4, FOUR) };
+  const peers = { ...peerEntry(2, TWO), ...peerEntry(3, THREE), ...peerEntry(4, FOUR) };
   const one = server(1, [], { "/peers/": peers, "/cluster/configs/": configs });
   const two = server(2, [], { "/configs/": { other: {} }, "/base-dirs/": {} });
-  const found = look({ [ONE]: one, [TWO]: two }).map(({ address, isConfigured }) => [address, isConfigured]);
+  const found = runSurvey({ [ONE]: one, [TWO]: two }).map(({ address, isConfigured }) => [
+    address,
+    isConfigured,
+  ]);
   expect(found).toEqual([
     [ONE, true],
     [TWO, false],
     [FOUR, null],
   ]);
-  expect(look({ [ONE]: one, [TWO]: two }, null)).toHaveLength(4);
+  expect(runSurvey({ [ONE]: one, [TWO]: two }, null)).toHaveLength(4);
 });
 
 test("counts a server that is down if any peer reports that it has the directory", () => {
   const listing = (...configs: readonly string[]) => ({ "/cluster/configs/": { [idOf(3)]: { configs } } });
-  const peers = { "/peers/": { ...heardAt(2, TWO), ...heardAt(3, THREE) } };
+  const peers = { "/peers/": { ...peerEntry(2, TWO), ...peerEntry(3, THREE) } };
   const one = server(1, [], { ...peers, ...listing("/other", "/site") });
-  const found = look({ [ONE]: one, [TWO]: server(2, [], listing("/other")) });
+  const found = runSurvey({ [ONE]: one, [TWO]: server(2, [], listing("/other")) });
   expect(found.map(({ address }) => address)).toEqual([ONE, TWO, THREE]);
 });
 
 test("records that an older server does not report its silent peers", () => {
-  expect(look({ [ONE]: server(1, null, { "/configs/": {}, "/cluster/configs/": {} }) })).toMatchObject([
+  expect(runSurvey({ [ONE]: server(1, null, { "/configs/": {}, "/cluster/configs/": {} }) })).toMatchObject([
     { reportsSilentPeers: false },
   ]);
-  expect(look({ [ONE]: server(1) })).toMatchObject([{ reportsSilentPeers: true }]);
+  expect(runSurvey({ [ONE]: server(1) })).toMatchObject([{ reportsSilentPeers: true }]);
 });
 
 test("reports only the server problems that could explain a missing image", () => {
@@ -241,7 +257,7 @@ test("reports only the server problems that could explain a missing image", () =
     ["hooks of /site/current", "the check has refused a version"],
   ].map(([about, what]) => ({ about, what }));
   const status = { "/status/": { machine_id: idOf(1), hostname: "n1", peers: { silent: [] }, problems } };
-  const found = look({ [ONE]: server(1, [], status) })[0]?.problems.map(({ about }) => about);
+  const found = runSurvey({ [ONE]: server(1, [], status) })[0]?.problems.map(({ about }) => about);
   expect(found).toEqual([
     "download /site/current",
     "hooks of /site/current",
@@ -252,8 +268,12 @@ test("reports only the server problems that could explain a missing image", () =
   ]);
 });
 
-const saying = (number: number, silent: readonly string[], ...abouts: readonly string[]): Pages => {
-  const problems = abouts.map((about) => ({ about, what: "so" }));
+const serverWithProblems = (
+  number: number,
+  silent: readonly string[],
+  ...subjects: readonly string[]
+): StatusPages => {
+  const problems = subjects.map((about) => ({ about, what: "so" }));
   const peers = { silent: silent.map((addr) => silentAt(addr)) };
   return server(number, [], {
     "/status/": { machine_id: idOf(number), hostname: `n${number}`, peers, problems },
@@ -261,25 +281,33 @@ const saying = (number: number, silent: readonly string[], ...abouts: readonly s
 };
 
 test("does not blame a healthy server for a peer that receives no UDP, even if no third server responds", () => {
-  const [deaf, sound] = look({ [ONE]: saying(1, [TWO, THREE], "network"), [TWO]: server(2) });
-  expect(deaf?.problems).toMatchObject([{ about: "network" }]);
-  expect(sound).toMatchObject({
+  const [isolated, healthy] = runSurvey({
+    [ONE]: serverWithProblems(1, [TWO, THREE], "network"),
+    [TWO]: server(2),
+  });
+  expect(isolated?.problems).toMatchObject([{ about: "network" }]);
+  expect(healthy).toMatchObject({
     isHeard: true,
     silence: { cause: expect.stringMatching(/^n1 receives no UDP traffic from any other/) },
   });
 });
 
-test.each<readonly [string, readonly string[], Pages, string]>([
+test.each<readonly [string, readonly string[], StatusPages, string]>([
   ["only one peer reports the mismatch", [`key of ${THREE}`], server(3), "n2 reports: so"],
-  ["only the silent server reports the mismatch", [], saying(3, [], `key of ${ONE}`), "n3 reports: so"],
+  [
+    "only the silent server reports the mismatch",
+    [],
+    serverWithProblems(3, [], `key of ${ONE}`),
+    "n3 reports: so",
+  ],
   ["the silent server does not respond to the client", [`key of ${THREE}`], {}, "n2 reports: so"],
-])("blames a mismatched cluster key rather than a blocked port when %s", (_, abouts, three, cause) => {
-  const one = { ...saying(1, [THREE]), "/peers/": heardAt(2, TWO) };
-  const found = look({ [ONE]: one, [TWO]: saying(2, [THREE], ...abouts), [THREE]: three });
+])("blames a mismatched cluster key rather than a blocked port when %s", (_, subjects, three, cause) => {
+  const one = { ...serverWithProblems(1, [THREE]), "/peers/": peerEntry(2, TWO) };
+  const found = runSurvey({ [ONE]: one, [TWO]: serverWithProblems(2, [THREE], ...subjects), [THREE]: three });
   expect(found.find(({ address }) => address === THREE)?.silence?.cause).toBe(cause);
 });
 
 test("does not mistake rounding of `last_heard` for a new packet from a silent server", () => {
-  const pages = ["000", "001"].map((ms) => heardAt(2, TWO, `2023-11-14T22:13:19.${ms}Z`));
-  expect(look({ [ONE]: server(1, [], { "/peers/": pages }) })[1]?.silence?.contact).toBe("unreachable");
+  const pages = ["000", "001"].map((ms) => peerEntry(2, TWO, `2023-11-14T22:13:19.${ms}Z`));
+  expect(runSurvey({ [ONE]: server(1, [], { "/peers/": pages }) })[1]?.silence?.contact).toBe("unreachable");
 });

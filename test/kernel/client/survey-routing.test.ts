@@ -3,37 +3,41 @@
  * trusts.
  */
 import { expect, test } from "vitest";
-import { createSurvey, step, type SurveyConfig, surveyed } from "../../../kernel/client/survey.ts";
+import { createSurvey, step, type SurveyConfig, surveyResults } from "../../../kernel/client/survey.ts";
 import type { Event } from "../../../kernel/event.ts";
 import type { Address, MachineId, MonoMs, UnixMs, VPath } from "../../../kernel/ids.ts";
 import { type PageResponse, parseRelayRequest, printRelayResponse } from "../../../kernel/relay.ts";
 import { utf8Encode } from "../../../kernel/text.ts";
 
-const ENTRY = "192.0.2.1:8000";
+const ENTRY_POINT = "192.0.2.1:8000";
 const TIMEOUT_MS = 2_000;
-const FOREIGN = 9_999;
+const FOREIGN_SERVER = 9_999;
 const addressOf = (server: number): string => `10.0.${server >> 8}.${server & 255}:5`;
 const idOf = (server: number) => String(server).padStart(32, "0") as MachineId;
 
 /** The server that a connection reaches, or how it fails. */
-type Outcome = number | "dropped" | "refused";
-type Network = {
+type ConnectionOutcome = number | "dropped" | "refused";
+type FakeNetwork = {
   readonly size?: number;
   /** Returns the outcome of the nth request to the entry point. */
-  readonly entry?: (nth: number) => Outcome;
+  readonly entry?: (nth: number) => ConnectionOutcome;
   /** Returns the outcome of the client's nth direct request for a page of `server`. */
-  readonly direct: (server: number, page: string, nth: number) => Outcome;
+  readonly direct: (server: number, page: string, nth: number) => ConnectionOutcome;
   /** Returns the outcome of the relay's nth request to `server`. */
-  readonly relayed?: (server: number, nth: number) => Outcome | "busy";
+  readonly relayed?: (server: number, nth: number) => ConnectionOutcome | "busy";
   readonly old?: readonly number[];
   readonly config?: Partial<SurveyConfig>;
 };
 
-function respond({ size = 3, old = [] }: Network, outcome: Outcome, path: string): PageResponse {
+function respond(
+  { size = 3, old = [] }: FakeNetwork,
+  outcome: ConnectionOutcome,
+  path: string,
+): PageResponse {
   if (typeof outcome !== "number")
     return { page: null, ...(outcome === "dropped" ? { timedOut: true } : {}) };
   const others = Array.from({ length: size }, (_, at) => at + 1).filter((each) => each !== outcome);
-  const peers = (outcome === FOREIGN ? [FOREIGN + 1] : others).map((each) => {
+  const peers = (outcome === FOREIGN_SERVER ? [FOREIGN_SERVER + 1] : others).map((each) => {
     return [idOf(each), { addr: addressOf(each), last_heard: "2030-01-01T00:00:00.000Z" }] as const;
   });
   const page = {
@@ -51,10 +55,10 @@ function respond({ size = 3, old = [] }: Network, outcome: Outcome, path: string
 }
 
 /** Runs a survey in virtual time. Each row names the machine, how it responded, and whose image was attributed to it. */
-function survey(network: Network) {
+function survey(network: FakeNetwork) {
   const { entry = () => 1, direct, relayed = (server) => server } = network;
   const at = (mono: number) => ({ mono: mono as MonoMs, wall: 0 as UnixMs });
-  const config = { path: "/site/a" as VPath, entryPoints: [ENTRY], deadlineMs: 60_000, history: true };
+  const config = { path: "/site/a" as VPath, entryPoints: [ENTRY_POINT], deadlineMs: 60_000, history: true };
   const state = createSurvey({ ...config, ...network.config }, at(0));
   const counts = new Map<string, number>();
   const nth = (key: string): number => counts.set(key, (counts.get(key) ?? 0) + 1).get(key) ?? 0;
@@ -65,7 +69,9 @@ function survey(network: Network) {
 
   function get(address: string, path: string): PageResponse {
     const outcome =
-      address === ENTRY ? entry(nth(ENTRY)) : direct(serverAt(address), path, nth(address + path));
+      address === ENTRY_POINT
+        ? entry(nth(ENTRY_POINT))
+        : direct(serverAt(address), path, nth(address + path));
     const request = typeof outcome === "number" ? parseRelayRequest(path) : null;
     if (request === null || network.old?.includes(outcome as number) === true)
       return respond(network, outcome, path);
@@ -98,7 +104,7 @@ function survey(network: Network) {
       queue.push({ due: elapsedMs + delayMs, event: { kind: "http_got", op: effect.op, body, ...info } });
     }
   }
-  const servers = surveyed(state);
+  const servers = surveyResults(state);
   const rows = servers.map(({ machine, answered, relayedBy, holdings }) => {
     const route = relayedBy === undefined ? "direct" : "relayed";
     return `${Number(machine)} ${answered ? `${route} ${Number(holdings[0]?.image)}` : "silent"}`;
@@ -165,15 +171,15 @@ test.each(["dropped", "busy"] as const)("retries the relay after its first attem
 });
 
 test("finishes the direct retry first if the caller cannot use a relayed response", () => {
-  const direct: Network["direct"] = (server, page, nth) =>
+  const direct: FakeNetwork["direct"] = (server, page, nth) =>
     nth === 1 && page !== "/list-dir/site" ? "dropped" : server;
   expect(survey({ direct, config: { prefersDirect: true } }).rows).toEqual(ALL_DIRECT);
 });
 
 test.each([
   ["the entry point", 1, []],
-  ["a server of another cluster", FOREIGN, []],
-  ["an older server of another cluster", FOREIGN, [FOREIGN]],
+  ["a server of another cluster", FOREIGN_SERVER, []],
+  ["an older server of another cluster", FOREIGN_SERVER, [FOREIGN_SERVER]],
 ])("ignores the direct response when every address leads to %s", (_, responder, old) => {
   expect(survey({ direct: () => responder, old }).rows).toEqual(BEHIND_RELAY);
 });
@@ -208,7 +214,7 @@ test("reports that the reachable server is too old to relay", () => {
 
 test("does not expire at a deadline that passed while the client was paused", () => {
   const at = (mono: number) => ({ mono: mono as MonoMs, wall: 0 as UnixMs });
-  const state = createSurvey({ path: null, entryPoints: [ENTRY], deadlineMs: 5_000 }, at(0));
+  const state = createSurvey({ path: null, entryPoints: [ENTRY_POINT], deadlineMs: 5_000 }, at(0));
   const endsAt = (mono: number): boolean =>
     step(state, { kind: "wake" }, at(mono)).some(({ kind }) => kind === "stopped");
   expect([0, 9_000, 20_000].map(endsAt)).toEqual([false, false, true]);

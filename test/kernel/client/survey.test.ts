@@ -9,7 +9,7 @@ import { utf8Encode } from "../../../kernel/text.ts";
 const NOW = { mono: 0 as MonoMs, wall: 0 as UnixMs };
 
 /** Runs a survey in which every server reports `peers`, and returns the addresses that it contacted. */
-function asked(entryPoint: string, peers: readonly string[]): readonly string[] {
+function contactedAddresses(entryPoint: string, peers: readonly string[]): readonly string[] {
   const config = { path: null, entryPoints: [entryPoint], deadlineMs: 1_000 };
   const state = createSurvey(config, NOW);
   const body = utf8Encode(JSON.stringify(Object.fromEntries(peers.map((addr, at) => [`n${at}`, { addr }]))));
@@ -32,22 +32,25 @@ function asked(entryPoint: string, peers: readonly string[]): readonly string[] 
   return [...out];
 }
 
-const NEAR = ["127.0.0.1:80", "[::1]:80", "[0:0:0:0:0:0:0:1]:81", "169.254.169.254:80"];
+const LOCAL_ADDRESSES = ["127.0.0.1:80", "[::1]:80", "[0:0:0:0:0:0:0:1]:81", "169.254.169.254:80"];
 
 test("ignores loopback and link-local peer addresses that a remote server reports", () => {
-  expect(asked("10.0.0.1:5", ["10.0.0.2:5", ...NEAR, "host.example.org:5"])).toEqual([
+  expect(contactedAddresses("10.0.0.1:5", ["10.0.0.2:5", ...LOCAL_ADDRESSES, "host.example.org:5"])).toEqual([
     "10.0.0.1:5",
     "10.0.0.2:5",
   ]);
 });
 
 test("discovers loopback peers when the entry point is itself on loopback", () => {
-  expect(asked("127.0.0.1:5", ["127.0.0.2:5", "127.0.0.1:5"])).toEqual(["127.0.0.1:5", "127.0.0.2:5"]);
+  expect(contactedAddresses("127.0.0.1:5", ["127.0.0.2:5", "127.0.0.1:5"])).toEqual([
+    "127.0.0.1:5",
+    "127.0.0.2:5",
+  ]);
 });
 
 test("never resolves a host name that a server reports, even if it looks like an IPv6 address", () => {
   const names = ["[ad.de]:80", "[cafe]:80", "[a:b.example]:80", "[a:b.de]:80"];
-  expect(asked("10.0.0.1:5", [...names, "[2001:db8::7]:5", "[::ffff:10.0.0.3]:5"])).toEqual([
+  expect(contactedAddresses("10.0.0.1:5", [...names, "[2001:db8::7]:5", "[::ffff:10.0.0.3]:5"])).toEqual([
     "10.0.0.1:5",
     "[2001:db8::7]:5",
     "[::ffff:10.0.0.3]:5",

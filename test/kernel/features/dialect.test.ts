@@ -6,49 +6,56 @@ import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import { FEATURES } from "../../../kernel/features/feature.ts";
 import type { ConnId } from "../../../kernel/ids.ts";
-import { allTakeBytes, askDialects } from "../../../kernel/peers/dialect.ts";
+import { allPeersSupportNonUtf8, probePeerVersions } from "../../../kernel/peers/dialect.ts";
 import { statusPage } from "../../../kernel/status.ts";
 import { utf8Encode } from "../../../kernel/text.ts";
 import { encodePacket } from "../../../kernel/wire/packet.ts";
-import { oldStatus } from "../../rig/old-pages.ts";
+import { legacyStatus } from "../../rig/old-pages.ts";
 import {
   type Rig,
   addressOf,
   createRig,
-  found,
+  foundImage,
   imageOf,
   indexOf,
   machineOf,
-  NOTHING,
+  EMPTY_GOSSIP,
   pathOf,
   sentFrames,
-  stageLacking,
+  stageWithMissingBlocks,
   stateOf,
-  WALL,
+  START_WALL_MS,
 } from "../rig.ts";
 
 const A = imageOf(7);
-const NOT_TEXT = { ok: false, code: "index_not_text", detail: "/J\\xfcrgen.txt" } as const;
-const OURS = JSON.stringify({ version: "1.0.0", machine_id: machineOf(9), run: "7" });
-const OLD = JSON.stringify(oldStatus());
+const NON_UTF8_ERROR = { ok: false, code: "index_not_text", detail: "/J\\xfcrgen.txt" } as const;
+const CURRENT_STATUS = JSON.stringify({ version: "1.0.0", machine_id: machineOf(9), run: "7" });
+const LEGACY_STATUS = JSON.stringify(legacyStatus());
 
 /**
  * Responds to status page requests from `pages` and returns the addresses that were queried. Other addresses do not
  * respond.
  */
-function answer(rig: Rig, effects: readonly Effect[], pages: Readonly<Record<string, string>>): string[] {
+function serveStatusPages(
+  rig: Rig,
+  effects: readonly Effect[],
+  pages: Readonly<Record<string, string>>,
+): string[] {
   return effects.flatMap((effect) => {
     if (effect.kind !== "http_get" || effect.path !== "/status/") return [];
     const text = pages[effect.address];
     const body = text === undefined ? null : utf8Encode(text);
-    return [effect.address, ...answer(rig, rig.feed({ kind: "http_got", op: effect.op, body }), pages)];
+    return [
+      effect.address,
+      ...serveStatusPages(rig, rig.feed({ kind: "http_got", op: effect.op, body }), pages),
+    ];
   });
 }
 
 /**
  * Uploads an image to a server with two listed peers, and fails its first staging attempt because of a non-UTF-8 path.
  */
-function refusedOnce(pages: Readonly<Record<string, string>>) {
+function uploadNonUtf8Image(pages: Readonly<Record<string, string>>) {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -57,8 +64,8 @@ function refusedOnce(pages: Readonly<Record<string, string>>) {
   rig.done("put_promise");
   rig.done("load_index", { kind: "index", index: indexOf(A, 1) });
   expect(rig.pending.at(-1)?.request).toMatchObject({ kind: "prepare_stage", textOnly: true });
-  const asked = answer(rig, rig.disk("prepare_stage", NOT_TEXT), pages);
-  return { rig, asked };
+  const queried = serveStatusPages(rig, rig.disk("prepare_stage", NON_UTF8_ERROR), pages);
+  return { rig, asked: queried };
 }
 
 function problems({ node }: Rig): readonly { about: string; what: string }[] {
@@ -67,30 +74,33 @@ function problems({ node }: Rig): readonly { about: string; what: string }[] {
 }
 
 test("accepts an image with a non-UTF-8 path once all listed servers are known not to run 0.6.12", () => {
-  const { rig, asked } = refusedOnce({ [addressOf(1)]: OURS, [addressOf(2)]: OURS });
-  expect(asked).toEqual([addressOf(1), addressOf(2)]);
+  const { rig, asked: queried } = uploadNonUtf8Image({
+    [addressOf(1)]: CURRENT_STATUS,
+    [addressOf(2)]: CURRENT_STATUS,
+  });
+  expect(queried).toEqual([addressOf(1), addressOf(2)]);
   expect(problems(rig)).toEqual([]);
   rig.wait(1_000);
   rig.done("load_index", { kind: "index", index: indexOf(A, 1) });
   expect(rig.pending.at(-1)?.request).not.toHaveProperty("textOnly");
-  rig.done("prepare_stage", stageLacking(1, []));
+  rig.done("prepare_stage", stageWithMissingBlocks(1, []));
   expect(sentFrames(rig.done("commit"))).toMatchObject([{ notification: { type: "ReceivedImage" } }]);
 });
 
 test.each([
-  ["runs 0.6.12", { [addressOf(1)]: OURS, [addressOf(2)]: OLD }],
-  ["does not respond", { [addressOf(1)]: OURS }],
+  ["runs 0.6.12", { [addressOf(1)]: CURRENT_STATUS, [addressOf(2)]: LEGACY_STATUS }],
+  ["does not respond", { [addressOf(1)]: CURRENT_STATUS }],
 ])(
   "rejects an image with a non-UTF-8 path, naming the file and the server, while a listed server %s",
   (_, pages) => {
-    const { rig } = refusedOnce(pages);
+    const { rig } = uploadNonUtf8Image(pages);
     let effects: readonly Effect[] = [];
     for (let second = 0; second < 20 && rig.node.downloads.running.size > 0; second++) {
-      answer(rig, rig.wait(1_000), pages);
+      serveStatusPages(rig, rig.wait(1_000), pages);
       if (rig.pending.some(({ request }) => request.kind === "load_index")) {
         rig.done("load_index", { kind: "index", index: indexOf(A, 1) });
-        effects = rig.disk("prepare_stage", NOT_TEXT);
-        answer(rig, effects, pages);
+        effects = rig.disk("prepare_stage", NON_UTF8_ERROR);
+        serveStatusPages(rig, effects, pages);
       }
     }
     expect(sentFrames(effects)).toMatchObject([
@@ -109,30 +119,33 @@ test.each([
     "a connection to it closes",
     (rig: Rig) => rig.feed({ kind: "conn_closed", conn: 4 as ConnId, why: "closed" }),
   ],
-  ["its packets stop advertising features", (rig: Rig) => rig.gossip(2, NOTHING)],
-])("rechecks a peer's version, in case it was downgraded to 0.6.12, when %s", (_, goBack) => {
+  ["its packets stop advertising features", (rig: Rig) => rig.gossip(2, EMPTY_GOSSIP)],
+])("rechecks a peer's version, in case it was downgraded to 0.6.12, when %s", (_, downgrade) => {
   const rig = createRig();
   rig.start();
-  const packet = { machine: machineOf(2), yourConfig: rig.node.directories.digest, message: NOTHING };
+  const packet = { machine: machineOf(2), yourConfig: rig.node.directories.digest, message: EMPTY_GOSSIP };
   const bytes = encodePacket({ ...packet, features: FEATURES });
   rig.feed({ kind: "datagram", from: addressOf(2), bytes });
   rig.open(4, addressOf(2).replace(/:.*/, ":50001"));
-  askDialects(rig.node);
-  answer(rig, rig.node.effects.splice(0), { [addressOf(1)]: OURS, [addressOf(2)]: OURS });
+  probePeerVersions(rig.node);
+  serveStatusPages(rig, rig.node.effects.splice(0), {
+    [addressOf(1)]: CURRENT_STATUS,
+    [addressOf(2)]: CURRENT_STATUS,
+  });
   rig.wait(6_000);
-  expect(allTakeBytes(rig.node)).toBe(true);
-  goBack(rig);
-  expect(allTakeBytes(rig.node)).toBe(false);
+  expect(allPeersSupportNonUtf8(rig.node)).toBe(true);
+  downgrade(rig);
+  expect(allPeersSupportNonUtf8(rig.node)).toBe(false);
 });
 
 /**
  * Requests the index of a stored image with a non-UTF-8 path on behalf of a peer, and returns the server's response.
  */
-function askIndex(rig: Rig, conn: number, id: number, pages: Readonly<Record<string, string>>) {
+function requestIndex(rig: Rig, conn: number, id: number, pages: Readonly<Record<string, string>>) {
   rig.request(conn, id, { type: "GetIndex", image: A, hint: null });
   expect(rig.pending.at(-1)?.request).toMatchObject({ kind: "read_index", textOnly: true });
-  const effects = rig.disk("read_index", NOT_TEXT);
-  answer(rig, effects, pages);
+  const effects = rig.disk("read_index", NON_UTF8_ERROR);
+  serveStatusPages(rig, effects, pages);
   if (rig.pending.every(({ request }) => request.kind !== "read_index")) return sentFrames(effects)[0];
   expect(rig.pending.at(-1)?.request).not.toHaveProperty("textOnly");
   return sentFrames(rig.done("read_index", { kind: "bytes", bytes: new Uint8Array(3) }))[0];
@@ -140,18 +153,18 @@ function askIndex(rig: Rig, conn: number, id: number, pages: Readonly<Record<str
 
 test("serves an index with a non-UTF-8 path only to a peer whose version was checked after it connected", () => {
   const rig = createRig();
-  rig.start([found(pathOf("x"), stateOf(A, WALL))]);
+  rig.start([foundImage(pathOf("x"), stateOf(A, START_WALL_MS))]);
   rig.wait(1_000);
   const host = addressOf(1).split(":")[0] ?? "";
-  const got = { response: { type: "GetIndex" } };
-  const refused = { response: { type: "Error", text: "index not found" } };
+  const served = { response: { type: "GetIndex" } };
+  const rejected = { response: { type: "Error", text: "index not found" } };
   rig.open(2, `${host}:50001`);
-  expect(askIndex(rig, 2, 1, { [addressOf(1)]: OURS })).toMatchObject(refused); // This triggers the version check.
-  expect(askIndex(rig, 2, 2, {})).toMatchObject(got);
+  expect(requestIndex(rig, 2, 1, { [addressOf(1)]: CURRENT_STATUS })).toMatchObject(rejected); // This triggers the version check.
+  expect(requestIndex(rig, 2, 2, {})).toMatchObject(served);
   rig.wait(2_000);
   rig.open(4, `${host}:50002`); // The peer may have been downgraded to 0.6.12 since.
-  expect(askIndex(rig, 4, 1, { [addressOf(1)]: OLD })).toMatchObject(refused);
-  expect(askIndex(rig, 4, 2, {})).toMatchObject(refused);
+  expect(requestIndex(rig, 4, 1, { [addressOf(1)]: LEGACY_STATUS })).toMatchObject(rejected);
+  expect(requestIndex(rig, 4, 2, {})).toMatchObject(rejected);
   rig.open(6); // This host is not in the peer list.
-  expect(askIndex(rig, 6, 1, {})).toMatchObject(refused);
+  expect(requestIndex(rig, 6, 1, {})).toMatchObject(rejected);
 });

@@ -3,18 +3,36 @@ import { describe, expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { Effect } from "../../../kernel/effect.ts";
 import { FEATURES, type Features, featuresWithout } from "../../../kernel/features/feature.ts";
-import { answerTo, parseOffer, printOffer } from "../../../kernel/features/offer.ts";
+import {
+  featuresResponseHeader,
+  parseFeaturesHeader,
+  formatFeaturesHeader,
+} from "../../../kernel/features/offer.ts";
 import type { Address, ConnId, MonoMs } from "../../../kernel/ids.ts";
-import { connectionTo, createLinks, opened, speaks } from "../../../kernel/rpc/links.ts";
+import {
+  connectionTo,
+  createConnectionTable,
+  handleConnOpened,
+  connSupports,
+} from "../../../kernel/rpc/links.ts";
 import { statusPage } from "../../../kernel/status.ts";
 import { type Cbor, decodeCbor, encodeCbor } from "../../../kernel/wire/cbor.ts";
 import { encodePacket } from "../../../kernel/wire/packet.ts";
-import { addressOf, createRig, imageOf, machineOf, NOTHING, pathOf, type Rig, sentPackets } from "../rig.ts";
+import {
+  addressOf,
+  createRig,
+  imageOf,
+  machineOf,
+  EMPTY_GOSSIP,
+  pathOf,
+  type Rig,
+  sentPackets,
+} from "../rig.ts";
 
 describe("the `ciruela-features` header", () => {
   test("round-trips a feature list", () => {
-    expect(parseOffer(printOffer(FEATURES))).toEqual(FEATURES);
-    expect(printOffer([])).toBe("");
+    expect(parseFeaturesHeader(formatFeaturesHeader(FEATURES))).toEqual(FEATURES);
+    expect(formatFeaturesHeader([])).toBe("");
   });
 
   test.each([
@@ -31,16 +49,16 @@ describe("the `ciruela-features` header", () => {
     ["a name after 63 others", `${"x,".repeat(63)}many-blocks`, ["many-blocks"]],
     ["a name after 64 others", `${"x,".repeat(64)}many-blocks`, []],
   ])("parses %s", (_, text, features) => {
-    expect(parseOffer(text)).toEqual(features);
+    expect(parseFeaturesHeader(text)).toEqual(features);
   });
 
   test("is sent in reply only if the peer sent the header and this side has features", () => {
-    expect([answerTo(undefined, "a"), answerTo("", "a"), answerTo("a", ""), answerTo("b", "a")]).toEqual([
-      null,
-      "a",
-      null,
-      "a",
-    ]);
+    expect([
+      featuresResponseHeader(undefined, "a"),
+      featuresResponseHeader("", "a"),
+      featuresResponseHeader("a", ""),
+      featuresResponseHeader("b", "a"),
+    ]).toEqual([null, "a", null, "a"]);
   });
 });
 
@@ -55,58 +73,73 @@ describe("a feature on a connection", () => {
     ["is disabled when it is turned off locally", featuresWithout([feature]), "many-blocks", false],
   ] as readonly [string, Features, string | undefined, boolean][])("%s", (_, own, offer, expected) => {
     const out: Effect[] = [];
-    const links = createLinks<string>(DEFAULT_LIMITS, own);
+    const links = createConnectionTable<string>(DEFAULT_LIMITS, own);
     const dialled = connectionTo(links, address, 0 as MonoMs, out);
     if (dialled === null) throw new Error("dialling a new address must succeed");
-    expect(speaks(links, dialled, feature)).toBe(false); // The connection is not open yet.
-    opened(links, { kind: "conn_open", conn: dialled, address, side: "dialled", offer }, 1 as MonoMs, out);
+    expect(connSupports(links, dialled, feature)).toBe(false); // The connection is not open yet.
+    handleConnOpened(
+      links,
+      { kind: "conn_open", conn: dialled, address, side: "dialled", offer },
+      1 as MonoMs,
+      out,
+    );
     const accepted = 2 as ConnId;
-    opened(links, { kind: "conn_open", conn: accepted, address, side: "accepted", offer }, 1 as MonoMs, out);
-    expect([speaks(links, dialled, feature), speaks(links, accepted, feature)]).toEqual([expected, expected]);
+    handleConnOpened(
+      links,
+      { kind: "conn_open", conn: accepted, address, side: "accepted", offer },
+      1 as MonoMs,
+      out,
+    );
+    expect([connSupports(links, dialled, feature), connSupports(links, accepted, feature)]).toEqual([
+      expected,
+      expected,
+    ]);
   });
 });
 
 describe("feature advertisement in gossip", () => {
-  const sayTo = (rig: Rig, from: number, features?: Features) => {
-    const more = features === undefined ? {} : { features };
+  const gossipFrom = (rig: Rig, from: number, features?: Features) => {
+    const extra = features === undefined ? {} : { features };
     const packet = {
       machine: machineOf(from),
       yourConfig: rig.node.directories.digest,
-      message: NOTHING,
-      ...more,
+      message: EMPTY_GOSSIP,
+      ...extra,
     };
     rig.feed({ kind: "datagram", from: addressOf(from), bytes: encodePacket(packet) });
   };
-  const others = (rig: Rig) =>
+  const peerStatus = (rig: Rig) =>
     (statusPage(rig.node, "/status/") as { peers: { other_features: unknown } }).peers;
 
   test("includes features only in the periodic BaseDirs packets", () => {
     const rig = createRig();
     rig.start();
-    for (const from of [1, 2]) sayTo(rig, from);
+    for (const from of [1, 2]) gossipFrom(rig, from);
     rig.gossip(1, { type: "Complete", path: pathOf("x"), image: imageOf(1) });
-    const stranger = encodePacket({ machine: machineOf(2), yourConfig: null, message: NOTHING });
-    rig.feed({ kind: "datagram", from: addressOf(2), bytes: stranger });
+    const unsyncedPacket = encodePacket({ machine: machineOf(2), yourConfig: null, message: EMPTY_GOSSIP });
+    rig.feed({ kind: "datagram", from: addressOf(2), bytes: unsyncedPacket });
     rig.wait(1_000);
-    const told = sentPackets(rig.all).map(({ packet }) => [packet.message.type, packet.features] as const);
-    expect(new Set(told.map(([type]) => type))).toEqual(new Set(["ConfigSync", "CompleteAck", "BaseDirs"]));
-    for (const [type, features] of told) expect(features).toEqual(type === "BaseDirs" ? FEATURES : undefined);
+    const sent = sentPackets(rig.all).map(({ packet }) => [packet.message.type, packet.features] as const);
+    expect(new Set(sent.map(([type]) => type))).toEqual(new Set(["ConfigSync", "CompleteAck", "BaseDirs"]));
+    for (const [type, features] of sent) expect(features).toEqual(type === "BaseDirs" ? FEATURES : undefined);
   });
 
   test("tracks a peer's most recently advertised features, even after a downgrade to 0.6.12", () => {
     const rig = createRig();
     rig.start();
-    const spoken = () => [...rig.node.gossip.view.peers.values()].map(({ features }) => features);
+    const peerFeatures = () => [...rig.node.gossip.view.peers.values()].map(({ features }) => features);
     rig.gossip(1, { type: "CompleteAck", path: pathOf("x") });
-    expect(spoken()).toEqual([null]);
-    expect(others(rig)).toMatchObject({ other_features: [] }); // The peer has not advertised its features yet.
-    sayTo(rig, 1, FEATURES);
-    expect([spoken(), others(rig)]).toMatchObject([[FEATURES], { other_features: [] }]);
+    expect(peerFeatures()).toEqual([null]);
+    expect(peerStatus(rig)).toMatchObject({ other_features: [] }); // The peer has not advertised its features yet.
+    gossipFrom(rig, 1, FEATURES);
+    expect([peerFeatures(), peerStatus(rig)]).toMatchObject([[FEATURES], { other_features: [] }]);
     rig.gossip(1, { type: "CompleteAck", path: pathOf("x") });
-    expect(spoken()).toEqual([FEATURES]);
-    sayTo(rig, 1);
-    expect(spoken()).toEqual([[]]);
-    expect(others(rig)).toMatchObject({ other_features: [{ addr: addressOf(1), name: "n1", features: [] }] });
+    expect(peerFeatures()).toEqual([FEATURES]);
+    gossipFrom(rig, 1);
+    expect(peerFeatures()).toEqual([[]]);
+    expect(peerStatus(rig)).toMatchObject({
+      other_features: [{ addr: addressOf(1), name: "n1", features: [] }],
+    });
     expect(statusPage(rig.node, "/peers/")).toMatchObject({ [machineOf(1)]: { features: [] } });
   });
 
@@ -123,7 +156,7 @@ describe("feature advertisement in gossip", () => {
       const plain = encodePacket({
         machine: machineOf(1),
         yourConfig: rig.node.directories.digest,
-        message: NOTHING,
+        message: EMPTY_GOSSIP,
       });
       const decoded = decodeCbor(plain, "ignore");
       if (!decoded.ok) throw new Error("a packet that we encoded must decode");

@@ -4,13 +4,13 @@
  */
 import { describe, expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
-import { SUM_BYTES } from "../../../kernel/index/packed.ts";
+import { WEAK_CHECKSUM_BYTES } from "../../../kernel/index/packed.ts";
 import type { DiskValue } from "../../../kernel/storage/request.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { decodeFrame, encodeFrame } from "../../../kernel/wire/frame.ts";
-import { SUMS_BLOCKS } from "../../../kernel/wire/limits.ts";
+import { CHECKSUMS_PER_RESPONSE } from "../../../kernel/wire/limits.ts";
 import type { Request, Response } from "../../../kernel/wire/message.ts";
-import { IMAGE, open } from "../followed.ts";
+import { SWARM_IMAGE, acceptConnection } from "../followed.ts";
 import {
   addressOf,
   createRig,
@@ -19,43 +19,48 @@ import {
   pathOf,
   type Rig,
   sentFrames,
-  stageLacking,
-  WALL,
+  stageWithMissingBlocks,
+  START_WALL_MS,
 } from "../rig.ts";
 
 const CLIENT = 2;
 const PEER = 4;
-const BLOCKS = 20;
-const OLDER = { path: pathOf("a"), image: imageOf(6), file: "/file" as ByteString };
-const all = (count: number) => Array.from({ length: count }, (_, at) => at);
-const sums = new Uint8Array(BLOCKS * SUM_BYTES).fill(7);
+const BLOCK_COUNT = 20;
+const OLDER_FILE = { path: pathOf("a"), image: imageOf(6), file: "/file" as ByteString };
+const range = (count: number) => Array.from({ length: count }, (_, at) => at);
+const checksums = new Uint8Array(BLOCK_COUNT * WEAK_CHECKSUM_BYTES).fill(7);
 
 /**
  * Starts a download in which the first ten blocks of a file are already staged and an older version of the file is
  * available.
  */
-function fetching(offer = "many-blocks, moved-blocks", blocks = BLOCKS) {
+function startDownload(offer = "many-blocks, moved-blocks", blocks = BLOCK_COUNT) {
   const rig = createRig();
   rig.start();
-  open(rig, CLIENT, "10.9.9.9:40000", offer);
-  open(rig, PEER, `${addressOf(1).split(":")[0]}:40001`, "moved-blocks");
-  rig.frame(CLIENT, { kind: "notification", notification: { type: "PublishImage", image: IMAGE } });
-  rig.upload(CLIENT, 1, "a", IMAGE);
+  acceptConnection(rig, CLIENT, "10.9.9.9:40000", offer);
+  acceptConnection(rig, PEER, `${addressOf(1).split(":")[0]}:40001`, "moved-blocks");
+  rig.frame(CLIENT, { kind: "notification", notification: { type: "PublishImage", image: SWARM_IMAGE } });
+  rig.upload(CLIENT, 1, "a", SWARM_IMAGE);
   rig.done("put_promise");
-  rig.done("load_index", { kind: "index", index: indexOf(IMAGE, blocks) });
-  const stage = stageLacking(blocks, all(blocks).slice(10)) as Extract<DiskValue, { kind: "stage" }>;
-  const out = rig.done("prepare_stage", { ...stage, movable: [{ block: 0, older: OLDER }] });
+  rig.done("load_index", { kind: "index", index: indexOf(SWARM_IMAGE, blocks) });
+  const stage = stageWithMissingBlocks(blocks, range(blocks).slice(10)) as Extract<
+    DiskValue,
+    { kind: "stage" }
+  >;
+  const out = rig.done("prepare_stage", { ...stage, movable: [{ block: 0, older: OLDER_FILE }] });
   return { rig, out };
 }
 
-function asked(effects: readonly Effect[]): readonly { readonly id: number; readonly request: Request }[] {
+function clientRequests(
+  effects: readonly Effect[],
+): readonly { readonly id: number; readonly request: Request }[] {
   return sentFrames(effects, CLIENT).flatMap((each) =>
     each.kind === "request" ? [{ id: each.id, request: each.request }] : [],
   );
 }
 
-const blocksAsked = (effects: readonly Effect[]) =>
-  asked(effects).flatMap(({ request }) =>
+const requestedBlocks = (effects: readonly Effect[]) =>
+  clientRequests(effects).flatMap(({ request }) =>
     request.type === "GetBlocks"
       ? request.blocks
       : request.type === "GetBlock"
@@ -63,126 +68,142 @@ const blocksAsked = (effects: readonly Effect[]) =>
         : [],
   );
 
-const answered = (data: Uint8Array | null, isComing = false): Response => ({
+const checksumResponse = (data: Uint8Array | null, isComing = false): Response => ({
   type: "GetSums",
   data,
   isComing,
 });
 
 test.each([
-  { kind: "request", id: 3, request: { type: "GetSums", image: IMAGE, path: pathOf("a"), block: 70_000 } },
-  { kind: "response", id: 3, response: answered(sums) },
-  { kind: "response", id: 3, response: answered(null, true) },
+  {
+    kind: "request",
+    id: 3,
+    request: { type: "GetSums", image: SWARM_IMAGE, path: pathOf("a"), block: 70_000 },
+  },
+  { kind: "response", id: 3, response: checksumResponse(checksums) },
+  { kind: "response", id: 3, response: checksumResponse(null, true) },
 ] as const)("round-trips a GetSums $kind", (message) => {
   expect(decodeFrame(encodeFrame(message))).toEqual({ ok: true, message });
 });
 
 test("rejects a response with more checksums than a range has blocks", () => {
-  const response = answered(new Uint8Array(SUMS_BLOCKS * SUM_BYTES + 1));
+  const response = checksumResponse(new Uint8Array(CHECKSUMS_PER_RESPONSE * WEAK_CHECKSUM_BYTES + 1));
   expect(decodeFrame(encodeFrame({ kind: "response", id: 3, response }))).toMatchObject({
     code: "bad_field",
   });
 });
 
 test("searches the older version with the client's checksums before requesting any block", () => {
-  const { rig, out } = fetching();
-  const request = { type: "GetSums", image: IMAGE, path: pathOf("a"), block: 0 };
-  expect(asked(out).map((each) => each.request)).toEqual([request]);
-  const next = rig.respond(CLIENT, asked(out)[0]!.id, answered(sums));
-  expect(asked(next)).toEqual([]);
+  const { rig, out } = startDownload();
+  const request = { type: "GetSums", image: SWARM_IMAGE, path: pathOf("a"), block: 0 };
+  expect(clientRequests(out).map((each) => each.request)).toEqual([request]);
+  const next = rig.respond(CLIENT, clientRequests(out)[0]!.id, checksumResponse(checksums));
+  expect(clientRequests(next)).toEqual([]);
   const search = rig.pending.find((each) => each.request.kind === "find_moved")?.request;
   expect(search).toMatchObject({
     block: 0,
-    older: OLDER,
-    sums,
+    older: OLDER_FILE,
+    sums: checksums,
     wanted: Uint8Array.of(0, 0b1111_1100, 0b1111),
   });
-  const rest = rig.done("find_moved", { kind: "found", found: Uint8Array.of(0, 0b1111_0000, 0b111) });
-  expect(blocksAsked(rest)).toEqual([10, 11, 19]);
+  const effectsAfterSearch = rig.done("find_moved", {
+    kind: "found",
+    found: Uint8Array.of(0, 0b1111_0000, 0b111),
+  });
+  expect(requestedBlocks(effectsAfterSearch)).toEqual([10, 11, 19]);
   expect(rig.node.gc.transfer.reused.blocks).toBe(10 + 7);
 });
 
 test("announces many recovered blocks to followers in a single message", () => {
   const blocks = 2_000;
-  const { rig, out } = fetching("many-blocks, moved-blocks", blocks);
-  open(rig, 6, `${addressOf(2).split(":")[0]}:40002`, "follow");
-  const signed = { timestamp: WALL, signatures: [new Uint8Array(64).fill(1)] };
-  const follow = { type: "Follow", number: 5, path: pathOf("a"), image: IMAGE, ...signed } as const;
+  const { rig, out } = startDownload("many-blocks, moved-blocks", blocks);
+  acceptConnection(rig, 6, `${addressOf(2).split(":")[0]}:40002`, "follow");
+  const signed = { timestamp: START_WALL_MS, signatures: [new Uint8Array(64).fill(1)] };
+  const follow = { type: "Follow", number: 5, path: pathOf("a"), image: SWARM_IMAGE, ...signed } as const;
   rig.frame(6, { kind: "notification", notification: follow });
-  rig.respond(CLIENT, asked(out)[0]!.id, answered(new Uint8Array(blocks * SUM_BYTES)));
+  rig.respond(
+    CLIENT,
+    clientRequests(out)[0]!.id,
+    checksumResponse(new Uint8Array(blocks * WEAK_CHECKSUM_BYTES)),
+  );
   const found = new Uint8Array(blocks / 8).fill(0xff);
-  const told = sentFrames(rig.done("find_moved", { kind: "found", found }), 6);
+  const announcements = sentFrames(rig.done("find_moved", { kind: "found", found }), 6);
   const have = { kind: "bits", from: 0, bits: found };
-  expect(told[0]).toEqual({ kind: "notification", notification: { type: "Have", number: 5, have } });
-  expect(told).toHaveLength(1);
+  expect(announcements[0]).toEqual({ kind: "notification", notification: { type: "Have", number: 5, have } });
+  expect(announcements).toHaveLength(1);
 });
 
 test.each([
-  ["the client has no checksums", answered(null)],
-  ["the number of checksums is wrong", answered(sums.subarray(8))],
+  ["the client has no checksums", checksumResponse(null)],
+  ["the number of checksums is wrong", checksumResponse(checksums.subarray(8))],
   ["the client returns an error", { type: "Error", text: "CantReadBlock" } as const],
 ])("eventually requests all missing blocks when %s", (_, response) => {
-  const { rig, out } = fetching();
-  const effects = [...rig.respond(CLIENT, asked(out)[0]!.id, response)];
+  const { rig, out } = startDownload();
+  const effects = [...rig.respond(CLIENT, clientRequests(out)[0]!.id, response)];
   for (let round = 0; round < 50; round++) {
     const later = rig.wait(250);
     effects.push(...later);
-    for (const { id, request } of asked(later))
+    for (const { id, request } of clientRequests(later))
       if (request.type === "GetSums") effects.push(...rig.respond(CLIENT, id, response));
   }
-  expect([...new Set(blocksAsked(effects))]).toEqual(all(BLOCKS).slice(10));
+  expect([...new Set(requestedBlocks(effects))]).toEqual(range(BLOCK_COUNT).slice(10));
 });
 
 test("does not retry a source that refuses checksums, and requests its blocks promptly", () => {
-  const { rig, out } = fetching();
-  const effects = [...rig.respond(CLIENT, asked(out)[0]!.id, { type: "Error", text: "not for clients" })];
+  const { rig, out } = startDownload();
+  const effects = [
+    ...rig.respond(CLIENT, clientRequests(out)[0]!.id, { type: "Error", text: "not for clients" }),
+  ];
   for (let round = 0; round < 8; round++) effects.push(...rig.wait(250));
-  expect(asked(effects).filter(({ request }) => request.type === "GetSums")).toEqual([]);
-  expect([...new Set(blocksAsked(effects))]).toEqual(all(BLOCKS).slice(10));
+  expect(clientRequests(effects).filter(({ request }) => request.type === "GetSums")).toEqual([]);
+  expect([...new Set(requestedBlocks(effects))]).toEqual(range(BLOCK_COUNT).slice(10));
 });
 
 test("requests all missing blocks immediately from a client without the moved-blocks feature", () => {
-  expect(blocksAsked(fetching("many-blocks").out)).toEqual(all(BLOCKS).slice(10));
+  expect(requestedBlocks(startDownload("many-blocks").out)).toEqual(range(BLOCK_COUNT).slice(10));
 });
 
 describe("a peer that requests checksums", () => {
-  const ask = (rig: Rig, id: number, block = 0) =>
+  const requestChecksums = (rig: Rig, id: number, block = 0) =>
     sentFrames(
-      rig.request(PEER, id, { type: "GetSums", image: IMAGE, path: pathOf("a"), block }),
+      rig.request(PEER, id, { type: "GetSums", image: SWARM_IMAGE, path: pathOf("a"), block }),
       PEER,
     ).flatMap((each) => (each.kind === "response" ? [each.response] : []));
 
   test("receives a pending status while they are in flight, and then receives them from memory", () => {
-    const { rig, out } = fetching();
-    expect(ask(rig, 1)).toEqual([answered(null, true)]);
-    rig.respond(CLIENT, asked(out)[0]!.id, answered(sums));
-    expect(ask(rig, 2)).toEqual([answered(sums)]);
+    const { rig, out } = startDownload();
+    expect(requestChecksums(rig, 1)).toEqual([checksumResponse(null, true)]);
+    rig.respond(CLIENT, clientRequests(out)[0]!.id, checksumResponse(checksums));
+    expect(requestChecksums(rig, 2)).toEqual([checksumResponse(checksums)]);
   });
 
-  test.each([1, BLOCKS, 2 ** 20])("receives none for block %i, which does not start a range", (block) => {
-    const { rig } = fetching();
-    expect(ask(rig, 1, block)).toEqual([answered(null)]);
-    expect(rig.node.downloads.running.get(pathOf("a"))?.deltaTransfer.peerRanges).toEqual([]);
-  });
+  test.each([1, BLOCK_COUNT, 2 ** 20])(
+    "receives none for block %i, which does not start a range",
+    (block) => {
+      const { rig } = startDownload();
+      expect(requestChecksums(rig, 1, block)).toEqual([checksumResponse(null)]);
+      expect(rig.node.downloads.running.get(pathOf("a"))?.deltaTransfer.peerRanges).toEqual([]);
+    },
+  );
 
   test("receives none if the client cannot compute them", () => {
-    expect(ask(fetching("many-blocks").rig, 1)).toEqual([answered(null)]);
+    expect(requestChecksums(startDownload("many-blocks").rig, 1)).toEqual([checksumResponse(null)]);
   });
 
   test("receives them from a committed file, which is read once for concurrent requests", () => {
-    const { rig, out } = fetching();
-    rig.respond(CLIENT, asked(out)[0]!.id, answered(sums));
+    const { rig, out } = startDownload();
+    rig.respond(CLIENT, clientRequests(out)[0]!.id, checksumResponse(checksums));
     rig.done("find_moved", { kind: "found", found: Uint8Array.of(0xff, 0xff, 0xff) });
     rig.done("commit");
-    expect([ask(rig, 1), ask(rig, 2)]).toEqual([[], []]);
-    const out2 = rig.done("sum_blocks", { kind: "sums", sums });
+    expect([requestChecksums(rig, 1), requestChecksums(rig, 2)]).toEqual([[], []]);
+    const out2 = rig.done("sum_blocks", { kind: "sums", sums: checksums });
     expect(sentFrames(out2, PEER)).toHaveLength(2);
     expect(rig.pending.some((each) => each.request.kind === "sum_blocks")).toBe(false);
   });
 
   test("receives an error if it is not in the peer list", () => {
-    const { rig } = fetching();
-    const request = { type: "GetSums", image: IMAGE, path: pathOf("a"), block: 0 } as const;
+    const { rig } = startDownload();
+    const request = { type: "GetSums", image: SWARM_IMAGE, path: pathOf("a"), block: 0 } as const;
     const [frame] = sentFrames(rig.request(CLIENT, 9, request), CLIENT);
     expect(frame).toMatchObject({ response: { type: "Error" } });
   });

@@ -15,23 +15,24 @@ import { digestOfConfigList } from "../../../kernel/wire/state-file.ts";
 import { kernelCast } from "../../../sim/run/cast.ts";
 import { SECOND } from "../../../sim/world/timeline.ts";
 import { createWorld } from "../../../sim/world/world.ts";
-import { addressOf, createRig, machineOf, NOTHING, type Rig, sentPackets } from "../rig.ts";
-import { player } from "../story/play.ts";
+import { addressOf, createRig, machineOf, EMPTY_GOSSIP, type Rig, sentPackets } from "../rig.ts";
+import { createStory } from "../story/play.ts";
 import { createCrypto } from "../../../sim/digest/crypto.ts";
 
 const { packetBytesMax, configSyncIntervalMs } = DEFAULT_LIMITS;
 const keysOf = (name: string, count = 300) =>
   Array.from({ length: count }, (_, at) => `${name}-${1_000 + at}`);
 const listOf = (keys: readonly string[]) => keys.map((key) => `/${key}` as VPath);
-const isLong = (effect: Effect) => effect.kind === "send_datagram" && effect.bytes.length > packetBytesMax;
+const isOversized = (effect: Effect) =>
+  effect.kind === "send_datagram" && effect.bytes.length > packetBytesMax;
 
 test("servers with hundreds of directories learn each other's config lists without oversized datagrams", () => {
-  const long: string[] = [];
+  const oversized: string[] = [];
   const world = createWorld({
     seed: "lists",
     observer: {
       stepped: (host, _, effects) => {
-        if (effects.some(isLong)) long.push(host.name);
+        if (effects.some(isOversized)) oversized.push(host.name);
       },
     },
   });
@@ -91,11 +92,15 @@ test("servers with hundreds of directories learn each other's config lists witho
       expect(peer?.configDigest).toBe(digestOfConfigList(listOf(keys)));
       expect([...(peer?.configs ?? [])].toSorted()).toEqual(listOf(keys));
     }
-  expect(long).toEqual([]);
+  expect(oversized).toEqual([]);
 });
 
-function hear(rig: Rig, more: Partial<Packet> = {}, from: Address = addressOf(1)): readonly Effect[] {
-  const bytes = encodePacket({ machine: machineOf(1), yourConfig: null, message: NOTHING, ...more });
+function receivePacket(
+  rig: Rig,
+  more: Partial<Packet> = {},
+  from: Address = addressOf(1),
+): readonly Effect[] {
+  const bytes = encodePacket({ machine: machineOf(1), yourConfig: null, message: EMPTY_GOSSIP, ...more });
   return rig.feed({ kind: "datagram", from, bytes });
 }
 
@@ -104,28 +109,30 @@ test("sends the full list to a peer that does not acknowledge the digest, such a
   const rig = createRig({ keys, peers: 1 });
   rig.start();
   const greeting = rig.wait(1_000);
-  const first = hear(rig);
-  expect([...greeting, ...first].filter(isLong)).toEqual([]);
+  const first = receivePacket(rig);
+  expect([...greeting, ...first].filter(isOversized)).toEqual([]);
   expect(sentPackets(first)).toMatchObject([{ packet: { config: rig.node.directories.digest } }]);
   rig.wait(configSyncIntervalMs);
-  const lists = sentPackets(hear(rig)).filter(({ packet }) => packet.message.type === "ConfigSync");
+  const lists = sentPackets(receivePacket(rig)).filter(({ packet }) => packet.message.type === "ConfigSync");
   expect(lists).toMatchObject([{ to: addressOf(1), packet: { message: { paths: listOf(keys) } } }]);
 });
 
 test("keeps sending the digest to a peer that acknowledges it, and sends the full list once it stops", () => {
   const rig = createRig({ keys: keysOf("a"), peers: 1 });
   rig.start();
-  const tell = () => {
+  const nextExchange = () => {
     rig.wait(configSyncIntervalMs);
-    return hear(rig);
+    return receivePacket(rig);
   };
   for (let times = 0; times < 3; times++) {
-    const told = tell();
-    expect(told.filter(isLong)).toEqual([]);
-    const [ask] = sentPackets(told).flatMap(({ packet }) => packet.ask ?? []);
-    hear(rig, { answers: [ask!] });
+    const effects = nextExchange();
+    expect(effects.filter(isOversized)).toEqual([]);
+    const [nonce] = sentPackets(effects).flatMap(({ packet }) => packet.ask ?? []);
+    receivePacket(rig, { answers: [nonce!] });
   }
-  expect([tell(), tell()].map((told) => told.filter(isLong).length)).toEqual([0, 1]);
+  expect([nextExchange(), nextExchange()].map((effects) => effects.filter(isOversized).length)).toEqual([
+    0, 1,
+  ]);
 });
 
 test("fetches a list once for all peers with the same digest, and retries at another peer after a failure", () => {
@@ -133,10 +140,10 @@ test("fetches a list once for all peers with the same digest, and retries at ano
   const rig = createRig({ peers });
   rig.start();
   const list = listOf(keysOf("a"));
-  const say = (config: Digest) => {
-    for (let at = 1; at <= peers; at++) hear(rig, { machine: machineOf(at), config }, addressOf(at));
+  const gossipDigest = (config: Digest) => {
+    for (let at = 1; at <= peers; at++) receivePacket(rig, { machine: machineOf(at), config }, addressOf(at));
   };
-  const asked = () =>
+  const configRequests = () =>
     rig
       .wait(1_000)
       .flatMap((each) =>
@@ -144,23 +151,23 @@ test("fetches a list once for all peers with the same digest, and retries at ano
           ? [each]
           : [],
       );
-  const answer = (op: Effect & { kind: "http_get" }, body: Uint8Array | null) =>
+  const respond = (op: Effect & { kind: "http_get" }, body: Uint8Array | null) =>
     rig.feed({ kind: "http_got", op: op.op, body });
-  say(digestOfConfigList(list));
-  const [first, ...more] = asked();
+  gossipDigest(digestOfConfigList(list));
+  const [first, ...more] = configRequests();
   expect(more).toEqual([]);
-  answer(first!, null);
-  const [second] = asked();
+  respond(first!, null);
+  const [second] = configRequests();
   expect(second?.address).not.toBe(first?.address);
   const page = Object.fromEntries(list.map((path) => [path.slice(1), {}]));
-  answer(second!, utf8Encode(JSON.stringify(page)));
-  expect(asked()).toEqual([]);
+  respond(second!, utf8Encode(JSON.stringify(page)));
+  expect(configRequests()).toEqual([]);
   const known = [...rig.node.gossip.view.peers.values()].filter(
     ({ configs }) => configs.size === list.length,
   );
   expect(known).toHaveLength(peers - 1); // The peer that failed must gossip its digest again.
-  say(digestOfConfigList(list));
-  expect(asked()).toEqual([]);
+  gossipDigest(digestOfConfigList(list));
+  expect(configRequests()).toEqual([]);
   expect([...rig.node.gossip.view.peers.values()].every(({ configs }) => configs.size === list.length)).toBe(
     true,
   );
@@ -170,7 +177,7 @@ test("fetches at most eight different lists at a time, and never directly in rea
   const rig = createRig({ peers: 30 });
   rig.start();
   const effects = Array.from({ length: 30 }, (_, at) =>
-    hear(
+    receivePacket(
       rig,
       { machine: machineOf(at + 1), config: digestOfConfigList(listOf([`only-${at}`])) },
       addressOf(at + 1),
@@ -186,7 +193,7 @@ test("fetches at most eight different lists at a time, and never directly in rea
 });
 
 test("sends the new config list to a peer that still has the old one", () => {
-  const { scene, run } = player("start");
+  const { scene, run } = createStory("start");
   const { rig } = scene;
   const before = rig.node.directories.digest;
   run("config site zone; done adopt");
@@ -194,10 +201,10 @@ test("sends the new config list to a peer that still has the old one", () => {
     machine: machineOf(1),
     message: { type: "CompleteAck", path: "/site/a" as VPath },
   } as const;
-  const hear = (yourConfig: Digest): unknown =>
+  const receivePacket = (yourConfig: Digest): unknown =>
     sentPackets(
       rig.feed({ kind: "datagram", from: addressOf(1), bytes: encodePacket({ ...packet, yourConfig }) }),
     ).map((each) => each.packet.message);
-  expect(hear(before)).toEqual([{ type: "ConfigSync", paths: ["/site", "/zone"] }]);
-  expect(hear(rig.node.directories.digest)).toEqual([]);
+  expect(receivePacket(before)).toEqual([{ type: "ConfigSync", paths: ["/site", "/zone"] }]);
+  expect(receivePacket(rig.node.directories.digest)).toEqual([]);
 });

@@ -7,19 +7,29 @@ import type { Effect } from "../../../kernel/effect.ts";
 import type { Address, MachineId } from "../../../kernel/ids.ts";
 import { statusPage } from "../../../kernel/status.ts";
 import { encodePacket, type Packet } from "../../../kernel/wire/packet.ts";
-import { addressOf, createRig, machineOf, NOTHING, type Rig, sentPackets } from "../rig.ts";
+import { addressOf, createRig, machineOf, EMPTY_GOSSIP, type Rig, sentPackets } from "../rig.ts";
 
-const OTHER = "192.168.7.1:4000" as Address;
+const ALIAS = "192.168.7.1:4000" as Address;
 
-function say(rig: Rig, from: Address, machine: MachineId, more: Partial<Packet> = {}): readonly Effect[] {
-  const bytes = encodePacket({ machine, yourConfig: rig.node.directories.digest, message: NOTHING, ...more });
+function receivePacket(
+  rig: Rig,
+  from: Address,
+  machine: MachineId,
+  more: Partial<Packet> = {},
+): readonly Effect[] {
+  const bytes = encodePacket({
+    machine,
+    yourConfig: rig.node.directories.digest,
+    message: EMPTY_GOSSIP,
+    ...more,
+  });
   return rig.feed({ kind: "datagram", from, bytes });
 }
 
 /** Returns the nonce that was last sent to `to`. */
-function numberFor(rig: Rig, to: Address): string {
-  const asked = sentPackets(rig.all).filter((each) => each.to === to && each.packet.ask !== undefined);
-  return asked.at(-1)?.packet.ask ?? "none";
+function lastNonceSentTo(rig: Rig, to: Address): string {
+  const challenges = sentPackets(rig.all).filter((each) => each.to === to && each.packet.ask !== undefined);
+  return challenges.at(-1)?.packet.ask ?? "none";
 }
 
 const status = (rig: Rig) =>
@@ -28,7 +38,7 @@ const status = (rig: Rig) =>
     readonly datagrams_refused: { readonly unlisted: number; readonly from: readonly string[] };
   };
 
-function waiting(): Rig {
+function rigWithSilentPeers(): Rig {
   const rig = createRig({ peers: 2 });
   rig.start();
   for (let round = 0; round < 4; round++) rig.wait(1_000);
@@ -36,15 +46,15 @@ function waiting(): Rig {
 }
 
 test("accepts an unlisted address as an alias once it echoes the nonce sent to the listed address", () => {
-  const rig = waiting();
-  say(rig, OTHER, machineOf(1));
+  const rig = rigWithSilentPeers();
+  receivePacket(rig, ALIAS, machineOf(1));
   expect(status(rig)).toMatchObject({
     peers: { known: 0 },
-    datagrams_refused: { unlisted: 1, from: [OTHER] },
+    datagrams_refused: { unlisted: 1, from: [ALIAS] },
   });
-  say(rig, OTHER, machineOf(1), { answers: ["00".repeat(8), numberFor(rig, addressOf(1))] });
+  receivePacket(rig, ALIAS, machineOf(1), { answers: ["00".repeat(8), lastNonceSentTo(rig, addressOf(1))] });
   expect(status(rig)).toMatchObject({ peers: { known: 1 }, datagrams_refused: { unlisted: 2, from: [] } });
-  say(rig, OTHER, machineOf(1));
+  receivePacket(rig, ALIAS, machineOf(1));
   expect(status(rig).datagrams_refused.unlisted).toBe(2);
   // Outgoing packets still go to the listed address.
   expect(new Set(sentPackets(rig.wait(1_000)).map(({ to }) => to))).toEqual(
@@ -53,49 +63,49 @@ test("accepts an unlisted address as an alias once it echoes the nonce sent to t
 });
 
 test("ignores an unlisted host that forges a machine ID or replays a nonce, and sends it nothing", () => {
-  const rig = waiting();
-  const number = numberFor(rig, addressOf(1));
-  say(rig, OTHER, machineOf(1), { answers: [number] });
-  const stranger = "192.168.7.66:24783" as Address;
+  const rig = rigWithSilentPeers();
+  const nonce = lastNonceSentTo(rig, addressOf(1));
+  receivePacket(rig, ALIAS, machineOf(1), { answers: [nonce] });
+  const unlistedHost = "192.168.7.66:24783" as Address;
   const more = [
-    say(rig, stranger, machineOf(1)),
-    say(rig, stranger, machineOf(1), { answers: [number] }),
-    say(rig, stranger, machineOf(9), { ask: "11".repeat(8) }),
+    receivePacket(rig, unlistedHost, machineOf(1)),
+    receivePacket(rig, unlistedHost, machineOf(1), { answers: [nonce] }),
+    receivePacket(rig, unlistedHost, machineOf(9), { ask: "11".repeat(8) }),
   ].flat();
   for (let round = 0; round < 10; round++) more.push(...rig.wait(1_000));
-  expect(sentPackets(more).filter(({ to }) => to === stranger || to === OTHER)).toEqual([]);
-  expect(status(rig)).toMatchObject({ peers: { known: 1 }, datagrams_refused: { from: [stranger] } });
+  expect(sentPackets(more).filter(({ to }) => to === unlistedHost || to === ALIAS)).toEqual([]);
+  expect(status(rig)).toMatchObject({ peers: { known: 1 }, datagrams_refused: { from: [unlistedHost] } });
 });
 
 test("echoes a listed peer's nonce to that peer, and an unlisted address's nonce only to silent peers", () => {
-  const rig = waiting();
+  const rig = rigWithSilentPeers();
   const [one, two] = ["11".repeat(8), "22".repeat(8)];
-  const back = sentPackets(say(rig, addressOf(2), machineOf(2), { ask: two }));
-  expect(back.map(({ to, packet }) => [to, packet.answers])).toEqual([[addressOf(2), [two]]]);
-  expect(sentPackets(say(rig, OTHER, machineOf(1), { ask: one }))).toEqual([]);
-  const told = [1, 2]
+  const replies = sentPackets(receivePacket(rig, addressOf(2), machineOf(2), { ask: two }));
+  expect(replies.map(({ to, packet }) => [to, packet.answers])).toEqual([[addressOf(2), [two]]]);
+  expect(sentPackets(receivePacket(rig, ALIAS, machineOf(1), { ask: one }))).toEqual([]);
+  const echoes = [1, 2]
     .flatMap(() => sentPackets(rig.wait(1_000)))
     .filter(({ packet }) => packet.answers !== undefined);
-  expect(told.map(({ to, packet }) => [to, packet.answers])).toEqual([[addressOf(1), [one]]]);
+  expect(echoes.map(({ to, packet }) => [to, packet.answers])).toEqual([[addressOf(1), [one]]]);
 });
 
 test("immediately challenges a known peer at its listed address when it sends from a new address", () => {
   const rig = createRig({ peers: 2 });
   rig.start();
-  for (const each of [1, 2]) rig.gossip(each, NOTHING);
-  const asked = sentPackets(say(rig, OTHER, machineOf(1)));
-  expect(asked.map(({ to }) => to)).toEqual([addressOf(1)]);
-  expect(sentPackets(say(rig, OTHER, machineOf(1)))).toEqual([]);
-  say(rig, OTHER, machineOf(1), { answers: [numberFor(rig, addressOf(1))] });
+  for (const each of [1, 2]) rig.gossip(each, EMPTY_GOSSIP);
+  const challenges = sentPackets(receivePacket(rig, ALIAS, machineOf(1)));
+  expect(challenges.map(({ to }) => to)).toEqual([addressOf(1)]);
+  expect(sentPackets(receivePacket(rig, ALIAS, machineOf(1)))).toEqual([]);
+  receivePacket(rig, ALIAS, machineOf(1), { answers: [lastNonceSentTo(rig, addressOf(1))] });
   const before = status(rig).datagrams_refused.unlisted;
-  say(rig, OTHER, machineOf(1));
+  receivePacket(rig, ALIAS, machineOf(1));
   expect(status(rig).datagrams_refused.unlisted).toBe(before);
 });
 
 test("drops an alias when its listed address leaves the peer list", () => {
-  const rig = waiting();
-  say(rig, OTHER, machineOf(1), { answers: [numberFor(rig, addressOf(1))] });
+  const rig = rigWithSilentPeers();
+  receivePacket(rig, ALIAS, machineOf(1), { answers: [lastNonceSentTo(rig, addressOf(1))] });
   rig.feed({ kind: "peers_resolved", peers: [{ address: addressOf(2), name: "n2" }] });
-  say(rig, OTHER, machineOf(1));
-  expect(status(rig)).toMatchObject({ peers: { known: 0 }, datagrams_refused: { from: [OTHER] } });
+  receivePacket(rig, ALIAS, machineOf(1));
+  expect(status(rig)).toMatchObject({ peers: { known: 0 }, datagrams_refused: { from: [ALIAS] } });
 });

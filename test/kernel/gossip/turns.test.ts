@@ -6,22 +6,27 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { Effect } from "../../../kernel/effect.ts";
-import { advance, createRounds, type News, sendRound } from "../../../kernel/gossip/rounds.ts";
-import { createView, heard, setListed } from "../../../kernel/gossip/view.ts";
+import {
+  advanceRound,
+  createRounds,
+  type LocalGossipState,
+  sendRound,
+} from "../../../kernel/gossip/rounds.ts";
+import { createPeerTable, recordPeerSeen, setPeerList } from "../../../kernel/gossip/view.ts";
 import { type Digest, type MonoMs, type VPath, VPATH_LENGTH_MAX } from "../../../kernel/ids.ts";
-import { keyed } from "../../../kernel/prng.ts";
+import { keyedPrng } from "../../../kernel/prng.ts";
 import { addressOf, machineOf, SELF, sentPackets } from "../rig.ts";
 
 const START = 0 as MonoMs;
 
 /** Returns the base directories that are gossiped within the given number of rounds. */
-function namedIn(rounds: number, paths: readonly VPath[]): ReadonlySet<VPath> {
-  const view = createView(SELF, DEFAULT_LIMITS);
-  setListed(view, [{ address: addressOf(1), name: "n1" }]);
-  const place = view.listed.get(addressOf(1));
-  if (place !== undefined) heard(view, machineOf(1), place, START);
+function gossipedWithin(rounds: number, paths: readonly VPath[]): ReadonlySet<VPath> {
+  const view = createPeerTable(SELF, DEFAULT_LIMITS);
+  setPeerList(view, [{ address: addressOf(1), name: "n1" }]);
+  const peerEntry = view.listed.get(addressOf(1));
+  if (peerEntry !== undefined) recordPeerSeen(view, machineOf(1), peerEntry, START);
   const baseDirs = paths.map((path) => [path, "ab".repeat(32) as Digest] as const);
-  const news: News = {
+  const updates: LocalGossipState = {
     inProgress: [],
     watching: [],
     deleted: [],
@@ -34,17 +39,17 @@ function namedIn(rounds: number, paths: readonly VPath[]): ReadonlySet<VPath> {
     zone: null,
   };
   const state = createRounds(START);
-  const prng = keyed("turns", "");
-  const named = new Set<VPath>();
+  const prng = keyedPrng("turns", "");
+  const gossiped = new Set<VPath>();
   for (let round = 0; round < rounds; round++) {
     const out: Effect[] = [];
-    sendRound(view, state, news, (round * 1_000) as MonoMs, prng, out);
-    advance(state, news);
+    sendRound(view, state, updates, (round * 1_000) as MonoMs, prng, out);
+    advanceRound(state, updates);
     for (const { packet } of sentPackets(out))
       if (packet.message.type === "BaseDirs")
-        for (const path of packet.message.baseDirs.keys()) named.add(path);
+        for (const path of packet.message.baseDirs.keys()) gossiped.add(path);
   }
-  return named;
+  return gossiped;
 }
 
 const pathOfLength = (length: number, at: number) => `/${String(at).padStart(length, "n")}` as VPath;
@@ -60,7 +65,7 @@ test("gossips each of n base directories within n rounds, whatever the lengths o
   fc.assert(
     fc.property(lengths, (all) => {
       const paths = all.map(pathOfLength);
-      expect([...namedIn(paths.length, paths)].toSorted()).toEqual(paths.toSorted());
+      expect([...gossipedWithin(paths.length, paths)].toSorted()).toEqual(paths.toSorted());
     }),
   );
 });
@@ -68,12 +73,12 @@ test("gossips each of n base directories within n rounds, whatever the lengths o
 test("skips a path that is too long for any packet without starving the others", () => {
   const long = (at: number) => `/${"é".repeat(700)}${at}` as VPath; // Each é takes two bytes.
   const paths = [long(0), long(1), pathOfLength(20, 2), long(3), pathOfLength(20, 4)];
-  expect([...namedIn(paths.length, paths)]).toEqual([paths[2], paths[4]]);
+  expect([...gossipedWithin(paths.length, paths)]).toEqual([paths[2], paths[4]]);
 });
 
 test("fits ten base directories with short paths into one round", () => {
   expect(
-    namedIn(
+    gossipedWithin(
       5,
       Array.from({ length: 50 }, (_, at) => pathOfLength(15, at)),
     ).size,

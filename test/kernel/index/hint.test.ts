@@ -1,7 +1,7 @@
 /** Tests locating a block from the path and offset hint of a block request, including paths that are not UTF-8. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { findHinted, printHintPath } from "../../../kernel/index/hint.ts";
+import { findHintedBlock, printHintPath } from "../../../kernel/index/hint.ts";
 import { addDirectory, addFile, build, createBuilder } from "../../../kernel/index/builder.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import { hashOfBlock } from "../../../kernel/index/view.ts";
@@ -33,9 +33,9 @@ test("finds a block by its printed hint for any file name, even if the escaped n
         const file = all.toSorted((a, b) => (a < b ? -1 : 1))[block >> 1] ?? "";
         const hint = printHintPath(`/${file}` as ByteString);
         const offset = (block & 1) * 32_768;
-        expect(findHinted(index, hint, offset, hashOfBlock(index, block))).toBe(block);
-        expect(findHinted(index, hint, offset + 32_768 * 2, hashOfBlock(index, block))).toBe(null);
-        expect(findHinted(index, hint, offset + 1, hashOfBlock(index, block))).toBe(null);
+        expect(findHintedBlock(index, hint, offset, hashOfBlock(index, block))).toBe(block);
+        expect(findHintedBlock(index, hint, offset + 32_768 * 2, hashOfBlock(index, block))).toBe(null);
+        expect(findHintedBlock(index, hint, offset + 1, hashOfBlock(index, block))).toBe(null);
       }
     }),
     { numRuns: 100 },

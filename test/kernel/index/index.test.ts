@@ -15,32 +15,38 @@ import {
   type IndexBody,
 } from "../../../kernel/index/builder.ts";
 import { escapeBytes, unescapeBytes } from "../../../kernel/index/escape.ts";
-import type { Entry, HashName } from "../../../kernel/index/packed.ts";
-import { parseIndex, type Wanted } from "../../../kernel/index/parse.ts";
+import type { IndexEntry, HashName } from "../../../kernel/index/packed.ts";
+import { parseIndex, type IndexParseOptions } from "../../../kernel/index/parse.ts";
 import { printIndex } from "../../print-index.ts";
-import { sliceOf } from "../../../kernel/index/slice.ts";
-import { entryOf, findFile, firstBlockOf, hashOfBlock, placeOfBlock } from "../../../kernel/index/view.ts";
+import { sliceIndex } from "../../../kernel/index/slice.ts";
+import { entryOf, findFile, firstBlockOf, hashOfBlock, locateBlock } from "../../../kernel/index/view.ts";
 import { type ByteString, byteString, byteStringOfText, bytesOf } from "../../../kernel/text.ts";
 import { digestBytes } from "../../digest.ts";
 
-type Content = { utf8?: string; hex?: string; fill?: number; mod?: number; count?: number };
-type Node = {
+type VectorContent = { utf8?: string; hex?: string; fill?: number; mod?: number; count?: number };
+type VectorEntry = {
   path?: string;
   path_hex?: string;
   type: "file" | "dir" | "symlink";
   mode?: string;
   target?: string;
-  content?: Content;
+  content?: VectorContent;
 };
-type Tree = { name: string; tree: Node[]; indexes: Record<HashName, { file: string; image_id: string }> };
+type VectorTree = {
+  name: string;
+  tree: VectorEntry[];
+  indexes: Record<HashName, { file: string; image_id: string }>;
+};
 
-const vectors: { trees: Tree[]; other_block_size: { file: string; block_size: number; image_id: string } } =
-  JSON.parse(readFileSync("test/vectors/index.json", "utf8"));
+const vectors: {
+  trees: VectorTree[];
+  other_block_size: { file: string; block_size: number; image_id: string };
+} = JSON.parse(readFileSync("test/vectors/index.json", "utf8"));
 const malformed: { cases: { name: string; text_latin1: string; strict_parser: string; why: string }[] } =
   JSON.parse(readFileSync("test/vectors/index-malformed.json", "utf8"));
-const ANY: Wanted = { image: null };
+const ANY_IMAGE: IndexParseOptions = { image: null };
 
-function contentOf(content: Content): Buffer {
+function contentOf(content: VectorContent): Buffer {
   if (content.utf8 !== undefined) return Buffer.from(content.utf8, "utf8");
   if (content.hex !== undefined) return Buffer.from(content.hex, "hex");
   const count = content.count ?? 0;
@@ -52,7 +58,7 @@ function contentOf(content: Content): Buffer {
  * Builds the index of a vector's tree. The order comes from an independent sort: each directory, then its files, then
  * its subdirectories.
  */
-function bodyOf(tree: readonly Node[], hashName: HashName): IndexBody {
+function bodyOf(tree: readonly VectorEntry[], hashName: HashName): IndexBody {
   const builder = createBuilder(hashName, 32_768);
   const nodes = tree.map((node) => ({
     node,
@@ -106,7 +112,7 @@ describe.each(
 test("rejects a non-default block size unless the caller allows it", () => {
   const { file, image_id, block_size } = vectors.other_block_size;
   const text = readFileSync(`test/vectors/${file}`);
-  expect(parseIndex(text, ANY, digestBytes)).toMatchObject({ ok: false, code: "index_bad_block_size" });
+  expect(parseIndex(text, ANY_IMAGE, digestBytes)).toMatchObject({ ok: false, code: "index_bad_block_size" });
   const parsed = parseIndex(text, { image: null, anyBlockBytes: true }, digestBytes);
   expect(parsed).toMatchObject({ ok: true, value: { image: image_id, blockBytes: block_size } });
 });
@@ -114,7 +120,7 @@ test("rejects a non-default block size unless the caller allows it", () => {
 test.each(malformed.cases)(
   "gives the expected verdict for $name: $why",
   ({ text_latin1, strict_parser, name }) => {
-    const parsed = parseIndex(Buffer.from(text_latin1, "latin1"), ANY, digestBytes);
+    const parsed = parseIndex(Buffer.from(text_latin1, "latin1"), ANY_IMAGE, digestBytes);
     const verdict = parsed.ok ? "accept" : "reject";
     expect(`${name} ${verdict}`).toBe(`${name} ${strict_parser}`);
   },
@@ -143,7 +149,7 @@ const entries = fc
   );
 const trees = fc.tuple(entries, entries).map(([root, sub]) => {
   const builder = createBuilder("blake2b/256", 32_768);
-  const made: Entry[] = [];
+  const expectedEntries: IndexEntry[] = [];
   const visit = (prefix: string, [list = [], ...below]: readonly (typeof root)[]): void => {
     const seen = new Map(
       list.filter(({ name }) => !/[/\0]|^\.\.?$/.test(name)).map((each) => [each.name, each]),
@@ -153,49 +159,53 @@ const trees = fc.tuple(entries, entries).map(([root, sub]) => {
       const path = `${prefix}/${name}` as ByteString;
       if (kind === "link") {
         addLink(builder, name, name);
-        made.push({ kind: "link", path, target: name });
+        expectedEntries.push({ kind: "link", path, target: name });
       } else if (kind === "file") {
         addFile(builder, name, executable, size);
-        made.push({ kind: "file", path, executable, size });
+        expectedEntries.push({ kind: "file", path, executable, size });
       }
     }
     for (const { name, kind } of sorted) {
       if (kind !== "directory") continue;
       const path = `${prefix}/${name}` as ByteString;
       addDirectory(builder, path);
-      made.push({ kind: "directory", path });
+      expectedEntries.push({ kind: "directory", path });
       visit(path, below);
     }
   };
   addDirectory(builder, "/" as ByteString);
-  made.push({ kind: "directory", path: "/" as ByteString });
+  expectedEntries.push({ kind: "directory", path: "/" as ByteString });
   visit("", [root, sub]);
   for (let at = 0; at < builder.hashes.length; at++) builder.hashes[at] = (at * 7) & 255;
-  return { body: build(builder), made };
+  return { body: build(builder), made: expectedEntries };
 });
 
 test("round-trips a random tree, and finds every file and block in the parsed index", () => {
   fc.assert(
-    fc.property(trees, ({ body, made }) => {
+    fc.property(trees, ({ body, made: expectedEntries }) => {
       const printed = printIndex(body, digestBytes);
       const parsed = parseIndex(printed.text, { image: printed.image }, digestBytes);
       if (!parsed.ok) throw new Error(`${parsed.code} ${parsed.detail}`);
       const index = parsed.value;
-      expect(Array.from({ length: index.entryCount }, (_, at) => entryOf(index, at))).toEqual(made);
-      const [from, to] = [made.length >> 2, (made.length * 3) >> 2];
-      const slice = sliceOf(index, from, to);
-      expect(Array.from({ length: to - from }, (_, at) => entryOf(slice, at))).toEqual(made.slice(from, to));
+      expect(Array.from({ length: index.entryCount }, (_, at) => entryOf(index, at))).toEqual(
+        expectedEntries,
+      );
+      const [from, to] = [expectedEntries.length >> 2, (expectedEntries.length * 3) >> 2];
+      const slice = sliceIndex(index, from, to);
+      expect(Array.from({ length: to - from }, (_, at) => entryOf(slice, at))).toEqual(
+        expectedEntries.slice(from, to),
+      );
       expect(Buffer.from(index.hashes).equals(body.hashes)).toBe(true);
-      for (const [at, entry] of made.entries()) {
+      for (const [at, entry] of expectedEntries.entries()) {
         expect(findFile(index, entry.path)).toBe(entry.kind === "file" ? at : -1);
         expect(findFile(index, `${entry.path}?` as ByteString)).toBe(
-          made.findIndex((other) => other.kind === "file" && other.path === `${entry.path}?`),
+          expectedEntries.findIndex((other) => other.kind === "file" && other.path === `${entry.path}?`),
         );
         for (let block = firstBlockOf(index, at); block < firstBlockOf(index, at + 1); block++) {
-          const place = placeOfBlock(index, block);
-          expect(place.entry).toBe(at);
-          expect(place.offset).toBe((block - firstBlockOf(index, at)) * 32_768);
-          expect(place.length).toBeGreaterThan(0);
+          const position = locateBlock(index, block);
+          expect(position.entry).toBe(at);
+          expect(position.offset).toBe((block - firstBlockOf(index, at)) * 32_768);
+          expect(position.length).toBeGreaterThan(0);
           expect(hashOfBlock(index, block)).toHaveLength(64);
         }
       }
@@ -209,16 +219,16 @@ test("rejects an index with any byte after the header changed", () => {
   for (let at = start; at < text.length; at++) {
     const changed = Buffer.from(text);
     changed[at] = (changed[at] ?? 0) ^ 1;
-    expect(parseIndex(changed, ANY, digestBytes).ok).toBe(false);
+    expect(parseIndex(changed, ANY_IMAGE, digestBytes).ok).toBe(false);
   }
 });
 
 test("rejects truncated indexes and random bytes without throwing", () => {
   const text = readFileSync("test/vectors/index/dir1.blake2b.ds1");
   for (let end = 0; end < text.length; end++)
-    expect(parseIndex(text.subarray(0, end), ANY, digestBytes).ok).toBe(false);
+    expect(parseIndex(text.subarray(0, end), ANY_IMAGE, digestBytes).ok).toBe(false);
   fc.assert(
-    fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => !parseIndex(bytes, ANY, digestBytes).ok),
+    fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => !parseIndex(bytes, ANY_IMAGE, digestBytes).ok),
   );
 });
 
@@ -249,7 +259,7 @@ test("never throws on a random body with a valid footer", () => {
         body,
         Buffer.from(`${footer}\n`),
       ]);
-      const parsed = parseIndex(text, ANY, digestBytes);
+      const parsed = parseIndex(text, ANY_IMAGE, digestBytes);
       if (!parsed.ok) reached += parsed.code === "index_hash_mismatch" ? 0 : 1;
       else expect(Buffer.from(printIndex(parsed.value, digestBytes).text).equals(text)).toBe(true);
     }),

@@ -4,14 +4,14 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
-import { applyEdits, type Edit } from "../../../kernel/index/edit.ts";
+import { applyEdits, type TreeEdit } from "../../../kernel/index/edit.ts";
 import { mergeTrees } from "../../../kernel/index/merge.ts";
 import { parseIndex } from "../../../kernel/index/parse.ts";
 import { pathOf } from "../../../kernel/index/view.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { digestBytes } from "../../digest.ts";
 import { printIndex } from "../../print-index.ts";
-import { anyTree, indexOf, type Leaf, type Tree, treeOf } from "../trees.ts";
+import { anyTree, indexOf, type TreeLeaf, type TestTree, treeOf } from "../trees.ts";
 
 /** Generates the index of a random tree that may contain empty directories. */
 const anyIndex: fc.Arbitrary<IndexBody> = fc
@@ -19,7 +19,7 @@ const anyIndex: fc.Arbitrary<IndexBody> = fc
   .map(([tree, directories]) => {
     let index = indexOf(tree);
     for (const path of directories) {
-      const edit: Edit = { kind: "make_directory", path: path as ByteString };
+      const edit: TreeEdit = { kind: "make_directory", path: path as ByteString };
       const edited = applyEdits(index, [edit]);
       if (edited.ok) index = edited.value.base; // The edit fails if a file has that path.
     }
@@ -31,61 +31,61 @@ const anyVersions = fc
   .tuple(anyTree, fc.tuple(anyTree, anyTree), fc.infiniteStream(fc.nat(9)))
   .map(([base, changes, draws]) => {
     const next = (): number => draws.next().value ?? 0;
-    return [base, ...changes.map((change) => changed(base, change, next))].map(indexOf);
+    return [base, ...changes.map((change) => mutateTree(base, change, next))].map(indexOf);
   }) as fc.Arbitrary<[IndexBody, IndexBody, IndexBody]>;
 
-function changed(base: Tree, change: Tree, next: () => number): Tree {
-  const kept = Object.entries(base).filter(() => next() > 1);
-  const switched = kept.map(([path, leaf]): [string, Leaf] =>
+function mutateTree(base: TestTree, change: TestTree, next: () => number): TestTree {
+  const retained = Object.entries(base).filter(() => next() > 1);
+  const switched = retained.map(([path, leaf]): [string, TreeLeaf] =>
     "size" in leaf && next() === 0 ? [path, { ...leaf, executable: !leaf.executable }] : [path, leaf],
   );
-  const more = Object.entries(change).filter(() => next() > 6);
-  const paths = more.map(([path]) => path);
-  const meets = (path: string): boolean =>
+  const added = Object.entries(change).filter(() => next() > 6);
+  const paths = added.map(([path]) => path);
+  const overlaps = (path: string): boolean =>
     paths.some((other) => other.startsWith(`${path}/`) || path.startsWith(`${other}/`));
-  return Object.fromEntries([...switched.filter(([path]) => !meets(path)), ...more]);
+  return Object.fromEntries([...switched.filter(([path]) => !overlaps(path)), ...added]);
 }
 
-const anyThree = fc.oneof(anyVersions, fc.tuple(anyIndex, anyIndex, anyIndex));
+const anyMergeInput = fc.oneof(anyVersions, fc.tuple(anyIndex, anyIndex, anyIndex));
 
-type World = ReadonlyMap<string, Leaf | "directory">;
+type TreeModel = ReadonlyMap<string, TreeLeaf | "directory">;
 
-function worldOf(index: IndexBody): World {
+function modelOf(index: IndexBody): TreeModel {
   const leaves = treeOf(index);
   const paths = Array.from({ length: index.entryCount }, (_, at) => pathOf(index, at));
   return new Map(paths.map((path) => [path, leaves[path] ?? "directory"]));
 }
 
 /** Reference merge for one path. Returns undefined if the path is absent from the result, or null on a conflict. */
-function merged(
-  before: Leaf | "directory" | undefined,
-  own: Leaf | "directory" | undefined,
-  theirs: Leaf | "directory" | undefined,
-): Leaf | "directory" | undefined | null {
-  const three = <T>(a: T, b: T, c: T): T | null => {
+function mergeEntry(
+  before: TreeLeaf | "directory" | undefined,
+  own: TreeLeaf | "directory" | undefined,
+  theirs: TreeLeaf | "directory" | undefined,
+): TreeLeaf | "directory" | undefined | null {
+  const mergeValue = <T>(a: T, b: T, c: T): T | null => {
     const [was, one, other] = [a, b, c].map((each) => JSON.stringify(each));
     if (one === other || other === was) return b;
     return one === was ? c : null;
   };
-  const whole = three(before, own, theirs);
+  const whole = mergeValue(before, own, theirs);
   if (whole !== null) return whole;
   const files = [before, own, theirs].flatMap((each) =>
     typeof each === "object" && "size" in each ? [each] : [],
   );
   const [a, b, c] = files;
   if (a === undefined || b === undefined || c === undefined) return null;
-  const content = three<readonly number[]>([a.size, a.mark], [b.size, b.mark], [c.size, c.mark]);
-  const executable = three<boolean>(a.executable, b.executable, c.executable);
+  const content = mergeValue<readonly number[]>([a.size, a.mark], [b.size, b.mark], [c.size, c.mark]);
+  const executable = mergeValue<boolean>(a.executable, b.executable, c.executable);
   if (content === null || executable === null) return null;
-  const [size = 0, mark = 0] = content;
-  return { size, mark, executable };
+  const [size = 0, contentId = 0] = content;
+  return { size, mark: contentId, executable };
 }
 
-function twin(base: World, own: World, theirs: World): World | Set<string> {
-  const out = new Map<string, Leaf | "directory">();
+function referenceMerge(base: TreeModel, own: TreeModel, theirs: TreeModel): TreeModel | Set<string> {
+  const out = new Map<string, TreeLeaf | "directory">();
   const conflicts = new Set<string>();
   for (const path of new Set([...base.keys(), ...own.keys(), ...theirs.keys()])) {
-    const found = merged(base.get(path), own.get(path), theirs.get(path));
+    const found = mergeEntry(base.get(path), own.get(path), theirs.get(path));
     if (found === null) conflicts.add(path);
     else if (found !== undefined) out.set(path, found);
   }
@@ -99,9 +99,9 @@ function twin(base: World, own: World, theirs: World): World | Set<string> {
 test("produces the same tree or the same conflicts as a path-by-path merge", () => {
   const seen = { merged: 0, conflicts: 0, both: 0 };
   fc.assert(
-    fc.property(anyThree, ([base, own, theirs]) => {
+    fc.property(anyMergeInput, ([base, own, theirs]) => {
       const result = mergeTrees(base, own, theirs);
-      const wanted = twin(worldOf(base), worldOf(own), worldOf(theirs));
+      const wanted = referenceMerge(modelOf(base), modelOf(own), modelOf(theirs));
       if (!result.ok) {
         seen.conflicts += 1;
         expect(new Set(result.conflicts)).toEqual(wanted);
@@ -109,7 +109,7 @@ test("produces the same tree or the same conflicts as a path-by-path merge", () 
         return;
       }
       seen.merged += 1;
-      expect(worldOf(result.tree)).toEqual(wanted);
+      expect(modelOf(result.tree)).toEqual(wanted);
       const { text, image } = printIndex(result.tree, digestBytes);
       expect(parseIndex(text, { image }, digestBytes)).toMatchObject({ ok: true });
       const images = [base, own, theirs].map((each) => printIndex(each, digestBytes).image);
@@ -124,7 +124,7 @@ test("produces the same tree or the same conflicts as a path-by-path merge", () 
 
 test("gives the same result when the two sides are swapped", () => {
   fc.assert(
-    fc.property(anyThree, ([base, own, theirs]) => {
+    fc.property(anyMergeInput, ([base, own, theirs]) => {
       expect(mergeTrees(base, own, theirs)).toEqual(mergeTrees(base, theirs, own));
     }),
     { numRuns: 500 },
@@ -133,7 +133,7 @@ test("gives the same result when the two sides are swapped", () => {
 
 test("returns the changed side if only one side changed, and accepts identical changes", () => {
   fc.assert(
-    fc.property(anyThree, ([base, own]) => {
+    fc.property(anyMergeInput, ([base, own]) => {
       expect(mergeTrees(base, base, own)).toEqual({ ok: true, tree: own });
       expect(mergeTrees(base, own, base)).toEqual({ ok: true, tree: own });
       expect(mergeTrees(base, own, own)).toEqual({ ok: true, tree: own });
@@ -142,9 +142,9 @@ test("returns the changed side if only one side changed, and accepts identical c
   );
 });
 
-const file = (mark: number, executable = false): Leaf => ({ size: 5, mark, executable });
+const file = (contentId: number, executable = false): TreeLeaf => ({ size: 5, mark: contentId, executable });
 
-test.each<[string, Tree, Tree, Tree, readonly string[]]>([
+test.each<[string, TestTree, TestTree, TestTree, readonly string[]]>([
   ["different content changes", { "/a": file(1) }, { "/a": file(2) }, { "/a": file(3) }, ["/a"]],
   [
     "a file that one side removed and the other changed",
@@ -181,14 +181,17 @@ test("combines a content change from one side with an exec bit change from the o
   expect(mergeTrees(base, own, theirs)).toEqual({ ok: true, tree: indexOf({ "/a": file(2, true) }) });
 });
 
-const three = (trees: readonly Tree[]): readonly IndexBody[] => trees.map(indexOf);
+const indexesOf = (trees: readonly TestTree[]): readonly IndexBody[] => trees.map(indexOf);
 
 test("does not treat our own earlier upload as a remote change, and applies later changes on top", () => {
   fc.assert(
-    fc.property(anyThree, anyIndex, ([base, sent, own], theirs) => {
-      for (const wasThere of [false, true])
-        expect(mergeTrees(base, own, sent, [{ tree: sent, wasCommitted: wasThere }])).toEqual({ ok: true, tree: own });
-      expect(mergeTrees(base, own, base, [{ tree: sent, wasCommitted: false }])).toEqual({ ok: true, tree: own });
+    fc.property(anyMergeInput, anyIndex, ([base, sent, own], theirs) => {
+      for (const wasCommitted of [false, true])
+        expect(mergeTrees(base, own, sent, [{ tree: sent, wasCommitted }])).toEqual({ ok: true, tree: own });
+      expect(mergeTrees(base, own, base, [{ tree: sent, wasCommitted: false }])).toEqual({
+        ok: true,
+        tree: own,
+      });
       // Others have built on our upload, and nothing has changed locally since.
       const after = mergeTrees(base, sent, theirs, [{ tree: sent, wasCommitted: true }]);
       expect(after).toEqual({ ok: true, tree: theirs });
@@ -200,16 +203,19 @@ test("does not treat our own earlier upload as a remote change, and applies late
 test.each<[string, boolean, readonly string[]]>([
   ["others changed it after our upload arrived", true, []],
   ["others changed it and our upload never arrived", false, ["/a"]],
-])("merges a file that we uploaded earlier and have not changed since, when %s", (_, wasThere, conflicts) => {
-  const [base, sent, theirs] = three([{ "/a": file(1) }, { "/a": file(2) }, { "/a": file(3) }]);
-  if (base === undefined || sent === undefined || theirs === undefined)
-    throw new Error("expected three trees");
-  const merged = mergeTrees(base, sent, theirs, [{ tree: sent, wasCommitted: wasThere }]);
-  expect(merged).toEqual(conflicts.length > 0 ? { ok: false, conflicts } : { ok: true, tree: theirs });
-});
+])(
+  "merges a file that we uploaded earlier and have not changed since, when %s",
+  (_, wasCommitted, conflicts) => {
+    const [base, sent, theirs] = indexesOf([{ "/a": file(1) }, { "/a": file(2) }, { "/a": file(3) }]);
+    if (base === undefined || sent === undefined || theirs === undefined)
+      throw new Error("expected three trees");
+    const mergeEntry = mergeTrees(base, sent, theirs, [{ tree: sent, wasCommitted }]);
+    expect(mergeEntry).toEqual(conflicts.length > 0 ? { ok: false, conflicts } : { ok: true, tree: theirs });
+  },
+);
 
 test("uses whichever of several earlier uploads the remote side has as the merge base", () => {
-  const [base, first, second, own] = three([1, 2, 3, 4].map((mark) => ({ "/a": file(mark) })));
+  const [base, first, second, own] = indexesOf([1, 2, 3, 4].map((contentId) => ({ "/a": file(contentId) })));
   if (base === undefined || first === undefined || second === undefined || own === undefined)
     throw new Error("expected four trees");
   for (const theirs of [base, first, second])

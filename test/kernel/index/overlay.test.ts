@@ -16,7 +16,7 @@ type Tree = Readonly<Record<string, number>>;
  * Builds an index, ordering entries independently of the code under test: a directory's files first, then its
  * subdirectories.
  */
-function indexOf(tree: Tree, mark: number) {
+function indexOf(tree: Tree, contentId: number) {
   const builder = createBuilder("blake2b/256", 32_768);
   const write = (prefix: string): void => {
     addDirectory(builder, (prefix === "/" ? "/" : prefix.slice(0, -1)) as ByteString);
@@ -24,26 +24,27 @@ function indexOf(tree: Tree, mark: number) {
     const files = below.filter((path) => !path.slice(prefix.length).includes("/")).toSorted(order);
     for (const path of files) {
       const size = tree[path] ?? 0;
-      if (size < 0) addLink(builder, path.slice(prefix.length) as ByteString, `target${mark}` as ByteString);
-      else addFile(builder, path.slice(prefix.length) as ByteString, mark === 2, size);
+      if (size < 0)
+        addLink(builder, path.slice(prefix.length) as ByteString, `target${contentId}` as ByteString);
+      else addFile(builder, path.slice(prefix.length) as ByteString, contentId === 2, size);
     }
-    const folders = new Set(
+    const directories = new Set(
       below
         .filter((path) => path.slice(prefix.length).includes("/"))
         .map((path) => path.slice(prefix.length).split("/")[0] ?? ""),
     );
-    for (const folder of [...folders].toSorted(order)) write(`${prefix}${folder}/`);
+    for (const directory of [...directories].toSorted(order)) write(`${prefix}${directory}/`);
   };
   write("/");
   const body = build(builder);
-  body.hashes.fill(mark);
+  body.hashes.fill(contentId);
   return body;
 }
 const order = (a: string, b: string) => (a < b ? -1 : 1);
 
 const name = fc.constantFrom("a", "b", "B", "a-", "\xe9");
 const tree = fc.dictionary(
-  fc.tuple(fc.constantFrom("", "d1/", "d2/", "d1/e/"), name).map(([folder, own]) => `/${folder}${own}`),
+  fc.tuple(fc.constantFrom("", "d1/", "d2/", "d1/e/"), name).map(([directory, own]) => `/${directory}${own}`),
   fc.constantFrom(-1, 0, 1, 32_768, 40_000),
 );
 
@@ -57,13 +58,13 @@ test("contains each path of either tree once, in index order, and prefers the up
       for (const path of paths) {
         const entry = findFile(both, path);
         if (entry < 0) continue;
-        const mark = path in upper ? 2 : 1;
+        const contentId = path in upper ? 2 : 1;
         expect(entryOf(both, entry)).toMatchObject({
-          executable: mark === 2,
+          executable: contentId === 2,
           size: { ...lower, ...upper }[path],
         });
         for (let block = firstBlockOf(both, entry); block < firstBlockOf(both, entry + 1); block++)
-          expect(hashOfBlock(both, block)).toBe(`0${mark}`.repeat(32));
+          expect(hashOfBlock(both, block)).toBe(`0${contentId}`.repeat(32));
       }
       // The printed result must pass the strict parser.
       const { text, image } = printIndex(both, digestBytes);

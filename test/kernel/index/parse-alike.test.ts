@@ -2,8 +2,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseIndex } from "../../../kernel/index/parse.ts";
-import { parseAlike, type Verified } from "../../../kernel/index/parse-alike.ts";
-import { equalRuns } from "../../../kernel/index/runs.ts";
+import { parseIndexIncrementally, type VerifiedIndexText } from "../../../kernel/index/parse-alike.ts";
+import { findCommonRanges } from "../../../kernel/index/runs.ts";
 import { bytesOf, type ByteString } from "../../../kernel/text.ts";
 import { printIndex } from "../../print-index.ts";
 import { anyTree, indexOf } from "../trees.ts";
@@ -16,20 +16,22 @@ function textOf(lines: readonly string[], blockBytes = 32_768): Uint8Array {
   const header = `DIRSIGNATURE.v1 blake2b/256 block_size=${blockBytes}`;
   return bytesOf([header, ...lines, "0".repeat(64), ""].join("\n") as ByteString);
 }
-const ANY = { image: null, anyBlockBytes: true };
+const ANY_IMAGE = { image: null, anyBlockBytes: true };
 
-function verified(text: Uint8Array): Verified {
-  const parsed = parseIndex(text, ANY, digest);
+function parseVerified(text: Uint8Array): VerifiedIndexText {
+  const parsed = parseIndex(text, ANY_IMAGE, digest);
   if (!parsed.ok) throw new Error(parsed.code);
   return { text, index: parsed.value };
 }
 
 /** Checks that both parsers agree on `lines`, and returns the strict parser's verdict. */
 function expectAgreement(old: readonly string[], lines: readonly string[], blockBytes?: number): string {
-  const [before, text] = [verified(textOf(old, blockBytes)), textOf(lines, blockBytes)];
-  const strict = parseIndex(text, ANY, digest);
-  const expected = strict.ok ? { index: strict.value, runs: equalRuns(before.index, strict.value) } : null;
-  expect(parseAlike(text, ANY, digest, before)).toEqual(expected);
+  const [before, text] = [parseVerified(textOf(old, blockBytes)), textOf(lines, blockBytes)];
+  const strict = parseIndex(text, ANY_IMAGE, digest);
+  const expected = strict.ok
+    ? { index: strict.value, runs: findCommonRanges(before.index, strict.value) }
+    : null;
+  expect(parseIndexIncrementally(text, ANY_IMAGE, digest, before)).toEqual(expected);
   return strict.ok ? "fine" : strict.code;
 }
 
@@ -39,9 +41,9 @@ const anyLines = anyTree.map((tree) =>
     .split("\n")
     .slice(1, -2),
 );
-const FOLDERS = ["/a", "/b", "/d2", "/d2/a", "/d2/e", "/d2/e/b", "/z", "/", ""];
-const FILES = ["  a f 0", "  d2 s x", "  e f 0", "  z f 0", `  b f 1 ${HASH}`, "  b f 1", "  .. f 0"];
-const anyLine = fc.constantFrom(...FOLDERS, ...FILES);
+const DIRECTORY_LINES = ["/a", "/b", "/d2", "/d2/a", "/d2/e", "/d2/e/b", "/z", "/", ""];
+const FILE_LINES = ["  a f 0", "  d2 s x", "  e f 0", "  z f 0", `  b f 1 ${HASH}`, "  b f 1", "  .. f 0"];
+const anyLine = fc.constantFrom(...DIRECTORY_LINES, ...FILE_LINES);
 /** Generates an edit that removes up to two lines at a random position and may insert one. */
 const anySplice = fc.tuple(fc.nat(12), fc.nat(2), fc.array(anyLine, { maxLength: 1 }));
 
@@ -98,7 +100,9 @@ test("applies size limits to copied and new lines together", () => {
 });
 
 test("defers to the strict parser when the image ID or the block size does not match", () => {
-  const before = verified(textOf(["/"]));
-  expect(parseAlike(before.text, ANY, () => new Uint8Array(32).fill(1), before)).toBeNull();
-  expect(parseAlike(textOf(["/"], 4_096), ANY, digest, before)).toBeNull();
+  const before = parseVerified(textOf(["/"]));
+  expect(
+    parseIndexIncrementally(before.text, ANY_IMAGE, () => new Uint8Array(32).fill(1), before),
+  ).toBeNull();
+  expect(parseIndexIncrementally(textOf(["/"], 4_096), ANY_IMAGE, digest, before)).toBeNull();
 });

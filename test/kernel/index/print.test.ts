@@ -1,9 +1,9 @@
 /** Tests incremental printing, which copies unchanged lines from the text of the previous index. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { overlaid } from "../../../kernel/index/overlay.ts";
-import { printUnsealed } from "../../../kernel/index/print.ts";
-import { equalRuns } from "../../../kernel/index/runs.ts";
+import { overlayWithRanges } from "../../../kernel/index/overlay.ts";
+import { printIndexWithoutFooter } from "../../../kernel/index/print.ts";
+import { findCommonRanges } from "../../../kernel/index/runs.ts";
 import { anyTree, indexOf } from "../trees.ts";
 
 test("prints the same text with and without reusing the previous index", () => {
@@ -11,11 +11,16 @@ test("prints the same text with and without reusing the previous index", () => {
   fc.assert(
     fc.property(anyTree, anyTree, (one, two) => {
       const before = indexOf(one);
-      const { text } = printUnsealed(before);
+      const { text } = printIndexWithoutFooter(before);
       const other = indexOf(two);
-      const over = overlaid(before, indexOf({ "/d2/a b": leaf, "/d2/c/\xe9": leaf }));
-      for (const { tree, runs } of [{ tree: other, runs: equalRuns(before, other) }, over])
-        expect(Buffer.compare(printUnsealed(tree, { text, runs }).text, printUnsealed(tree).text)).toBe(0);
+      const over = overlayWithRanges(before, indexOf({ "/d2/a b": leaf, "/d2/c/\xe9": leaf }));
+      for (const { tree, runs } of [{ tree: other, runs: findCommonRanges(before, other) }, over])
+        expect(
+          Buffer.compare(
+            printIndexWithoutFooter(tree, { text, runs }).text,
+            printIndexWithoutFooter(tree).text,
+          ),
+        ).toBe(0);
     }),
     { numRuns: 200, seed: 51 },
   );

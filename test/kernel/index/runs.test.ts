@@ -2,9 +2,14 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
-import { chainedRuns, entryBefore, equalRuns, gapsOf } from "../../../kernel/index/runs.ts";
+import {
+  composeRanges,
+  previousEntryOf,
+  findCommonRanges,
+  uncoveredRanges,
+} from "../../../kernel/index/runs.ts";
 import { entryOf, hashesOf } from "../../../kernel/index/view.ts";
-import { anyTree, indexOf, mixed } from "../trees.ts";
+import { anyTree, indexOf, mixTrees } from "../trees.ts";
 
 function linesOf(index: IndexBody): readonly string[] {
   return Array.from({ length: index.entryCount }, (_, at) =>
@@ -15,15 +20,15 @@ function linesOf(index: IndexBody): readonly string[] {
 test("puts exactly the unchanged entries in common ranges, and all others in gaps", () => {
   fc.assert(
     fc.property(anyTree, anyTree, fc.nat(5), (one, two, left) => {
-      const [before, after] = [indexOf(one), indexOf(mixed(one, two, left))];
+      const [before, after] = [indexOf(one), indexOf(mixTrees(one, two, left))];
       const [old, own] = [linesOf(before), linesOf(after)];
-      const runs = equalRuns(before, after);
-      expect(own.map((_, at) => entryBefore(runs, at))).toEqual(own.map((line) => old.indexOf(line)));
+      const ranges = findCommonRanges(before, after);
+      expect(own.map((_, at) => previousEntryOf(ranges, at))).toEqual(own.map((line) => old.indexOf(line)));
       const inGaps = (side: "before" | "after", lines: readonly string[]) =>
-        gapsOf(runs, side, lines.length).flatMap(({ first, end }) => lines.slice(first, end));
+        uncoveredRanges(ranges, side, lines.length).flatMap(({ first, end }) => lines.slice(first, end));
       expect(inGaps("before", old)).toEqual(old.filter((line) => !own.includes(line)));
       expect(inGaps("after", own)).toEqual(own.filter((line) => !old.includes(line)));
-      expect(equalRuns(after, after)).toEqual([{ before: 0, after: 0, count: after.entryCount }]);
+      expect(findCommonRanges(after, after)).toEqual([{ before: 0, after: 0, count: after.entryCount }]);
     }),
     { numRuns: 300 },
   );
@@ -31,8 +36,8 @@ test("puts exactly the unchanged entries in common ranges, and all others in gap
 
 test("orders a directory's contents before a sibling whose name extends the directory's name", () => {
   const file = { size: 1, mark: 1, executable: false };
-  const runs = equalRuns(indexOf({ "/a/b/c": file, "/a-b/c": file }), indexOf({ "/a-b/c": file }));
-  expect(runs).toEqual([
+  const ranges = findCommonRanges(indexOf({ "/a/b/c": file, "/a-b/c": file }), indexOf({ "/a-b/c": file }));
+  expect(ranges).toEqual([
     { before: 0, after: 0, count: 1 },
     { before: 4, after: 1, count: 2 },
   ]);
@@ -41,13 +46,17 @@ test("orders a directory's contents before a sibling whose name extends the dire
 test("composes ranges so that they cover the entries common to three indexes", () => {
   fc.assert(
     fc.property(anyTree, anyTree, anyTree, fc.nat(5), (one, two, three, left) => {
-      const between = mixed(one, two, left);
-      const [first, second, third] = [indexOf(one), indexOf(between), indexOf(mixed(between, three, left))];
-      const runs = chainedRuns(equalRuns(first, second), equalRuns(second, third));
+      const between = mixTrees(one, two, left);
+      const [first, second, third] = [
+        indexOf(one),
+        indexOf(between),
+        indexOf(mixTrees(between, three, left)),
+      ];
+      const ranges = composeRanges(findCommonRanges(first, second), findCommonRanges(second, third));
       const wanted = linesOf(third).map((line) =>
         linesOf(second).includes(line) ? linesOf(first).indexOf(line) : -1,
       );
-      expect(wanted.map((_, at) => entryBefore(runs, at))).toEqual(wanted);
+      expect(wanted.map((_, at) => previousEntryOf(ranges, at))).toEqual(wanted);
     }),
     { numRuns: 200 },
   );

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { applyDifference, differenceOf, sumsOfSections } from "../../../kernel/index/sections.ts";
+import { applyIndexDelta, computeIndexDelta, sectionChecksumsOf } from "../../../kernel/index/sections.ts";
 
 const hashOf = (seed: number): string => createHash("sha256").update(String(seed)).digest("hex");
 const linesOf = (count: number, rest: (at: number) => string): readonly string[] =>
@@ -16,11 +16,11 @@ const textOf = (lines: readonly string[]): Buffer =>
 /**
  * Transfers `after` to a receiver that has `before`, checks the result, and returns the bytes sent in both directions.
  */
-function travel(before: Uint8Array, after: Uint8Array): number {
-  const sums = sumsOfSections(before);
-  const difference = differenceOf(after, sums);
-  if (difference !== null) expect(Buffer.compare(applyDifference(before, difference) ?? sums, after)).toBe(0);
-  return sums.length + (difference ?? after).length;
+function transferBytes(before: Uint8Array, after: Uint8Array): number {
+  const checksums = sectionChecksumsOf(before);
+  const delta = computeIndexDelta(after, checksums);
+  if (delta !== null) expect(Buffer.compare(applyIndexDelta(before, delta) ?? checksums, after)).toBe(0);
+  return checksums.length + (delta ?? after).length;
 }
 
 test.each([
@@ -35,7 +35,9 @@ test.each([
     [7_919, 1, "  other f 0\n"],
     [15_000, 300],
   ] as const)
-    expect(travel(before, textOf(lines.toSpliced(at, removed, ...added)))).toBeLessThan(before.length / 40);
+    expect(transferBytes(before, textOf(lines.toSpliced(at, removed, ...added)))).toBeLessThan(
+      before.length / 40,
+    );
 });
 
 test("reconstructs any text exactly, including one that repeats the old text", () => {
@@ -46,8 +48,8 @@ test("reconstructs any text exactly, including one that repeats the old text", (
   let shorter = 0;
   fc.assert(
     fc.property(anyText, anyText, (before, after) => {
-      if (travel(before, after) < after.length) shorter += 1;
-      travel(before, Buffer.concat([before, before, after]));
+      if (transferBytes(before, after) < after.length) shorter += 1;
+      transferBytes(before, Buffer.concat([before, before, after]));
     }),
     { numRuns: 200, seed: 51 },
   );
@@ -65,19 +67,19 @@ test.each([
   ["a literal length of gigabytes", words(0xffffffff, 0xffffffff)],
   ["repeated copies of the whole old text", words(0, TEXT.length, 0, TEXT.length)],
   ["more instructions than the text has sections", new Uint8Array(8 * TEXT.length)],
-])("rejects a delta with %s", (_, difference) => {
-  expect(applyDifference(TEXT, difference)).toBeNull();
+])("rejects a delta with %s", (_, delta) => {
+  expect(applyIndexDelta(TEXT, delta)).toBeNull();
 });
 
 test("falls back to the full text when the checksums are malformed or their section size is invalid", () => {
-  const sums = sumsOfSections(TEXT);
-  expect(differenceOf(TEXT, sums)).toHaveLength(8 + 8 + 65);
+  const checksums = sectionChecksumsOf(TEXT);
+  expect(computeIndexDelta(TEXT, checksums)).toHaveLength(8 + 8 + 65);
   for (const wrong of [
-    sums.subarray(0, 0),
-    sums.subarray(0, -1),
-    sums.with(0, 0),
-    sums.with(0, 5),
-    sums.with(0, 255),
+    checksums.subarray(0, 0),
+    checksums.subarray(0, -1),
+    checksums.with(0, 0),
+    checksums.with(0, 5),
+    checksums.with(0, 255),
   ])
-    expect(differenceOf(TEXT, wrong)).toBeNull();
+    expect(computeIndexDelta(TEXT, wrong)).toBeNull();
 });

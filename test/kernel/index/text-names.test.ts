@@ -1,7 +1,7 @@
 /** Tests the search for non-empty files whose paths are not valid UTF-8. */
 import { expect, test } from "vitest";
 import { addDirectory, addFile, addLink, build, createBuilder } from "../../../kernel/index/builder.ts";
-import { fileWithoutText } from "../../../kernel/index/text-names.ts";
+import { findNonUtf8File } from "../../../kernel/index/text-names.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 
 const bytes = (text: string) => Buffer.from(text, "utf8").toString("latin1") as ByteString;
@@ -25,5 +25,5 @@ test.each([
   ["an empty Latin-1 file, which has no blocks", bytes("a"), LATIN, 0, null],
   ["a Latin-1 link", bytes("a"), LATIN, null, null],
 ])("checks for a non-UTF-8 path in an index with %s", (_, directory, name, size, expected) => {
-  expect(fileWithoutText(indexOf(directory, name, size))).toBe(expected);
+  expect(findNonUtf8File(indexOf(directory, name, size))).toBe(expected);
 });

@@ -4,14 +4,14 @@
 import { FEATURES } from "../../../kernel/features/feature.ts";
 import { expect, test } from "vitest";
 import type { Address } from "../../../kernel/ids.ts";
-import type { Report } from "../../../kernel/report.ts";
-import type { FileName, RootName, StorageProgram } from "../../../kernel/storage/call.ts";
+import type { UploaderReport } from "../../../kernel/report.ts";
+import type { FileName, RootName, StorageRoutine } from "../../../kernel/storage/call.ts";
 import * as calls from "../../../kernel/storage/calls.ts";
 import { removeTree } from "../../../kernel/storage/remove-tree.ts";
-import { runProgram } from "../../../kernel/storage/run.ts";
+import { runRoutine } from "../../../kernel/storage/run.ts";
 import { kernelCast } from "../../../sim/run/cast.ts";
-import { type Content, plantTree } from "../../../sim/disk/content.ts";
-import type { Host, Observer } from "../../../sim/world/host-types.ts";
+import { type Content, writeGeneratedTree } from "../../../sim/disk/content.ts";
+import type { Host, HostObserver } from "../../../sim/world/host-types.ts";
 import { SECOND } from "../../../sim/world/timeline.ts";
 import { createWorld, type World } from "../../../sim/world/world.ts";
 
@@ -24,7 +24,7 @@ const CONTENT: Content = new Map([
   ["data.json", { kind: "file", bytes: new Uint8Array(100_000).fill(3), executable: false }],
   ["x y", { kind: "file", bytes: new Uint8Array(3), executable: false }],
 ]);
-const UPLOADED = ["current", "current/data.json", "current/x y"];
+const UPLOADED_PATHS = ["current", "current/data.json", "current/x y"];
 
 const addressOf = (name: string): Address => `10.0.0.${name.slice(1)}:24783` as Address;
 
@@ -104,14 +104,14 @@ function addClient(world: World, name: string, to: readonly string[], content = 
       ),
   });
   host.disk.makeRoot(SOURCE);
-  plantTree(host.disk, SOURCE, content);
+  writeGeneratedTree(host.disk, SOURCE, content);
   return host;
 }
 
-const shown = (host: Host): readonly string[] => [...host.disk.tree(IMAGES).keys()];
+const filesOn = (host: Host): readonly string[] => [...host.disk.tree(IMAGES).keys()];
 
 /** Starts three servers and uploads one image to them. */
-function uploaded(observer: Observer = {}): { world: World; nodes: readonly Host[] } {
+function clusterWithUpload(observer: HostObserver = {}): { world: World; nodes: readonly Host[] } {
   const world = createWorld({ seed: "one", observer });
   const nodes = NAMES.map((name) => addNode(world, name, NAMES));
   for (const host of nodes) host.start();
@@ -123,42 +123,44 @@ function uploaded(observer: Observer = {}): { world: World; nodes: readonly Host
 }
 
 test("replicates an upload to three servers and to a late joiner that none of them lists", () => {
-  const reports: Report[] = [];
-  const { world, nodes } = uploaded({ reported: (_, report) => reports.push(report) });
+  const reports: UploaderReport[] = [];
+  const { world, nodes } = clusterWithUpload({ reported: (_, report) => reports.push(report) });
   expect(reports.at(-1)).toMatchObject({ type: "finished", ok: true });
-  for (const host of nodes) expect(shown(host)).toEqual(UPLOADED);
+  for (const host of nodes) expect(filesOn(host)).toEqual(UPLOADED_PATHS);
   const late = addNode(world, "n4", NAMES);
   late.start();
   world.runUntil(30 * SECOND);
-  expect(shown(late)).toEqual(UPLOADED);
+  expect(filesOn(late)).toEqual(UPLOADED_PATHS);
 });
 
 test("downloads an image again after a restart if it has vanished from disk", () => {
-  const marks: string[] = [];
-  const { world, nodes } = uploaded({ traced: (host, mark) => marks.push(`${host.name} ${mark}`) });
+  const traceEvents: string[] = [];
+  const { world, nodes } = clusterWithUpload({
+    traced: (host, traceEvent) => traceEvents.push(`${host.name} ${traceEvent}`),
+  });
   const [, n2] = nodes;
   n2?.crash("kept");
-  runProgram(
+  runRoutine(
     n2!.disk,
-    (function* (): StorageProgram<void> {
+    (function* (): StorageRoutine<void> {
       yield* removeTree(yield* calls.root(IMAGES), "current" as FileName);
     })(),
   );
-  expect(shown(n2!)).toEqual([]);
+  expect(filesOn(n2!)).toEqual([]);
   n2?.disk.kill();
   n2?.start();
   world.runUntil(20 * SECOND);
-  expect(marks).toContain("n2 image_missing");
-  expect(shown(n2!)).toEqual(UPLOADED);
+  expect(traceEvents).toContain("n2 image_missing");
+  expect(filesOn(n2!)).toEqual(UPLOADED_PATHS);
 });
 
 test("downloads a vanished image again even if the first write of the upload record fails", () => {
-  const { world, nodes } = uploaded();
+  const { world, nodes } = clusterWithUpload();
   const [, n2] = nodes;
   n2?.crash("kept");
-  runProgram(
+  runRoutine(
     n2!.disk,
-    (function* (): StorageProgram<void> {
+    (function* (): StorageRoutine<void> {
       yield* removeTree(yield* calls.root(IMAGES), "current" as FileName);
     })(),
   );
@@ -172,43 +174,45 @@ test("downloads a vanished image again even if the first write of the upload rec
   n2?.start();
   world.runUntil(20 * SECOND);
   expect(refusals).toBe(1);
-  expect(shown(n2!)).toEqual(UPLOADED);
+  expect(filesOn(n2!)).toEqual(UPLOADED_PATHS);
 });
 
 /** A directory that the server has no record of, because another application created it or the database was lost. */
-const MINE: Content = new Map([
+const UNKNOWN_DIRECTORY: Content = new Map([
   ["current", { kind: "directory" }],
   ["current/mine", { kind: "file", bytes: new Uint8Array(5), executable: false }],
 ]);
 
 test("moves an unknown directory aside and replaces it with the peers' image", () => {
-  const { world } = uploaded({});
+  const { world } = clusterWithUpload({});
   const late = addNode(world, "n4", ["n1", "n2", "n3", "n4"]);
-  plantTree(late.disk, IMAGES, MINE);
+  writeGeneratedTree(late.disk, IMAGES, UNKNOWN_DIRECTORY);
   late.start();
   world.runUntil(73 * SECOND);
-  const [aside, mine, ...rest] = shown(late);
+  const [aside, mine, ...rest] = filesOn(late);
   expect(aside).toMatch(/^\.tmp\.foreign\.current\.[0-9a-z]+$/);
-  expect([mine, ...rest]).toEqual([`${aside}/mine`, ...UPLOADED]);
+  expect([mine, ...rest]).toEqual([`${aside}/mine`, ...UPLOADED_PATHS]);
 });
 
 test("leaves an unknown directory in place in an append-only directory, and retries with backoff", () => {
-  const marks: string[] = [];
-  const { world } = uploaded({ traced: (host, mark) => marks.push(`${host.name} ${mark}`) });
+  const traceEvents: string[] = [];
+  const { world } = clusterWithUpload({
+    traced: (host, traceEvent) => traceEvents.push(`${host.name} ${traceEvent}`),
+  });
   const late = addNode(world, "n4", ["n1", "n2", "n3", "n4"], true);
-  plantTree(late.disk, IMAGES, MINE);
+  writeGeneratedTree(late.disk, IMAGES, UNKNOWN_DIRECTORY);
   late.start();
   world.runUntil(73 * SECOND);
-  const count = (mark: string) => marks.filter((each) => each === `n4 ${mark}`).length;
+  const count = (traceEvent: string) => traceEvents.filter((each) => each === `n4 ${traceEvent}`).length;
   expect(count("problem")).toBe(1);
   expect(count("upload_refused")).toBeLessThan(8);
-  expect(shown(late)).toEqual(["current", "current/mine"]);
+  expect(filesOn(late)).toEqual(["current", "current/mine"]);
 });
 
 test("aborts once, without retrying, on a server whose case-insensitive disk cannot store the image, while others commit it", () => {
-  const [marks, reports]: [string[], Report[]] = [[], []];
-  const observer: Observer = {
-    traced: (host, mark) => marks.push(`${host.name} ${mark}`),
+  const [traceEvents, reports]: [string[], UploaderReport[]] = [[], []];
+  const observer: HostObserver = {
+    traced: (host, traceEvent) => traceEvents.push(`${host.name} ${traceEvent}`),
     reported: (_, report) => reports.push(report),
   };
   const world = createWorld({ seed: "one", observer });
@@ -230,11 +234,12 @@ test("aborts once, without retrying, on a server whose case-insensitive disk can
   client.start();
   world.runUntil(13 * SECOND);
   const both = ["current", "current/README", "current/readme"];
-  expect([n1, n2, n3].map((host) => shown(host!))).toEqual([both, both, []]);
+  expect([n1, n2, n3].map((host) => filesOn(host!))).toEqual([both, both, []]);
   expect(reports).toContainEqual(expect.objectContaining({ type: "aborted", reason: "index_conflict" }));
   world.runUntil(613 * SECOND);
-  const started = (name: string) => marks.filter((mark) => mark === `${name} download_started`).length;
+  const started = (name: string) =>
+    traceEvents.filter((traceEvent) => traceEvent === `${name} download_started`).length;
   expect(NAMES.map(started)).toEqual([1, 1, 1]);
-  expect(marks.filter((mark) => mark === "n3 download_aborted")).toHaveLength(1);
-  expect([n1, n2, n3].map((host) => shown(host!))).toEqual([both, both, []]);
+  expect(traceEvents.filter((traceEvent) => traceEvent === "n3 download_aborted")).toHaveLength(1);
+  expect([n1, n2, n3].map((host) => filesOn(host!))).toEqual([both, both, []]);
 });

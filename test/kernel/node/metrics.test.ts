@@ -1,7 +1,7 @@
 /** Tests the `/metrics`, `/livez` and `/readyz` endpoints of one server. */
 import { expect, test } from "vitest";
 import { healthOf, type Metric, metricsOf, printMetrics, statusPage } from "../../../kernel/status.ts";
-import { createRig, imageOf, indexOf, type Rig, stageLacking, WALL } from "../rig.ts";
+import { createRig, imageOf, indexOf, type Rig, stageWithMissingBlocks, START_WALL_MS } from "../rig.ts";
 
 function valueOf({ node }: Rig, name: string, label?: string): number | undefined {
   const samples = metricsOf(node).find((each) => each.name === name)?.samples;
@@ -13,10 +13,10 @@ test("counts an upload in progress as a download, not as an image", () => {
   rig.start();
   expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/site")).toBe(0);
   rig.open(2);
-  rig.upload(2, 1, "x", imageOf(1), WALL);
+  rig.upload(2, 1, "x", imageOf(1), START_WALL_MS);
   rig.done("put_promise");
   rig.done("load_index", { kind: "index", index: indexOf(imageOf(1), 3) });
-  rig.done("prepare_stage", stageLacking(3, [0, 2]));
+  rig.done("prepare_stage", stageWithMissingBlocks(3, [0, 2]));
   expect(valueOf(rig, "ciruela_downloads")).toBe(1);
   expect(valueOf(rig, "ciruela_missing_blocks")).toBe(2);
   expect(["/site", "/other"].map((each) => valueOf(rig, "ciruela_paths_behind", each))).toEqual([1, 0]);
@@ -28,14 +28,14 @@ test("reports a directory's last change as the timestamp of its newest image, in
   const rig = createRig({ keys: ["other", "site"] });
   rig.start();
   rig.open(2);
-  rig.upload(2, 1, "x", imageOf(1), WALL);
+  rig.upload(2, 1, "x", imageOf(1), START_WALL_MS);
   rig.done("put_promise");
   rig.done("load_index", { kind: "index", index: indexOf(imageOf(1), 1) });
-  rig.done("prepare_stage", stageLacking(1, []));
+  rig.done("prepare_stage", stageWithMissingBlocks(1, []));
   rig.done("commit");
   expect(valueOf(rig, "ciruela_images")).toBe(1);
   expect(valueOf(rig, "ciruela_paths_behind", "/site")).toBe(0);
-  expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/site")).toBe(WALL / 1_000);
+  expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/site")).toBe(START_WALL_MS / 1_000);
   expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/other")).toBe(0);
 });
 

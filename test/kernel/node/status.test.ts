@@ -10,8 +10,8 @@ import type { MachineId, MonoMs, UnixMs } from "../../../kernel/ids.ts";
 import { parseBaseDirsPage } from "../../../kernel/reconcile/reconcile.ts";
 import { parseRfc3339, rfc3339 } from "../../../kernel/rfc3339.ts";
 import { statusPage } from "../../../kernel/status.ts";
-import { createRig, imageOf, indexOf, stageLacking } from "../rig.ts";
-import { OPEN } from "../../../kernel/security.ts";
+import { createRig, imageOf, indexOf, stageWithMissingBlocks } from "../rig.ts";
+import { OPEN_SECURITY } from "../../../kernel/security.ts";
 
 const now = { mono: 0 as MonoMs, wall: 0 as UnixMs };
 const config = {
@@ -22,7 +22,7 @@ const config = {
   acceptUnlisted: false,
   features: FEATURES,
   settings: DEFAULT_SETTINGS,
-  security: OPEN,
+  security: OPEN_SECURITY,
   limits: DEFAULT_LIMITS,
 };
 
@@ -79,20 +79,20 @@ test("counts an image only once it is committed", () => {
   rig.done("put_promise");
   expect(statusPage(rig.node, "/status/")).toMatchObject({ images: 0, downloads: 1 });
   rig.done("load_index", { kind: "index", index: indexOf(imageOf(1), 1) });
-  rig.done("prepare_stage", stageLacking(1, []));
+  rig.done("prepare_stage", stageWithMissingBlocks(1, []));
   rig.done("commit");
   expect(statusPage(rig.node, "/status/")).toMatchObject({ images: 1, downloads: 0 });
 });
 
 test("parses a base directory page with the maximum number of entries", () => {
   const hash = "ab".repeat(32);
-  const members = Array.from({ length: BASES_MAX }, (_, at) => [
+  const entries = Array.from({ length: BASES_MAX }, (_, at) => [
     `/deep/${at % 5 === 0 ? '{"}\\u00e9\\' : "customer"} ${"n".repeat(190)}${at}`,
     { hash, num_subdirs: 1, num_downloading: 0, last_scan: 1_700_000_000_000 },
   ]);
-  const page = Buffer.from(JSON.stringify(Object.fromEntries(members)));
+  const page = Buffer.from(JSON.stringify(Object.fromEntries(entries)));
   expect(page.length).toBeLessThan(BASES_PAGE_BYTES_MAX);
-  expect(parseBaseDirsPage(page)).toEqual(members.map(([path]) => [path, hash]));
+  expect(parseBaseDirsPage(page)).toEqual(entries.map(([path]) => [path, hash]));
 });
 
 test.each(["[{},", '{"', '{"\\"', "{ ", '{"a":{"hash":"', '{"/a":{},'])(

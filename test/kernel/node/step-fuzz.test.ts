@@ -6,14 +6,14 @@
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { getEntry, type Work } from "../../../kernel/catalog/catalog.ts";
-import { commitOf } from "../../../kernel/fetch/state.ts";
+import { getEntry, type PathActivity } from "../../../kernel/catalog/catalog.ts";
+import { commitStatusOf } from "../../../kernel/fetch/state.ts";
 import type { NodeState } from "../../../kernel/node.ts";
 import { DEFAULT_LIMITS, type DirectoryConfig } from "../../../kernel/config.ts";
 import type { DiskRequest, DiskResult, FoundImage } from "../../../kernel/storage/request.ts";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { ConnId, Digest, ImageId, MachineId, VPath } from "../../../kernel/ids.ts";
-import { below, chance, keyed, type Prng } from "../../../kernel/prng.ts";
+import { randomBelow, chance, keyedPrng, type Prng } from "../../../kernel/prng.ts";
 import { overviewOf, pathsAfter } from "../../../kernel/overview.ts";
 import { statusPage } from "../../../kernel/status.ts";
 import { encodeFrame } from "../../../kernel/wire/frame.ts";
@@ -30,15 +30,15 @@ import {
   type Rig,
   SELF,
   sentFrames,
-  stageLacking,
-  WALL,
+  stageWithMissingBlocks,
+  START_WALL_MS,
 } from "../rig.ts";
 
 const RUNS = Number(process.env["FUZZ_RUNS"] ?? 25);
 /** Seeds that once found a bug. */
-const FAILED_ONCE = [316656922];
+const REGRESSION_SEEDS = [316656922];
 const STEPS = 400;
-const BLOCKS = 40;
+const BLOCK_COUNT = 40;
 const PATHS = [
   "/site/a",
   "/site/b",
@@ -50,7 +50,7 @@ const PATHS = [
   "/other/a",
   "/q",
 ];
-const CODES = [
+const DISK_ERROR_CODES = [
   "no_space",
   "io",
   "missing",
@@ -68,57 +68,57 @@ const PAGES = [
   '{"__proto__":{}}',
 ];
 
-type Open = { readonly conn: number; readonly id: number; readonly request: Request };
+type OutstandingRequest = { readonly conn: number; readonly id: number; readonly request: Request };
 
-class World {
+class NodeFuzzer {
   readonly rig: Rig;
   readonly prng: Prng;
   readonly conns = new Set<number>();
   readonly dials: number[] = [];
-  readonly requests: Open[] = [];
+  readonly requests: OutstandingRequest[] = [];
   readonly ops: { readonly op: number; readonly kind: "digest" | "http_get" }[] = [];
   accepted = 0;
   effectCount = 0;
 
   constructor(seed: number) {
-    this.prng = keyed(seed, "fuzz");
+    this.prng = keyedPrng(seed, "fuzz");
     this.rig = createRig({ peers: 3 });
   }
 
   pick<T>(list: readonly T[]): T {
-    return list[below(this.prng, list.length)]!;
+    return list[randomBelow(this.prng, list.length)]!;
   }
   bytes(length: number): Uint8Array {
-    return Uint8Array.from({ length }, () => below(this.prng, 256));
+    return Uint8Array.from({ length }, () => randomBelow(this.prng, 256));
   }
   path(): VPath {
     return this.pick(chance(this.prng, 4, 5) ? PATHS.slice(0, 3) : PATHS) as VPath;
   }
   image(): ImageId {
-    return imageOf(1 + below(this.prng, 4));
+    return imageOf(1 + randomBelow(this.prng, 4));
   }
   digest(): Digest {
-    return imageOf(below(this.prng, 6)) as string as Digest;
+    return imageOf(randomBelow(this.prng, 6)) as string as Digest;
   }
   machine(): MachineId {
-    return chance(this.prng, 1, 20) ? SELF : machineOf(1 + below(this.prng, 6));
+    return chance(this.prng, 1, 20) ? SELF : machineOf(1 + randomBelow(this.prng, 6));
   }
   time(): number {
-    if (chance(this.prng, 4, 5)) return WALL + below(this.prng, 100_000);
+    if (chance(this.prng, 4, 5)) return START_WALL_MS + randomBelow(this.prng, 100_000);
     return this.pick([
       0,
-      WALL,
-      WALL + 1,
-      WALL + below(this.prng, 100_000),
-      WALL * 2,
+      START_WALL_MS,
+      START_WALL_MS + 1,
+      START_WALL_MS + randomBelow(this.prng, 100_000),
+      START_WALL_MS * 2,
       Number.MAX_SAFE_INTEGER,
     ]);
   }
   many<T>(make: () => T, most = 3): readonly T[] {
-    return Array.from({ length: below(this.prng, most + 1) }, make);
+    return Array.from({ length: randomBelow(this.prng, most + 1) }, make);
   }
   signatures(): readonly Uint8Array[] {
-    return this.many(() => new Uint8Array(64).fill(below(this.prng, 4)));
+    return this.many(() => new Uint8Array(64).fill(randomBelow(this.prng, 4)));
   }
 
   /** Records the node's outstanding requests, so that the fuzzer can complete them later. */
@@ -144,19 +144,21 @@ class World {
   }
   /** Delivers a frame, corrupting it with a probability of one in six. */
   raw(conn: number, bytes: Uint8Array): void {
-    this.recordEffects(this.rig.feed({ kind: "frame", conn: conn as ConnId, bytes: this.maybeCorrupt(bytes) }));
+    this.recordEffects(
+      this.rig.feed({ kind: "frame", conn: conn as ConnId, bytes: this.maybeCorrupt(bytes) }),
+    );
   }
   maybeCorrupt(bytes: Uint8Array): Uint8Array {
     if (!chance(this.prng, 1, 6)) return bytes;
     const copy = bytes.slice();
-    switch (below(this.prng, 4)) {
+    switch (randomBelow(this.prng, 4)) {
       case 0:
-        return copy.subarray(0, below(this.prng, copy.length + 1));
+        return copy.subarray(0, randomBelow(this.prng, copy.length + 1));
       case 1:
-        return this.bytes(below(this.prng, 40));
+        return this.bytes(randomBelow(this.prng, 40));
       default:
-        for (let flips = 1 + below(this.prng, 3); flips > 0; flips--) {
-          copy[below(this.prng, copy.length)] = below(this.prng, 256);
+        for (let flips = 1 + randomBelow(this.prng, 3); flips > 0; flips--) {
+          copy[randomBelow(this.prng, copy.length)] = randomBelow(this.prng, 256);
         }
         return copy;
     }
@@ -169,7 +171,7 @@ class World {
       timestamp: this.time(),
       signatures: this.signatures(),
     };
-    const block = below(this.prng, BLOCKS);
+    const block = randomBelow(this.prng, BLOCK_COUNT);
     const hint = { path: this.path(), file: this.pick(["/file", "/../x", "", "/"]), offset: block * 32_768 };
     return this.pick<Request>([
       { type: "AppendDir", ...upload },
@@ -236,7 +238,7 @@ class World {
 
   gossip(): GossipMessage {
     const [path, image, digest] = [this.path(), this.image(), this.digest()];
-    const mask = this.pick([0, 0x8000, 0xffff, below(this.prng, 0x1_0000)]);
+    const mask = this.pick([0, 0x8000, 0xffff, randomBelow(this.prng, 0x1_0000)]);
     const progress = { image, mask, source: true, stalled: chance(this.prng, 1, 2) };
     const machines = () => this.many(() => this.machine());
     const watches = new Map(this.many(() => [this.path(), machines()] as const));
@@ -260,7 +262,7 @@ class World {
     const yourConfig = this.pick([null, this.digest(), this.rig.node.directories.digest]);
     const config = yourConfig === null ? { config: imageOf(5) as string as Digest } : {};
     const bytes = encodePacket({ machine: this.machine(), yourConfig, message: this.gossip(), ...config });
-    const from = addressOf(1 + below(this.prng, 5));
+    const from = addressOf(1 + randomBelow(this.prng, 5));
     this.recordEffects(this.rig.feed({ kind: "datagram", from, bytes: this.maybeCorrupt(bytes) }));
   }
 
@@ -269,13 +271,13 @@ class World {
       image: this.image(),
       signatures: [{ timestamp: this.time(), bytes: new Uint8Array(64) }],
     };
-    const promised = { state: { ...state, image: this.image() }, stage: "s1", mode: "replace" } as const;
+    const pendingUpload = { state: { ...state, image: this.image() }, stage: "s1", mode: "replace" } as const;
     return {
       path: this.path(),
       committed: this.pick([null, state]),
       missing: chance(this.prng, 1, 3),
       isOther: chance(this.prng, 1, 3),
-      promised: this.pick([null, promised]),
+      promised: this.pick([null, pendingUpload]),
       floor: this.pick([
         null,
         { timestamp: this.time(), image: this.image(), removing: this.pick([true, false]) },
@@ -284,18 +286,21 @@ class World {
     };
   }
   diskResult(request: DiskRequest): DiskResult {
-    if (chance(this.prng, 1, 8)) return { ok: false, code: this.pick(CODES) as "io", detail: "" };
+    if (chance(this.prng, 1, 8)) return { ok: false, code: this.pick(DISK_ERROR_CODES) as "io", detail: "" };
     switch (chance(this.prng, 1, 30) ? "unexpected" : request.kind) {
       case "load_index":
       case "store_index":
-        return { ok: true, value: { kind: "index", index: indexOf(this.image(), below(this.prng, BLOCKS)) } };
+        return {
+          ok: true,
+          value: { kind: "index", index: indexOf(this.image(), randomBelow(this.prng, BLOCK_COUNT)) },
+        };
       case "prepare_stage": {
         const index = this.rig.node.downloads.running.get(
           "place" in request ? request.place.path : ("/" as VPath),
         )?.index;
         const count = index?.blockCount ?? 0;
         const missing = Array.from({ length: count }, (_, at) => at).filter(() => chance(this.prng, 2, 3));
-        return { ok: true, value: stageLacking(count, missing) };
+        return { ok: true, value: stageWithMissingBlocks(count, missing) };
       }
       case "read_block":
       case "read_blocks":
@@ -319,8 +324,10 @@ class World {
   completeDiskRequest(): void {
     const { pending } = this.rig;
     if (pending.length === 0) return;
-    const [open] = pending.splice(chance(this.prng, 1, 2) ? 0 : below(this.prng, pending.length), 1);
-    this.recordEffects(this.rig.feed({ kind: "disk_done", op: open!.op, result: this.diskResult(open!.request) }));
+    const [open] = pending.splice(chance(this.prng, 1, 2) ? 0 : randomBelow(this.prng, pending.length), 1);
+    this.recordEffects(
+      this.rig.feed({ kind: "disk_done", op: open!.op, result: this.diskResult(open!.request) }),
+    );
   }
   completeOtherOperation(): void {
     const verify = this.rig.verifies.shift();
@@ -333,10 +340,12 @@ class World {
       this.recordEffects(this.rig.feed({ kind: "digested", op: open.op as never, digest: this.digest() }));
     if (open?.kind !== "http_get") return;
     const body = Buffer.from(this.pick(PAGES).replace("HASH", this.digest()));
-    this.recordEffects(this.rig.feed({ kind: "http_got", op: open.op as never, body: this.pick([null, body, body]) }));
+    this.recordEffects(
+      this.rig.feed({ kind: "http_got", op: open.op as never, body: this.pick([null, body, body]) }),
+    );
   }
   respondAsPeer(): void {
-    const [open] = this.requests.splice(below(this.prng, Math.max(1, this.requests.length)), 1);
+    const [open] = this.requests.splice(randomBelow(this.prng, Math.max(1, this.requests.length)), 1);
     if (open === undefined) return;
     const response = this.response(open.request);
     this.frame(open.conn, { kind: "response", id: open.id, response });
@@ -363,7 +372,7 @@ class World {
   }
   someConn(): number {
     return chance(this.prng, 1, 20) || this.conns.size === 0
-      ? below(this.prng, 50)
+      ? randomBelow(this.prng, 50)
       : this.pick([...this.conns]);
   }
 
@@ -384,13 +393,13 @@ class World {
 
   step(): void {
     const conn = this.someConn();
-    switch (below(this.prng, 16)) {
+    switch (randomBelow(this.prng, 16)) {
       case 0:
         return chance(this.prng, 1, 4) ? this.reload() : this.connection();
       case 1:
       case 2:
       case 3:
-        return this.frame(conn, { kind: "request", id: below(this.prng, 9), request: this.request() });
+        return this.frame(conn, { kind: "request", id: randomBelow(this.prng, 9), request: this.request() });
       case 4:
         return this.frame(conn, { kind: "notification", notification: this.notification() });
       case 5:
@@ -404,12 +413,13 @@ class World {
       case 10:
         return this.recordEffects(this.rig.wait(this.pick([1, 250, 1_000, 5_000, 130_000])));
       case 11: {
-        const peers = this.many(() => 1 + below(this.prng, 5), 5).map((at) => ({
+        const peers = this.many(() => 1 + randomBelow(this.prng, 5), 5).map((at) => ({
           address: addressOf(at),
           name: "n",
         }));
-        const op = below(this.prng, 1_000) as never;
-        if (chance(this.prng, 1, 4)) return this.recordEffects(this.rig.feed({ kind: "peers_resolved", peers }));
+        const op = randomBelow(this.prng, 1_000) as never;
+        if (chance(this.prng, 1, 4))
+          return this.recordEffects(this.rig.feed({ kind: "peers_resolved", peers }));
         return this.rig.node.runtime.operations.waiting.has(op)
           ? undefined
           : this.recordEffects(this.rig.feed({ kind: "verified", op, holds: [] }));
@@ -437,7 +447,7 @@ class World {
 }
 
 /** Returns the operation in progress at each path, according to the catalog. */
-function worksKnown({ catalog }: NodeState): ReadonlyMap<string, Work> {
+function operationsInCatalog({ catalog }: NodeState): ReadonlyMap<string, PathActivity> {
   const all = [...catalog.bases].flatMap(([base, { entries }]) =>
     Array.from(entries, ([name, { work }]) => [`${base}/${name}`, work] as const),
   );
@@ -445,15 +455,15 @@ function worksKnown({ catalog }: NodeState): ReadonlyMap<string, Work> {
 }
 
 /** Returns the operation in progress at each path, according to the running downloads and removals. */
-function worksRunning({ downloads, retention, catalog }: NodeState): ReadonlyMap<string, Work> {
+function operationsRunning({ downloads, retention, catalog }: NodeState): ReadonlyMap<string, PathActivity> {
   const works = { running: "committing", failed: "unsure" } as const;
-  const fetched = Array.from(downloads.running.values(), (each): [string, Work] => {
-    const commit = commitOf(each);
+  const fetched = Array.from(downloads.running.values(), (each): [string, PathActivity] => {
+    const commit = commitStatusOf(each);
     return [each.path, commit === null ? "fetching" : works[commit]];
   });
   const removed = [...retention.running.keys()]
     .filter((path) => getEntry(catalog, path).committed !== null)
-    .map((path): [string, Work] => [path, "removing"]);
+    .map((path): [string, PathActivity] => [path, "removing"]);
   return new Map([...fetched, ...removed]);
 }
 
@@ -461,30 +471,33 @@ test("never throws on random events, and frees all connection state after peers 
   let effects = 0;
   fc.assert(
     fc.property(fc.nat(), (seed) => {
-      const world = new World(seed);
-      const { node } = world.rig;
-      if (!chance(world.prng, 1, 10)) world.recordEffects(world.rig.start(world.many(() => world.found())));
+      const fuzzer = new NodeFuzzer(seed);
+      const { node } = fuzzer.rig;
+      if (!chance(fuzzer.prng, 1, 10))
+        fuzzer.recordEffects(fuzzer.rig.start(fuzzer.many(() => fuzzer.found())));
       for (let count = 0; count < STEPS; count++) {
-        world.step();
+        fuzzer.step();
         expect(node.runtime.operations.waiting.size).toBe(
-          world.rig.pending.length + world.rig.verifies.length + world.ops.length,
+          fuzzer.rig.pending.length + fuzzer.rig.verifies.length + fuzzer.ops.length,
         );
         expect(node.admission.uploads.size).toBeLessThanOrEqual(DEFAULT_LIMITS.pendingUploadsMax);
         expect(node.gossip.view.peers.size).toBeLessThanOrEqual(node.gossip.view.listed.size);
-        expect(worksKnown(node)).toEqual(worksRunning(node));
+        expect(operationsInCatalog(node)).toEqual(operationsRunning(node));
       }
       for (const page of ["/status/", "/watched/", "/cluster/downloading/", "/list-dir/site"])
         statusPage(node, page);
       overviewOf(node, Object.keys(pathsAfter(node, "")));
-      effects += world.effectCount;
-      world.end();
+      effects += fuzzer.effectCount;
+      fuzzer.end();
       expect([...node.connections.conns.values()].filter(({ side }) => side === "accepted")).toEqual([]);
       expect(node.receipts.byConn.size + node.receipts.paths.size + node.receipts.images.size).toBe(0);
-      expect(node.serving.indexWaiters.size + node.admission.queues.size + node.admission.storing.size).toBe(0);
+      expect(node.serving.indexWaiters.size + node.admission.queues.size + node.admission.storing.size).toBe(
+        0,
+      );
       expect(node.catalog.pendingUploads).toBe(node.downloads.running.size);
-      world.recordEffects(world.rig.feed({ kind: "stop" }));
+      fuzzer.recordEffects(fuzzer.rig.feed({ kind: "stop" }));
     }),
-    { numRuns: RUNS, examples: FAILED_ONCE.map((seed) => [seed]) },
+    { numRuns: RUNS, examples: REGRESSION_SEEDS.map((seed) => [seed]) },
   );
   expect(effects).toBeGreaterThan(RUNS * 100); // Guards against a vacuous run.
 }, 60_000);

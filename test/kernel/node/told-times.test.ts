@@ -2,48 +2,57 @@
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { Request } from "../../../kernel/wire/message.ts";
-import { createRig, found, imageOf, pathOf, type Rig, sentFrames, stateOf, WALL } from "../rig.ts";
+import {
+  createRig,
+  foundImage,
+  imageOf,
+  pathOf,
+  type Rig,
+  sentFrames,
+  stateOf,
+  START_WALL_MS,
+} from "../rig.ts";
 
 const IMAGE = imageOf(1);
-const QUESTION: Request = { type: "GetTimes", image: IMAGE, path: pathOf("a"), from: 7 };
+const TIMES_REQUEST: Request = { type: "GetTimes", image: IMAGE, path: pathOf("a"), from: 7 };
 const DATA = Uint8Array.of(1, 2, 3, 4);
-const answers = (effects: readonly Effect[]) =>
+const responsesIn = (effects: readonly Effect[]) =>
   sentFrames(effects).map((each) => (each.kind === "response" ? each.response : each));
 
-function serving(): Rig {
+function rigWithImage(): Rig {
   const rig = createRig();
-  rig.start([found(pathOf("a"), stateOf(IMAGE, WALL))]);
+  rig.start([foundImage(pathOf("a"), stateOf(IMAGE, START_WALL_MS))]);
   rig.open(2);
   return rig;
 }
 
 test("reads the modification times of a committed version from disk, and charges the response to flow control", () => {
-  const rig = serving();
-  expect(answers(rig.request(2, 1, QUESTION))).toEqual([]);
+  const rig = rigWithImage();
+  expect(responsesIn(rig.request(2, 1, TIMES_REQUEST))).toEqual([]);
   expect(rig.pending.at(-1)?.request).toMatchObject({ kind: "list_times", image: IMAGE, from: 7 });
   expect(rig.node.serving.credit.unlistedBytes).toBe(256 * 1024);
-  expect(answers(rig.done("list_times", { kind: "bytes", bytes: DATA }))).toEqual([
+  expect(responsesIn(rig.done("list_times", { kind: "bytes", bytes: DATA }))).toEqual([
     { type: "GetTimes", data: DATA },
   ]);
   expect(rig.node.serving.credit.unlistedBytes).toBe(0);
 });
 
 test("returns no times for another version, a path without an image, or a tree that cannot be read", () => {
-  const rig = serving();
+  const rig = rigWithImage();
   const none = { type: "GetTimes", data: null };
   const others = [{ image: imageOf(2) }, { path: pathOf("b") }, { path: "/other/a" }, { path: "/site" }];
   for (const [id, other] of others.entries())
-    expect(answers(rig.request(2, id, { ...QUESTION, ...other } as Request))).toEqual([none]);
-  rig.request(2, 9, QUESTION);
-  expect(answers(rig.disk("list_times", { ok: false, code: "missing", detail: "" }))).toEqual([none]);
+    expect(responsesIn(rig.request(2, id, { ...TIMES_REQUEST, ...other } as Request))).toEqual([none]);
+  rig.request(2, 9, TIMES_REQUEST);
+  expect(responsesIn(rig.disk("list_times", { ok: false, code: "missing", detail: "" }))).toEqual([none]);
 });
 
 test("returns no times if the version is replaced while they are being read", () => {
-  const rig = serving();
-  rig.request(2, 1, QUESTION);
-  rig.upload(2, 2, "a", imageOf(2), WALL + 1);
+  const rig = rigWithImage();
+  rig.request(2, 1, TIMES_REQUEST);
+  rig.upload(2, 2, "a", imageOf(2), START_WALL_MS + 1);
   rig.frame(2, { kind: "notification", notification: { type: "PublishImage", image: imageOf(2) } });
   rig.commit(imageOf(2));
   const out = rig.done("list_times", { kind: "bytes", bytes: DATA });
-  expect(answers(out)).toEqual([{ type: "GetTimes", data: null }]);
+  expect(responsesIn(out)).toEqual([{ type: "GetTimes", data: null }]);
 });

@@ -1,19 +1,21 @@
 /** Tests that the problem list is bounded, and that thousands of problems of one kind cannot hide those of another. */
 import { expect, test } from "vitest";
-import type { About } from "../../../kernel/about.ts";
-import { problem } from "../../../kernel/problems/state.ts";
-import { createRig, found, imageOf, keepList, pathOf, stateOf, WALL } from "../rig.ts";
-import { player } from "../story/play.ts";
+import type { ProblemSubject } from "../../../kernel/about.ts";
+import { setProblem } from "../../../kernel/problems/state.ts";
+import { createRig, foundImage, imageOf, keepList, pathOf, stateOf, START_WALL_MS } from "../rig.ts";
+import { createStory } from "../story/play.ts";
 
 /**
  * Returns a server with a full problem list. As after restoring an old backup, 1,200 of its images are older than their
  * high-water marks.
  */
-function full() {
+function rigWithFullProblemList() {
   const rig = createRig({ settings: { autoClean: true, keepListFile: "/etc/keep" } });
-  const published = { image: imageOf(5_000), timestamp: WALL + 5 };
+  const published = { image: imageOf(5_000), timestamp: START_WALL_MS + 5 };
   const names = Array.from({ length: 1_200 }, (_, at) => `v${at}`);
-  rig.start(names.map((name, at) => found(pathOf(name), stateOf(imageOf(at + 1), WALL), { published })));
+  rig.start(
+    names.map((name, at) => foundImage(pathOf(name), stateOf(imageOf(at + 1), START_WALL_MS), { published })),
+  );
   expect([...rig.node.problems.list.keys()].filter((about) => about.startsWith("start: "))).toHaveLength(
     1_000,
   );
@@ -26,14 +28,14 @@ function full() {
 }
 
 test("accepts a server or directory problem when the list is full, and logs it once", () => {
-  const { rig, lines } = full();
+  const { rig, lines } = rigWithFullProblemList();
   rig.feed(keepList(null));
   for (let minute = 0; minute < 60; minute++) rig.wait(60_000);
   expect([rig.node.problems.list.has("keep list of site"), lines("keep")]).toEqual([true, 1]);
 });
 
 test("updates a problem's message when the list is full", () => {
-  const { rig } = full();
+  const { rig } = rigWithFullProblemList();
   for (const why of ["peers.txt:1: wrong", "peers.txt:9: wrong"]) {
     rig.feed({ kind: "files_kept", files: "peers", why });
     expect(rig.node.problems.list.get("peers")).toBe(why);
@@ -41,22 +43,22 @@ test("updates a problem's message when the list is full", () => {
 });
 
 test("drops excess problems of one kind without logging them, and still accepts other kinds", () => {
-  const { rig, lines } = full();
+  const { rig, lines } = rigWithFullProblemList();
   const older = "start: /site/one-more";
-  const again = (about: About, what: string) => {
-    problem(rig.node, about, what);
+  const report = (about: ProblemSubject, message: string) => {
+    setProblem(rig.node, about, message);
     rig.wait(1_000);
   };
-  for (let time = 0; time < 10; time++) again(older, "one more");
+  for (let time = 0; time < 10; time++) report(older, "one more");
   expect([rig.node.problems.list.has(older), lines("one more")]).toEqual([false, 0]);
-  for (let time = 0; time < 10; time++) again("damage of /site/v1", "lost blocks");
+  for (let time = 0; time < 10; time++) report("damage of /site/v1", "lost blocks");
   expect([rig.node.problems.list.has("damage of /site/v1"), lines("lost blocks")]).toEqual([true, 1]);
 });
 
 test("handles 100,000 start-up problems quickly", () => {
-  const { rig } = full();
+  const { rig } = rigWithFullProblemList();
   const start = process.cpuUsage();
-  for (let at = 0; at < 100_000; at++) problem(rig.node, `start: /site/more-${at}`, "older");
+  for (let at = 0; at < 100_000; at++) setProblem(rig.node, `start: /site/more-${at}`, "older");
   // Recounting the list for each problem would take many seconds.
   expect(process.cpuUsage(start).user / 1_000).toBeLessThan(3_000);
 });
@@ -66,10 +68,10 @@ test.each([
   ["alternates between two texts", (at: number) => (at % 2 === 0 ? "no_space" : "io"), 2],
   ["is different each time", (at: number) => `file${at}: io`, 8],
 ])("does not flood the log when an ongoing problem's message %s", (_, textAt, lines) => {
-  const story = player("start; watch log:problem log:problem_over");
+  const script = createStory("start; watch log:problem log:problem_over");
   for (let at = 0; at < 50; at++) {
-    problem(story.scene.rig.node, "download /site/a", textAt(at));
-    story.run("wait 1s");
+    setProblem(script.scene.rig.node, "download /site/a", textAt(at));
+    script.run("wait 1s");
   }
-  expect(story.lines).toHaveLength(lines);
+  expect(script.lines).toHaveLength(lines);
 });

@@ -3,20 +3,25 @@
  * peers.
  */
 import { expect, test } from "vitest";
-import { directoryConfig, type EndingKey } from "../../../kernel/config.ts";
+import { directoryConfig, type ExpiringKey } from "../../../kernel/config.ts";
 import type { Address, ConnId, MonoMs, UnixMs } from "../../../kernel/ids.ts";
-import { keysOf } from "../../../kernel/publish/publish.ts";
-import type { Origin } from "../../../kernel/publish/state.ts";
+import { authorisedKeysFor } from "../../../kernel/publish/publish.ts";
+import type { UploadOrigin } from "../../../kernel/publish/state.ts";
 import type { PublicKey } from "../../../kernel/signature/public-key.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { imageOf } from "../rig.ts";
 
 const KEY = "22".repeat(32) as PublicKey;
-const UNTIL = 1_000_000;
-const CLIENT: Origin = { kind: "client", conn: 2 as ConnId, request: 1, oldImage: null };
-const PEER: Origin = { kind: "peer", address: "10.0.0.1:1" as Address, listing: "" };
+const EXPIRY_MS = 1_000_000;
+const CLIENT: UploadOrigin = { kind: "client", conn: 2 as ConnId, request: 1, oldImage: null };
+const PEER: UploadOrigin = { kind: "peer", address: "10.0.0.1:1" as Address, listing: "" };
 
-function counts(more: Partial<EndingKey>, origin: Origin, timestamp: number, wall: number): boolean {
+function isKeyTrusted(
+  overrides: Partial<ExpiringKey>,
+  origin: UploadOrigin,
+  timestamp: number,
+  wall: number,
+): boolean {
   const directory = directoryConfig({
     key: "site",
     root: "/srv/site" as RootName,
@@ -29,29 +34,37 @@ function counts(more: Partial<EndingKey>, origin: Origin, timestamp: number, wal
     keepMax: 100,
     keepRecentMs: 1,
   });
-  const ending = [{ key: KEY, until: UNTIL, name: null, uploads: true, ...more }];
+  const ending = [{ key: KEY, until: EXPIRY_MS, name: null, uploads: true, ...overrides }];
   const version = { timestamp, image: imageOf(1), signatures: [] };
   const now = { mono: 0 as MonoMs, wall: wall as UnixMs };
-  return keysOf({ master: [], named: new Map(), ending }, directory, { origin, version }, now).includes(KEY);
+  return authorisedKeysFor(
+    { master: [], named: new Map(), ending },
+    directory,
+    { origin, version },
+    now,
+  ).includes(KEY);
 }
 
-test.each<readonly [string, boolean, Partial<EndingKey>, Origin, number, number]>([
-  ["a client before the expiry", true, {}, CLIENT, UNTIL, UNTIL],
-  ["a client after the expiry with a backdated signature", false, {}, CLIENT, UNTIL, UNTIL + 1],
-  ["a client whose signature is dated after the expiry", false, {}, CLIENT, UNTIL + 1, UNTIL],
+test.each<readonly [string, boolean, Partial<ExpiringKey>, UploadOrigin, number, number]>([
+  ["a client before the expiry", true, {}, CLIENT, EXPIRY_MS, EXPIRY_MS],
+  ["a client after the expiry with a backdated signature", false, {}, CLIENT, EXPIRY_MS, EXPIRY_MS + 1],
+  ["a client whose signature is dated after the expiry", false, {}, CLIENT, EXPIRY_MS + 1, EXPIRY_MS],
   ["a client when the key is retired", false, { uploads: false }, CLIENT, 1, 1],
-  ["a peer's version signed before the expiry", true, {}, PEER, UNTIL, UNTIL * 2],
-  ["a peer's version signed after the expiry", false, {}, PEER, UNTIL + 1, UNTIL * 2],
-  ["a peer's version when the key is retired", true, { uploads: false }, PEER, UNTIL, UNTIL * 2],
-  ["a peer's version when the directory lists the key", true, { name: "ci" }, PEER, UNTIL, UNTIL * 2],
+  ["a peer's version signed before the expiry", true, {}, PEER, EXPIRY_MS, EXPIRY_MS * 2],
+  ["a peer's version signed after the expiry", false, {}, PEER, EXPIRY_MS + 1, EXPIRY_MS * 2],
+  ["a peer's version when the key is retired", true, { uploads: false }, PEER, EXPIRY_MS, EXPIRY_MS * 2],
+  ["a peer's version when the directory lists the key", true, { name: "ci" }, PEER, EXPIRY_MS, EXPIRY_MS * 2],
   [
     "a peer's version when the key belongs to other directories",
     false,
     { name: "other" },
     PEER,
-    UNTIL,
-    UNTIL * 2,
+    EXPIRY_MS,
+    EXPIRY_MS * 2,
   ],
-])("decides whether to trust an expiring key for %s: %s", (_, expected, more, origin, timestamp, wall) => {
-  expect(counts(more, origin, timestamp, wall)).toBe(expected);
-});
+])(
+  "decides whether to trust an expiring key for %s: %s",
+  (_, expected, overrides, origin, timestamp, wall) => {
+    expect(isKeyTrusted(overrides, origin, timestamp, wall)).toBe(expected);
+  },
+);

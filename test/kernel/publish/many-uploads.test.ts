@@ -1,7 +1,7 @@
 /** Tests that concurrent uploads share the server's limit on blocks in flight. */
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
-import { createRig, imageOf, indexOf, sentFrames, stageLacking } from "../rig.ts";
+import { createRig, imageOf, indexOf, sentFrames, stageWithMissingBlocks } from "../rig.ts";
 
 const { blocksInflightMax, blocksOfAllMax } = DEFAULT_LIMITS;
 const UPLOADS = 200;
@@ -15,23 +15,23 @@ test("limits the total blocks in flight across 200 concurrent uploads, and starv
     rig.upload(each * 2, each % 256, `v${each}`, imageOf(each));
     rig.done("put_promise");
     rig.done("load_index", { kind: "index", index: indexOf(imageOf(each), BLOCKS.length) });
-    rig.done("prepare_stage", stageLacking(BLOCKS.length, BLOCKS));
+    rig.done("prepare_stage", stageWithMissingBlocks(BLOCKS.length, BLOCKS));
   }
-  const asked = (upload: number) =>
+  const blockRequestsOf = (upload: number) =>
     sentFrames(rig.all, upload * 2).filter(
       (each) => each.kind === "request" && each.request.type === "GetBlock",
     );
-  const counts = Array.from({ length: UPLOADS }, (_, at) => asked(at + 1).length);
+  const counts = Array.from({ length: UPLOADS }, (_, at) => blockRequestsOf(at + 1).length);
   expect(Math.min(...counts)).toBeGreaterThan(0);
   expect(counts.reduce((sum, each) => sum + each, 0)).toBeLessThan((blocksOfAllMax * 5) / 2);
   // Once its outstanding blocks arrive, the first download continues with its fair share.
-  const first = asked(1);
-  for (const question of first) {
-    const id = question.kind === "request" ? question.id : 0;
+  const first = blockRequestsOf(1);
+  for (const request of first) {
+    const id = request.kind === "request" ? request.id : 0;
     rig.respond(2, id, { type: "GetBlock", data: new Uint8Array(32_768) });
     rig.done("write_block");
   }
-  const more = asked(1).length - first.length;
+  const more = blockRequestsOf(1).length - first.length;
   expect(more).toBeGreaterThan(0);
   expect(more).toBeLessThanOrEqual(first.length);
 });

@@ -3,7 +3,7 @@
  */
 import { expect, test } from "vitest";
 import { FEATURES, type Features } from "../../../kernel/features/feature.ts";
-import { printOffer } from "../../../kernel/features/offer.ts";
+import { formatFeaturesHeader } from "../../../kernel/features/offer.ts";
 import type { VPath } from "../../../kernel/ids.ts";
 import { encodePacket } from "../../../kernel/wire/packet.ts";
 import type { Listing } from "../../../kernel/wire/signed-state.ts";
@@ -11,25 +11,27 @@ import { digestOfListing } from "../../../kernel/wire/state-file.ts";
 import {
   addressOf,
   createRig,
-  found,
+  foundImage,
   imageOf,
   machineOf,
-  NOTHING,
+  EMPTY_GOSSIP,
   pathOf,
   type Rig,
   sentFrames,
   stateOf,
-  WALL,
+  START_WALL_MS,
 } from "../rig.ts";
 
 const SITE = "/site" as VPath;
 const entry = (name: string, timestamp: number): Listing[number] => [name, stateOf(imageOf(1), timestamp)];
 /** The local listing, oldest entry first. */
-const OURS = Array.from({ length: 200 }, (_, at) => entry(String(1_000 + at), WALL - 1_000 + at));
+const LOCAL_LISTING = Array.from({ length: 200 }, (_, at) =>
+  entry(String(1_000 + at), START_WALL_MS - 1_000 + at),
+);
 
-function running(): Rig {
+function startRig(): Rig {
   const rig = createRig({ limits: { longListingEntries: 16 } });
-  rig.start(OURS.map(([name, state]) => found(pathOf(name), state)));
+  rig.start(LOCAL_LISTING.map(([name, state]) => foundImage(pathOf(name), state)));
   return rig;
 }
 
@@ -37,15 +39,15 @@ function running(): Rig {
  * Gossips the digest of `all` from a peer and serves the resulting request. Returns which listing the server requested,
  * or null for none.
  */
-function hear(rig: Rig, all: Listing, features: Features = FEATURES): "whole" | "newest" | null {
+function reconcileWith(rig: Rig, all: Listing, features: Features = FEATURES): "whole" | "newest" | null {
   const digest = digestOfListing(all);
   const before = rig.all.length;
-  const message = { ...NOTHING, baseDirs: new Map([[SITE, digest]]) };
+  const message = { ...EMPTY_GOSSIP, baseDirs: new Map([[SITE, digest]]) };
   const bytes = encodePacket({ machine: machineOf(1), yourConfig: null, message, features });
-  const told = rig.feed({ kind: "datagram", from: addressOf(1), bytes });
-  for (const each of told)
+  const effects = rig.feed({ kind: "datagram", from: addressOf(1), bytes });
+  for (const each of effects)
     if (each.kind === "dial")
-      rig.feed({ ...each, kind: "conn_open", side: "dialled", offer: printOffer(features) });
+      rig.feed({ ...each, kind: "conn_open", side: "dialled", offer: formatFeaturesHeader(features) });
   for (const effect of rig.all.slice(before)) {
     const [frame] = sentFrames([effect]);
     if (effect.kind !== "send_frame" || frame?.kind !== "request" || frame.request.type !== "GetBaseDir")
@@ -63,53 +65,60 @@ function hear(rig: Rig, all: Listing, features: Features = FEATURES): "whole" | 
   return null;
 }
 
-function known(features: Features = FEATURES): Rig {
-  const rig = running();
-  hear(rig, OURS, features);
+function reconciledRig(features: Features = FEATURES): Rig {
+  const rig = startRig();
+  reconcileWith(rig, LOCAL_LISTING, features);
   return rig;
 }
 
 test("discovers a peer's new upload from a partial listing, even after an idle hour", () => {
-  const rig = known();
-  let all = OURS;
+  const rig = reconciledRig();
+  let all = LOCAL_LISTING;
   for (const name of ["a", "b"]) {
-    all = [...all, entry(name, WALL)];
-    expect(hear(rig, all)).toBe("newest");
+    all = [...all, entry(name, START_WALL_MS)];
+    expect(reconcileWith(rig, all)).toBe("newest");
     rig.verify();
     rig.commit(imageOf(1));
     rig.wait(3_600_000);
   }
-  expect(hear(rig, all)).toBeNull();
+  expect(reconcileWith(rig, all)).toBeNull();
 });
 
 test("requests the full listing to find an old entry if the digest still differs after two rounds", () => {
-  const rig = known();
-  const all = [entry("0", 1), ...OURS];
-  expect([hear(rig, all), hear(rig, all), rig.verifies.length]).toEqual(["newest", null, 0]);
+  const rig = reconciledRig();
+  const all = [entry("0", 1), ...LOCAL_LISTING];
+  expect([reconcileWith(rig, all), reconcileWith(rig, all), rig.verifies.length]).toEqual([
+    "newest",
+    null,
+    0,
+  ]);
   rig.wait(2_000);
-  expect([hear(rig, all), rig.verifies.length]).toEqual(["whole", 1]);
+  expect([reconcileWith(rig, all), rig.verifies.length]).toEqual(["whole", 1]);
 });
 
 test("requests the full listing after a minute from a peer whose digest keeps changing", () => {
-  const rig = known();
-  const asked = Array.from({ length: 7 }, (_, at) => {
+  const rig = reconciledRig();
+  const requests = Array.from({ length: 7 }, (_, at) => {
     rig.wait(10_000);
-    return hear(rig, [entry("0", 1), ...OURS.slice(at + 1)]);
+    return reconcileWith(rig, [entry("0", 1), ...LOCAL_LISTING.slice(at + 1)]);
   });
-  expect([asked.indexOf("whole"), rig.verifies.length]).toEqual([6, 1]);
+  expect([requests.indexOf("whole"), rig.verifies.length]).toEqual([6, 1]);
 });
 
 test.each([
   ["this release", FEATURES, 0],
   ["an older release", [], 8],
-] as const)("rarely requests the full listing from a joining server that runs %s", (_, features, wholes) => {
-  const rig = known(features);
-  const asked = Array.from({ length: 150 }, (__, at) => {
-    rig.wait(10);
-    return hear(rig, OURS.slice(-5 - at), features);
-  });
-  expect(asked.filter((each) => each === "whole")).toHaveLength(wholes);
-  rig.wait(200);
-  hear(rig, [...OURS.slice(-160), entry("a", WALL)], features);
-  expect(rig.verifies).toHaveLength(1);
-});
+] as const)(
+  "rarely requests the full listing from a joining server that runs %s",
+  (_, features, fullListings) => {
+    const rig = reconciledRig(features);
+    const requests = Array.from({ length: 150 }, (__, at) => {
+      rig.wait(10);
+      return reconcileWith(rig, LOCAL_LISTING.slice(-5 - at), features);
+    });
+    expect(requests.filter((each) => each === "whole")).toHaveLength(fullListings);
+    rig.wait(200);
+    reconcileWith(rig, [...LOCAL_LISTING.slice(-160), entry("a", START_WALL_MS)], features);
+    expect(rig.verifies).toHaveLength(1);
+  },
+);

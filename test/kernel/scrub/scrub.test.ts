@@ -2,16 +2,16 @@
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { MonoMs } from "../../../kernel/ids.ts";
-import { readsAtOnce } from "../../../kernel/scrub/scrub.ts";
-import { createScrub, scrubBases } from "../../../kernel/scrub/state.ts";
+import { tryVerifyInline } from "../../../kernel/scrub/scrub.ts";
+import { createScrubState, scrubBases } from "../../../kernel/scrub/state.ts";
 import { createRig, imageOf, indexOf, pathOf } from "../rig.ts";
-import { player } from "../story/play.ts";
+import { createStory } from "../story/play.ts";
 
 const { scrubAfterMs, scrubBlocks } = DEFAULT_LIMITS;
 const A = pathOf("a");
 
 test("loads an image's index once, and passes only the relevant hashes with each batch", () => {
-  const { scene } = player(
+  const { scene } = createStory(
     "has a A@0; start scrubBlocks=4 wasClean=false; wait 1s",
     "done scrub_shape blocks=12; wait 1s; done scrub_blocks; wait 1s",
   );
@@ -22,14 +22,14 @@ test("loads an image's index once, and passes only the relevant hashes with each
 });
 
 test("lists the images of one base directory at a time", () => {
-  const { scene } = player(
+  const { scene } = createStory(
     "has x/a A@0; has x/b A@0; has y/c A@0; start numLevels=2 scrubAfterMs=1s; wait 2s",
   );
   expect(scene.rig.node.scrub).toMatchObject({ bases: ["/site/y"], images: ["/site/x/b"] });
 });
 
 test("moves 20,000 base directories to the back of the queue quickly", () => {
-  const scrub = createScrub(0 as MonoMs, scrubAfterMs);
+  const scrub = createScrubState(0 as MonoMs, scrubAfterMs);
   const bases = () => Array.from({ length: 20_000 }, (_, at) => pathOf(`group-${at}`));
   scrubBases(scrub, bases());
   const start = process.cpuUsage();
@@ -49,7 +49,7 @@ test.each([
   "decides whether to verify a 40 MiB image of %i mostly short blocks while its uploader waits: %s",
   (blockCount, isRead) => {
     const index = { ...indexOf(imageOf(1), 1), blockCount, totalBytes: 40 * 2 ** 20 };
-    expect(readsAtOnce(createRig().node, A, index)).toBe(isRead);
+    expect(tryVerifyInline(createRig().node, A, index)).toBe(isRead);
   },
 );
 
@@ -59,7 +59,7 @@ test("limits immediate verification to the average scrub rate, however often a c
   let read = 0;
   for (let at = 0; at < 10 * seconds; at++) {
     node.now = { ...node.now, mono: (node.now.mono + 100) as MonoMs };
-    if (readsAtOnce(node, A, indexOf(imageOf(1), scrubBlocks))) read += 1;
+    if (tryVerifyInline(node, A, indexOf(imageOf(1), scrubBlocks))) read += 1;
   }
   expect(read).toBeGreaterThan(0.9 * seconds);
   expect(read).toBeLessThan(1.2 * seconds);

@@ -1,12 +1,12 @@
 /** Tests that the scrub of a large image continues from its cursor when a new version replaces the image. */
 import { expect, test } from "vitest";
-import { putCommitted, setWork } from "../../../kernel/catalog/catalog.ts";
+import { putCommitted, setPathActivity } from "../../../kernel/catalog/catalog.ts";
 import { addDirectory, addFile, build, createBuilder } from "../../../kernel/index/builder.ts";
 import { cacheIndex } from "../../../kernel/index/cache.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../../kernel/index/packed.ts";
-import { pathOf as fileOf, placeOfBlock } from "../../../kernel/index/view.ts";
-import { blockAt, bookmarkAt } from "../../../kernel/scrub/bookmark.ts";
-import { scrubbed, scrubNext } from "../../../kernel/scrub/scrub.ts";
+import { pathOf as fileOf, locateBlock } from "../../../kernel/index/view.ts";
+import { blockAtCursor, scrubCursorAt } from "../../../kernel/scrub/bookmark.ts";
+import { applyScrubResult, nextScrubTask } from "../../../kernel/scrub/scrub.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { createRig, imageOf, pathOf } from "../rig.ts";
 
@@ -23,18 +23,18 @@ function indexWith(image: number, ...names: readonly string[]): PackedIndex {
   return { ...build(builder), image: imageOf(image), textBytes: 0 };
 }
 
-function placeOf(index: PackedIndex, block: number): string {
+function describeBlock(index: PackedIndex, block: number): string {
   if (block === index.blockCount) return "the end";
-  const { entry, offset } = placeOfBlock(index, block);
+  const { entry, offset } = locateBlock(index, block);
   return `${fileOf(index, entry)} ${offset / BLOCK_BYTES}`;
 }
 
 test("resumes a cursor at its file, or at the next file in index order if that one is gone", () => {
   const before = indexWith(1, "z", "/a", "b", "z", "/a/b", "c", "/a-", "d");
-  const found = (after: PackedIndex): readonly string[] =>
-    [1, 3, 5, 7, 9].map((block) => placeOf(after, blockAt(after, bookmarkAt(before, block))));
-  expect(found(before)).toEqual(["/z 1", "/a/b 1", "/a/z 1", "/a/b/c 1", "/a-/d 1"]);
-  expect(found(indexWith(2, "y", "/a", "c", "/a/a", "e", "/a-", "a"))).toEqual([
+  const resumePositions = (after: PackedIndex): readonly string[] =>
+    [1, 3, 5, 7, 9].map((block) => describeBlock(after, blockAtCursor(after, scrubCursorAt(before, block))));
+  expect(resumePositions(before)).toEqual(["/z 1", "/a/b 1", "/a/z 1", "/a/b/c 1", "/a-/d 1"]);
+  expect(resumePositions(indexWith(2, "y", "/a", "c", "/a/a", "e", "/a-", "a"))).toEqual([
     "/a/c 0",
     "/a/c 0",
     "/a/a/e 0",
@@ -47,7 +47,7 @@ test("resumes a cursor at its file, or at the next file in index order if that o
  * Runs the scrubber while new versions keep arriving, and returns the positions that it reads. If `isBusy` is set, a
  * download is running at every disk completion and in every other round.
  */
-function readOf(isCached: boolean, isBusy: boolean, isInheriting = true): readonly string[] {
+function scrubbedPositions(isCached: boolean, isBusy: boolean, isInheriting = true): readonly string[] {
   const path = pathOf("a");
   const { node } = createRig({ limits: { scrubAfterMs: 0, scrubEveryMs: 1e9, scrubBlocks: 1 } });
   if (isInheriting) node.gc.successors.set(path, { stage: "next", inherited: null, ready: null });
@@ -60,27 +60,32 @@ function readOf(isCached: boolean, isBusy: boolean, isInheriting = true): readon
       signatures: [new Uint8Array(64)],
     });
     if (isCached) cacheIndex(node.serving.indexes, index);
-    setWork(node.catalog, path, isBusy && round % 2 === 0 ? "fetching" : "none");
-    const asked = scrubNext(node);
-    if (asked === null) continue;
-    read.push(asked.kind === "shape" ? "names" : placeOf(asked.index, asked.from));
-    const answer =
-      asked.kind === "shape" ? ({ kind: "shape", index } as const) : ({ kind: "blocks" } as const);
-    setWork(node.catalog, path, isBusy ? "fetching" : "none");
-    scrubbed(node, { ...answer, wrong: null });
+    setPathActivity(node.catalog, path, isBusy && round % 2 === 0 ? "fetching" : "none");
+    const task = nextScrubTask(node);
+    if (task === null) continue;
+    read.push(task.kind === "shape" ? "names" : describeBlock(task.index, task.from));
+    const result =
+      task.kind === "shape" ? ({ kind: "shape", index } as const) : ({ kind: "blocks" } as const);
+    setPathActivity(node.catalog, path, isBusy ? "fetching" : "none");
+    applyScrubResult(node, { ...result, wrong: null });
   }
   return read.filter((each) => !each.includes("new"));
 }
 
 test("reads each unchanged block once, however often new versions arrive", () => {
-  expect(readOf(true, false)).toEqual(["names", "/a 0", "/a 1", "/b 0", "/b 1"]);
-  expect(readOf(true, true)).toEqual(["names", "/a 0", "/a 1", "/b 0", "/b 1"]);
+  expect(scrubbedPositions(true, false)).toEqual(["names", "/a 0", "/a 1", "/b 0", "/b 1"]);
+  expect(scrubbedPositions(true, true)).toEqual(["names", "/a 0", "/a 1", "/b 0", "/b 1"]);
 });
 
 test("reloads an uncached index with the directory check, and resumes at the same file", () => {
-  expect(readOf(false, false).filter((each) => each !== "names")).toEqual(["/a 0", "/a 1", "/b 0", "/b 1"]);
+  expect(scrubbedPositions(false, false).filter((each) => each !== "names")).toEqual([
+    "/a 0",
+    "/a 1",
+    "/b 0",
+    "/b 1",
+  ]);
 });
 
 test("stops scrubbing a small image when it is replaced, since the commit reads all of it", () => {
-  expect(readOf(true, false, false)).toEqual(["names"]);
+  expect(scrubbedPositions(true, false, false)).toEqual(["names"]);
 });

@@ -47,7 +47,7 @@ describe("CBOR examples from RFC 8949, appendix A", () => {
       return;
     }
     if (!decoded.ok) throw new Error(decoded.code);
-    expect(plain(decoded.value)).toEqual(valueOf(entry.meaning, true));
+    expect(copyViews(decoded.value)).toEqual(valueOf(entry.meaning, true));
     // We never encode indefinite lengths or integers this large.
     if (entry.rewritten === true || entry.hex === "1bffffffffffffffff") return;
     expect(hexOf(encodeCbor(valueOf(entry.meaning, false) as Cbor))).toBe(entry.hex);
@@ -69,10 +69,12 @@ describe("CBOR examples from RFC 8949, appendix A", () => {
 });
 
 /** Copies buffer views recursively, so that values compare by their bytes alone. */
-function plain(value: unknown): unknown {
+function copyViews(value: unknown): unknown {
   if (value instanceof Uint8Array) return Uint8Array.from(value);
-  if (Array.isArray(value)) return value.map(plain);
-  return value instanceof Map ? new Map([...value].map(([key, each]) => [plain(key), plain(each)])) : value;
+  if (Array.isArray(value)) return value.map(copyViews);
+  return value instanceof Map
+    ? new Map([...value].map(([key, each]) => [copyViews(key), copyViews(each)]))
+    : value;
 }
 
 describe("malformed CBOR from RFC 8949, appendix F", () => {

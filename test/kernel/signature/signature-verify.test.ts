@@ -42,9 +42,9 @@ test("rejects a signature of the wrong length or with a non-canonical S + L, wit
   const order = 2n ** 252n + 27742317777372353535851937790883648493n;
   let s = order;
   for (let at = 63; at >= 32; at--) s += BigInt(good[at] ?? 0) << BigInt(8 * (at - 32));
-  const bent = Uint8Array.from(good);
-  for (let at = 32; at < 64; at++) bent[at] = Number((s >> BigInt(8 * (at - 32))) & 255n);
-  expect(verifySignature(key, payload, bent)).toBe(false);
+  const malleated = Uint8Array.from(good);
+  for (let at = 32; at < 64; at++) malleated[at] = Number((s >> BigInt(8 * (at - 32))) & 255n);
+  expect(verifySignature(key, payload, malleated)).toBe(false);
 });
 
 const f = "ff".repeat(30);

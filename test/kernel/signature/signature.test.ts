@@ -5,14 +5,14 @@ import { expect, test } from "vitest";
 import { parseImageId, parseVPath } from "../../../kernel/ids.ts";
 import { uploadPayload } from "../../../kernel/signature/payload.ts";
 
-type Case = {
+type SignatureVector = {
   path: string;
   image: string;
   timestamp_ms: number;
   signed_bytes: string;
   signature_test1: string;
 };
-const vectors: { keys: { seed: string }[]; cases: Case[] } = JSON.parse(
+const vectors: { keys: { seed: string }[]; cases: SignatureVector[] } = JSON.parse(
   readFileSync("test/vectors/signature.json", "utf8"),
 );
 const PKCS8_ED25519 = "302e020100300506032b657004220420"; // The DER prefix of the seed (RFC 8410).

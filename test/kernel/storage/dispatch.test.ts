@@ -6,9 +6,9 @@ import type { RootName } from "../../../kernel/storage/call.ts";
 import {
   createDispatch,
   type DispatchState,
-  enqueue,
-  finished,
-  next,
+  enqueueRequest,
+  finishRequest,
+  startNextRequest,
   STORAGE_QUEUE_MAX,
 } from "../../../kernel/storage/dispatch.ts";
 import type { DiskRequest } from "../../../kernel/storage/request.ts";
@@ -17,18 +17,18 @@ import type { ByteString } from "../../../kernel/text.ts";
 const IMAGE = "ab".repeat(32) as ImageId;
 const FILE = "/f" as ByteString;
 
-function place(path: string) {
+function locationOf(path: string) {
   return { path: path as VPath, root: "/srv" as RootName };
 }
 function read(path: string): DiskRequest {
-  return { kind: "read_block", place: place(path), stage: null, file: FILE, offset: 0, length: 1 };
+  return { kind: "read_block", place: locationOf(path), stage: null, file: FILE, offset: 0, length: 1 };
 }
 function write(path: string): DiskRequest {
   const hash = "cd".repeat(32) as BlockHash;
   const bytes = new Uint8Array(1);
   return {
     kind: "write_block",
-    place: place(path),
+    place: locationOf(path),
     image: IMAGE,
     stage: "t",
     file: FILE,
@@ -41,7 +41,7 @@ function commit(path: string): DiskRequest {
   const wall = 0 as UnixMs;
   return {
     kind: "commit",
-    place: place(path),
+    place: locationOf(path),
     image: IMAGE,
     stage: "t",
     mode: "replace",
@@ -51,21 +51,23 @@ function commit(path: string): DiskRequest {
 }
 function queued(...requests: readonly DiskRequest[]): DispatchState {
   const state = createDispatch();
-  for (const [at, request] of requests.entries()) expect(enqueue(state, at as OpId, request)).toBe(true);
+  for (const [at, request] of requests.entries())
+    expect(enqueueRequest(state, at as OpId, request)).toBe(true);
   return state;
 }
 function startAll(state: DispatchState): readonly number[] {
   const started: number[] = [];
-  for (let each = next(state); each !== null; each = next(state)) started.push(each.op);
+  for (let each = startNextRequest(state); each !== null; each = startNextRequest(state))
+    started.push(each.op);
   return started;
 }
 
 test("runs block writes to one path concurrently, and makes a commit wait for them", () => {
   const state = queued(write("/a/x"), write("/a/x"), commit("/a/x"), commit("/a/y"));
   expect(startAll(state)).toEqual([0, 1, 3]);
-  finished(state, 0 as OpId);
+  finishRequest(state, 0 as OpId);
   expect(startAll(state)).toEqual([]);
-  finished(state, 1 as OpId);
+  finishRequest(state, 1 as OpId);
   expect(startAll(state)).toEqual([2]);
 });
 
@@ -76,24 +78,24 @@ test("starts reads before other requests", () => {
 test("lets no request overtake a commit that is waiting for the same path", () => {
   const state = queued(write("/a/x"));
   expect(startAll(state)).toEqual([0]);
-  enqueue(state, 1 as OpId, commit("/a/x"));
-  enqueue(state, 2 as OpId, read("/a/x"));
-  enqueue(state, 3 as OpId, write("/a/x"));
+  enqueueRequest(state, 1 as OpId, commit("/a/x"));
+  enqueueRequest(state, 2 as OpId, read("/a/x"));
+  enqueueRequest(state, 3 as OpId, write("/a/x"));
   expect(startAll(state)).toEqual([]);
-  finished(state, 0 as OpId);
+  finishRequest(state, 0 as OpId);
   expect(startAll(state)).toEqual([1]);
-  finished(state, 1 as OpId);
+  finishRequest(state, 1 as OpId);
   expect(startAll(state)).toEqual([2, 3]);
 });
 
 test("runs a read before a commit of the same path that was queued after it", () => {
   const state = queued(commit("/a/x"), read("/a/x"), commit("/a/x"), read("/a/x"));
   expect(startAll(state)).toEqual([0]);
-  finished(state, 0 as OpId);
+  finishRequest(state, 0 as OpId);
   expect(startAll(state)).toEqual([1]);
-  finished(state, 1 as OpId);
+  finishRequest(state, 1 as OpId);
   expect(startAll(state)).toEqual([2]);
-  finished(state, 2 as OpId);
+  finishRequest(state, 2 as OpId);
   expect(startAll(state)).toEqual([3]);
 });
 
@@ -102,40 +104,40 @@ test("serialises saves of the transfer counters, which share one temporary file"
   const transfer = { fetched: none, reused: none, linked: none, served: none };
   const state = queued({ kind: "save_transfer", transfer }, { kind: "save_transfer", transfer });
   expect(startAll(state)).toEqual([0]);
-  finished(state, 0 as OpId);
+  finishRequest(state, 0 as OpId);
   expect(startAll(state)).toEqual([1]);
 });
 
 test("rejects a new request when the queue is full", () => {
   const state = createDispatch();
-  for (let op = 0; op < STORAGE_QUEUE_MAX; op++) enqueue(state, op as OpId, read("/a/x"));
-  expect(enqueue(state, STORAGE_QUEUE_MAX as OpId, read("/a/x"))).toBe(false);
+  for (let op = 0; op < STORAGE_QUEUE_MAX; op++) enqueueRequest(state, op as OpId, read("/a/x"));
+  expect(enqueueRequest(state, STORAGE_QUEUE_MAX as OpId, read("/a/x"))).toBe(false);
 });
 
 test("runs every request once and every commit exclusively, in any completion order", () => {
   const request = fc.tuple(fc.constantFrom("/a/x", "/a/y"), fc.constantFrom(read, write, commit));
-  let alone = 0;
+  let exclusiveRuns = 0;
   fc.assert(
-    fc.property(fc.array(request, { maxLength: 20 }), fc.infiniteStream(fc.nat()), (plan, choices) => {
-      const state = queued(...plan.map(([path, make]) => make(path)));
+    fc.property(fc.array(request, { maxLength: 20 }), fc.infiniteStream(fc.nat()), (requests, choices) => {
+      const state = queued(...requests.map(([path, make]) => make(path)));
       const running = new Map<number, string>();
       const done: number[] = [];
-      while (done.length < plan.length) {
-        for (const op of startAll(state)) running.set(op, plan[op]?.[0] ?? "");
+      while (done.length < requests.length) {
+        for (const op of startAll(state)) running.set(op, requests[op]?.[0] ?? "");
         expect(running.size).toBeGreaterThan(0);
         for (const [op, path] of running) {
-          if (plan[op]?.[1] !== commit) continue;
+          if (requests[op]?.[1] !== commit) continue;
           expect([...running.values()].filter((other) => other === path)).toHaveLength(1);
-          alone += 1;
+          exclusiveRuns += 1;
         }
         const ops = [...running.keys()];
         const end = ops[(choices.next().value ?? 0) % ops.length] ?? 0;
-        finished(state, end as OpId);
+        finishRequest(state, end as OpId);
         running.delete(end);
         done.push(end);
       }
-      expect(done.toSorted((a, b) => a - b)).toEqual(plan.map((_, at) => at));
+      expect(done.toSorted((a, b) => a - b)).toEqual(requests.map((_, at) => at));
     }),
   );
-  expect(alone).toBeGreaterThan(0);
+  expect(exclusiveRuns).toBeGreaterThan(0);
 });

@@ -7,29 +7,38 @@ import type { Event } from "../../../kernel/event.ts";
 import type { Digest, UnixMs } from "../../../kernel/ids.ts";
 import { BLOCK_BYTES } from "../../../kernel/index/packed.ts";
 import type { DiskResult, DiskValue, FoundImage } from "../../../kernel/storage/request.ts";
-import { DISK_WORDS } from "../../../kernel/storage/words.ts";
+import { DISK_ERROR_EXPLANATIONS } from "../../../kernel/storage/words.ts";
 import { encodeFrame } from "../../../kernel/wire/frame.ts";
-import { NO_MARK } from "../../../kernel/wire/hook-file.ts";
+import { EMPTY_HOOK_STATE } from "../../../kernel/wire/hook-file.ts";
 import type { Request, Response } from "../../../kernel/wire/message.ts";
 import type { Listing } from "../../../kernel/wire/signed-state.ts";
 import { digestOfListing } from "../../../kernel/wire/state-file.ts";
-import { addressOf, fullBlocks, indexOf, LAST_RUN, pathOf, stageLacking, stateOf, WALL } from "../rig.ts";
-import { type Fields, filled, known } from "./notation.ts";
-import type { Scene } from "./scene.ts";
-import type { Said } from "./topics.ts";
+import {
+  addressOf,
+  fullBlocksResponse,
+  indexOf,
+  LAST_RUN,
+  pathOf,
+  stageWithMissingBlocks,
+  stateOf,
+  START_WALL_MS,
+} from "../rig.ts";
+import { type Fields, applyOptions, requireKnownName } from "./notation.ts";
+import type { StoryHarness } from "./scene.ts";
+import type { DecodedEffect } from "./topics.ts";
 
 type Image = Parameters<typeof stateOf>[0];
 export type Version = { readonly image: Image; readonly timestamp: number };
 
-const BYTES = { kind: "bytes", bytes: new Uint8Array() };
+const EMPTY_BYTES_RESULT = { kind: "bytes", bytes: new Uint8Array() };
 /** File generations that the simulated disk returns for every tree of a large image. */
-const DESCENT = { ages: Uint8Array.of(200, 200), stamps: Float64Array.of(1) };
+const FILE_GENERATIONS = { ages: Uint8Array.of(200, 200), stamps: Float64Array.of(1) };
 
 /**
  * Default results of the disk requests that need no special handling. A story can override their fields as options of
  * `done`.
  */
-const PLAIN: Readonly<Record<string, Fields>> = {
+const DEFAULT_DISK_RESULTS: Readonly<Record<string, Fields>> = {
   recover: { kind: "recovered", ...LAST_RUN, problems: [], complete: true },
   list_index_folders: { kind: "folders", folders: [] },
   list_indexes: { kind: "images", images: [] },
@@ -37,39 +46,44 @@ const PLAIN: Readonly<Record<string, Fields>> = {
   trim_spare: { kind: "trimmed", stamps: Float64Array.of(2) },
   count_reclaimable: { kind: "reclaimable", bytes: 0 },
   scrub_blocks: { kind: "scrubbed", wrong: null },
-  list_changes: BYTES,
-  read_index: BYTES,
-  join_index: BYTES,
-  read_block: BYTES,
-  read_blocks: BYTES,
+  list_changes: EMPTY_BYTES_RESULT,
+  read_index: EMPTY_BYTES_RESULT,
+  join_index: EMPTY_BYTES_RESULT,
+  read_block: EMPTY_BYTES_RESULT,
+  read_blocks: EMPTY_BYTES_RESULT,
 };
 
 /**
- * Returns the event that completes `question` successfully.
+ * Returns the event that completes `request` successfully.
  * @param found The images on disk, which an `adopt` request returns.
  */
-export function success(scene: Scene, question: Said, options: Fields, found: readonly FoundImage[]): Event {
-  const { effect } = question;
+export function successEvent(
+  scene: StoryHarness,
+  request: DecodedEffect,
+  options: Fields,
+  found: readonly FoundImage[],
+): Event {
+  const { effect } = request;
   switch (effect.kind) {
     case "disk":
       return {
         kind: "disk_done",
         op: effect.op,
-        result: { ok: true, value: diskValue(scene, question, options, found) as DiskValue },
+        result: { ok: true, value: diskValue(scene, request, options, found) as DiskValue },
       };
     case "verify":
       return {
         kind: "verified",
         op: effect.op,
         holds: effect.checks.map(() => true),
-        ...filled({}, options),
+        ...applyOptions({}, options),
       };
     case "run_hook":
       return {
         kind: "hook_done",
         op: effect.op,
         end: { kind: "ok", how: "", output: "" },
-        ...filled({}, options),
+        ...applyOptions({}, options),
       };
     case "digest":
       return { kind: "digested", op: effect.op, digest: digestOf(options) };
@@ -79,16 +93,16 @@ export function success(scene: Scene, question: Said, options: Fields, found: re
         conn: effect.conn,
         address: effect.address,
         side: "dialled",
-        ...filled({ offer: undefined }, options),
+        ...applyOptions({ offer: undefined }, options),
       };
     default:
-      return respond(question, responseTo(question.fields as Request, options));
+      return respond(request, responseTo(request.fields as Request, options));
   }
 }
 
 /** Every disk error code. The `Record` type makes the compiler reject an incomplete list. */
-const CODES: Record<Extract<DiskResult, { ok: false }>["code"], unknown> = {
-  ...DISK_WORDS,
+const DISK_ERROR_CODES: Record<Extract<DiskResult, { ok: false }>["code"], unknown> = {
+  ...DISK_ERROR_EXPLANATIONS,
   block_hash_mismatch: null,
   copy_unreserved: null,
   exchange_unsupported: null,
@@ -108,14 +122,14 @@ const CODES: Record<Extract<DiskResult, { ok: false }>["code"], unknown> = {
 };
 
 /**
- * Returns the event that fails `question`. A disk request fails with `code` and `detail`. A hook ends as `failed` if
+ * Returns the event that fails `request`. A disk request fails with `code` and `detail`. A hook ends as `failed` if
  * `code` says so, and otherwise as `refused`. An RPC gets `code` as its error text.
  */
-export function failure(question: Said, code: string, detail: string): Event {
-  const { effect } = question;
+export function failureEvent(request: DecodedEffect, code: string, detail: string): Event {
+  const { effect } = request;
   switch (effect.kind) {
     case "disk":
-      known("code of a disk", code, Object.keys(CODES));
+      requireKnownName("code of a disk", code, Object.keys(DISK_ERROR_CODES));
       return { kind: "disk_done", op: effect.op, result: { ok: false, code, detail } as DiskResult };
     case "verify":
       return { kind: "verified", op: effect.op, holds: effect.checks.map(() => false) };
@@ -128,7 +142,7 @@ export function failure(question: Said, code: string, detail: string): Event {
     case "dial":
       return { kind: "conn_closed", conn: effect.conn, why: "silent" };
     default:
-      return respond(question, { type: "Error", text: code });
+      return respond(request, { type: "Error", text: code });
   }
 }
 
@@ -136,15 +150,15 @@ export function failure(question: Said, code: string, detail: string): Event {
  * Responds to the oldest status page request, which fails unless its target is in `peers`. With `long=false`, the
  * peer's large responses are lost.
  */
-export function pageFor(scene: Scene, peers: ReadonlyMap<unknown, unknown>): Event {
+export function statusPageEvent(scene: StoryHarness, peers: ReadonlyMap<unknown, unknown>): Event {
   const { op, address, path } = scene.take("http_get").effect as Extract<Effect, { kind: "http_get" }>;
   const machine = [...peers.keys()].find((each) => addressOf(Number(`0x${String(each)}`)) === address);
-  const usual = { machine_id: machine, run: machine, long: true, ahead: 0 };
-  const { long, ahead, run, ...page } = filled(usual, (peers.get(machine) ?? {}) as Fields);
+  const defaults = { machine_id: machine, run: machine, long: true, ahead: 0 };
+  const { long, ahead, run, ...page } = applyOptions(defaults, (peers.get(machine) ?? {}) as Fields);
   if (machine === undefined || (!long && (path === "/metrics" || path === "/base-dirs/")))
     return { kind: "http_got", op, body: null };
   const body = new TextEncoder().encode(JSON.stringify({ ...page, run: run ?? undefined }));
-  return { kind: "http_got", op, body, date: (WALL + scene.rig.now().mono + ahead) as UnixMs };
+  return { kind: "http_got", op, body, date: (START_WALL_MS + scene.rig.now().mono + ahead) as UnixMs };
 }
 
 const digests = new Map<string, Digest>();
@@ -170,21 +184,21 @@ function listingOf(versions: Fields): Listing {
 }
 
 function diskValue(
-  scene: Scene,
-  { topic, fields }: Said,
+  scene: StoryHarness,
+  { topic, fields }: DecodedEffect,
   options: Fields,
   found: readonly FoundImage[],
 ): Fields {
   const image = fields["image"] as Image;
-  const descent = fields["inherited"] === undefined ? undefined : DESCENT;
+  const generations = fields["inherited"] === undefined ? undefined : FILE_GENERATIONS;
   switch (topic) {
     case "adopt": {
       const key = String(fields["key"]);
-      const given = filled(
+      const given = applyOptions(
         { kept: [] as (Version & Fields)[], problems: [], unread: false, complete: true, checks: undefined },
         options,
       );
-      const kept = given.kept.map((each) => ({
+      const retained = given.kept.map((each) => ({
         path: pathOf("a"),
         isTakenBack: false,
         ...each,
@@ -192,13 +206,19 @@ function diskValue(
       }));
       const unread = given.unread ? [{ key, what: `/${key}: io (open_directory: EIO)` }] : [];
       const own = found.filter(({ path }) => path.startsWith(`/${key}/`));
-      return { ...given, kind: "adopted", found: own.map((each) => withStage(scene, each)), kept, unread };
+      return {
+        ...given,
+        kind: "adopted",
+        found: own.map((each) => resolveStageName(scene, each)),
+        kept: retained,
+        unread,
+      };
     }
     case "load_index":
     case "store_index":
     case "check_index":
     case "scrub_shape": {
-      const given = filled(
+      const given = applyOptions(
         { image, blocks: scene.blocks.get(image) ?? 1, wrong: null, sums: new Uint8Array() },
         options,
       );
@@ -211,7 +231,7 @@ function diskValue(
     }
     case "prepare_stage": {
       const blocks = scene.blocks.get(image) ?? 1;
-      const { missing, pendingBytes, ...bytes } = filled(
+      const { missing, pendingBytes, ...bytes } = applyOptions(
         {
           missing: [] as number[] | "all",
           linkedBytes: 0,
@@ -224,9 +244,9 @@ function diskValue(
         options,
       );
       const inherited =
-        fields["heritage"] === undefined ? undefined : { ...DESCENT, settled: Uint8Array.of(0, 1) };
+        fields["heritage"] === undefined ? undefined : { ...FILE_GENERATIONS, settled: Uint8Array.of(0, 1) };
       return {
-        ...stageLacking(blocks, missing === "all" ? [...Array(blocks).keys()] : missing),
+        ...stageWithMissingBlocks(blocks, missing === "all" ? [...Array(blocks).keys()] : missing),
         ...bytes,
         ...(pendingBytes === 0
           ? {}
@@ -235,20 +255,23 @@ function diskValue(
       };
     }
     case "ready_stage":
-      return filled({ kind: "ready", isThere: false, at: undefined, descent }, options);
+      return applyOptions({ kind: "ready", isThere: false, at: undefined, descent: generations }, options);
     case "commit":
-      return filled(descent === undefined ? { kind: "done" } : { kind: "committed", descent }, options);
+      return applyOptions(
+        generations === undefined ? { kind: "done" } : { kind: "committed", descent: generations },
+        options,
+      );
     case "read_marks": {
-      const marks = [{ path: pathOf("a"), mark: filled(NO_MARK, options) }];
+      const marks = [{ path: pathOf("a"), mark: applyOptions(EMPTY_HOOK_STATE, options) }];
       return { kind: "marks", marks: Object.keys(options).length === 0 ? [] : marks };
     }
     default:
-      return filled(PLAIN[topic] ?? { kind: "done" }, options);
+      return applyOptions(DEFAULT_DISK_RESULTS[topic] ?? { kind: "done" }, options);
   }
 }
 
 /** Replaces a stage's name in the story, such as `stage-B`, with the real tag that the server generated. */
-function withStage({ stages }: Scene, image: FoundImage): FoundImage {
+function resolveStageName({ stages }: StoryHarness, image: FoundImage): FoundImage {
   const [stage] = [...stages].find(([, name]) => name === image.promised?.stage) ?? [];
   return image.promised === null || stage === undefined
     ? image
@@ -257,15 +280,15 @@ function withStage({ stages }: Scene, image: FoundImage): FoundImage {
 
 function responseTo(request: Request, options: Fields): Response {
   const { type } = request;
-  if (type === "GetBlocks") return filled(fullBlocks(request), options);
-  if (type === "GetBlock") return filled({ type, data: new Uint8Array(BLOCK_BYTES) }, options);
+  if (type === "GetBlocks") return applyOptions(fullBlocksResponse(request), options);
+  if (type === "GetBlock") return applyOptions({ type, data: new Uint8Array(BLOCK_BYTES) }, options);
   if (type !== "GetBaseDir")
-    return filled({ type, data: new Uint8Array(100), isDifference: undefined }, options) as Response;
+    return applyOptions({ type, data: new Uint8Array(100), isDifference: undefined }, options) as Response;
   const listing = listingOf(options);
   return { type, configHash: digestOf(options), keepListHash: digestOf(options), listing };
 }
 
-function respond({ effect, id = 0 }: Said, response: Response): Event {
+function respond({ effect, id = 0 }: DecodedEffect, response: Response): Event {
   if (effect.kind !== "send_frame") throw new Error(`${effect.kind} gets no answer`);
   return { kind: "frame", conn: effect.conn, bytes: encodeFrame({ kind: "response", id, response }) };
 }

@@ -2,19 +2,25 @@
  * Parses and prints the value notation of `.story` files: `A` is an image, `@5s` a time after the start, `A@5` a
  * version, `n1` a server, `2min` and `8MiB` are numbers, `0..3` is `[0 1 2]`, and `{name=value}` is a record.
  */
-import { imageOf, machineOf, WALL } from "../rig.ts";
+import { imageOf, machineOf, START_WALL_MS } from "../rig.ts";
 
 export type Fields = Readonly<Record<string, unknown>>;
 /** A command's arguments: positional words, and options written as `name=value`. */
 export type Arguments = { readonly words: readonly unknown[]; readonly options: Fields };
 
-const TIMES = { d: 86_400_000, h: 3_600_000, min: 60_000, s: 1_000, ms: 1 };
-const UNITS: Readonly<Record<string, number>> = { ...TIMES, KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, "": 1 };
+const TIME_UNITS_MS = { d: 86_400_000, h: 3_600_000, min: 60_000, s: 1_000, ms: 1 };
+const UNITS: Readonly<Record<string, number>> = {
+  ...TIME_UNITS_MS,
+  KiB: 2 ** 10,
+  MiB: 2 ** 20,
+  GiB: 2 ** 30,
+  "": 1,
+};
 const TOKEN = /"(?:[^"\\]|\\.)*"|[^\s[\]{}="]+[={]?|\S/g;
 
 export function parseArguments(text: string): Arguments {
   const tokens = text.match(TOKEN) ?? [];
-  function until(end: string | undefined): Arguments {
+  function parseUntil(end: string | undefined): Arguments {
     const words: unknown[] = [];
     const options: Record<string, unknown> = {};
     for (let token = tokens.shift(); token !== end; token = tokens.shift()) {
@@ -25,15 +31,15 @@ export function parseArguments(text: string): Arguments {
   }
   function value(token: string | undefined): unknown {
     if (token === undefined) throw new Error("a value or a closing bracket is missing");
-    if (token === "[") return until("]").words;
-    if (token === "{") return until("}").options;
-    if (token.endsWith("{")) return Object.assign({}, word(token.slice(0, -1)), until("}").options);
-    return word(token);
+    if (token === "[") return parseUntil("]").words;
+    if (token === "{") return parseUntil("}").options;
+    if (token.endsWith("{")) return Object.assign({}, parseWord(token.slice(0, -1)), parseUntil("}").options);
+    return parseWord(token);
   }
-  return until(undefined);
+  return parseUntil(undefined);
 }
 
-function word(text: string): unknown {
+function parseWord(text: string): unknown {
   if (/^(".*"|true|false|null)$/.test(text)) return JSON.parse(text);
   if (/^[A-Z]$/.test(text)) return imageOf(text.charCodeAt(0) - 64);
   if (/^I\d+$/.test(text)) return imageOf(Number(text.slice(1)));
@@ -42,8 +48,8 @@ function word(text: string): unknown {
   if (to !== undefined)
     return Array.from({ length: Number(to) - Number(from) }, (_, at) => Number(from) + at);
   const [, image, time] = /^(\w*)@(-?\d.*)$/.exec(text) ?? [];
-  if (image === "") return WALL + Number(word(time ?? ""));
-  if (image !== undefined) return { image: word(image), timestamp: word(`@${time}`) };
+  if (image === "") return START_WALL_MS + Number(parseWord(time ?? ""));
+  if (image !== undefined) return { image: parseWord(image), timestamp: parseWord(`@${time}`) };
   const [, amount, unit = "?"] = /^(-?[\d.]+)([a-zA-Z]*)$/.exec(text) ?? [];
   return UNITS[unit] === undefined ? text : Number(amount) * UNITS[unit];
 }
@@ -52,25 +58,30 @@ function word(text: string): unknown {
  * Overrides `defaults` with `options`, and rejects unknown names and wrong types. If the default is a byte array, a
  * list gives its bytes and a number gives that many zeros. If the default is a map, a record gives its entries.
  */
-export function filled<Defaults extends Fields>(defaults: Defaults, options: Fields): Defaults {
+export function applyOptions<Defaults extends Fields>(defaults: Defaults, options: Fields): Defaults {
   const typed = Object.entries(options).map(([name, value]) => {
-    const usual = defaults[known("option", name, Object.keys(defaults))];
-    if (typeof usual === "boolean" && typeof value !== "boolean") throw new Error(`${name} is true or false`);
-    if (typeof usual === "number" && typeof value === "string") throw new Error(`${name} is a number`);
-    if (usual instanceof Uint8Array) return [name, new Uint8Array(value as number[])];
-    return [name, usual instanceof Map ? new Map(Object.entries(value as Fields)) : value];
+    const defaultValue = defaults[requireKnownName("option", name, Object.keys(defaults))];
+    if (typeof defaultValue === "boolean" && typeof value !== "boolean")
+      throw new Error(`${name} is true or false`);
+    if (typeof defaultValue === "number" && typeof value === "string") throw new Error(`${name} is a number`);
+    if (defaultValue instanceof Uint8Array) return [name, new Uint8Array(value as number[])];
+    return [name, defaultValue instanceof Map ? new Map(Object.entries(value as Fields)) : value];
   });
   return { ...defaults, ...Object.fromEntries(typed) };
 }
 
 /** Returns `name` if it is one of `names`. Otherwise throws an error that lists the valid names. */
-export function known<Name extends string>(what: string, name: unknown, names: readonly Name[]): Name {
+export function requireKnownName<Name extends string>(
+  what: string,
+  name: unknown,
+  names: readonly Name[],
+): Name {
   if (names.includes(name as Name)) return name as Name;
   throw new Error(`there is no ${what} "${String(name)}"; there are: ${names.join(", ") || "none"}`);
 }
 
 export function printTime(ms: number): string {
-  const [unit, size] = Object.entries(TIMES).find(([, each]) => ms % each === 0) ?? ["ms", 1];
+  const [unit, size] = Object.entries(TIME_UNITS_MS).find(([, each]) => ms % each === 0) ?? ["ms", 1];
   return `${ms / size}${unit}`;
 }
 
@@ -80,8 +91,8 @@ export function printTime(ms: number): string {
  */
 export function print(value: unknown, names: ReadonlyMap<unknown, string>): string {
   if (typeof value === "string") return names.get(value) ?? printText(value);
-  if (typeof value === "number" && value > WALL / 2 && value < WALL * 2)
-    return `@${value === WALL ? 0 : printTime(value - WALL).replace("ms", "")}`;
+  if (typeof value === "number" && value > START_WALL_MS / 2 && value < START_WALL_MS * 2)
+    return `@${value === START_WALL_MS ? 0 : printTime(value - START_WALL_MS).replace("ms", "")}`;
   if (typeof value !== "object" || value === null) return String(value);
   if (value instanceof Map)
     return print(Object.fromEntries([...value].map(([key, each]) => [print(key, names), each])), names);
@@ -95,12 +106,12 @@ export function print(value: unknown, names: ReadonlyMap<unknown, string>): stri
     image === undefined || times.length === 0
       ? ""
       : [image, ...times].map((each) => print(each, names)).join("");
-  const members = Object.entries(
+  const fields = Object.entries(
     version === ""
       ? value
       : { ...rest, ...("first" in rest ? { first: (rest["first"] as Fields)["timestamp"] } : {}) },
   ).map(([name, each]) => `${name}=${print(each, names)}`);
-  return version !== "" && members.length === 0 ? version : `${version}{${members.join(" ")}}`;
+  return version !== "" && fields.length === 0 ? version : `${version}{${fields.join(" ")}}`;
 }
 
 function printText(text: string): string {

@@ -3,10 +3,10 @@
  * those commands.
  */
 import { COMMANDS, type Story } from "./commands.ts";
-import { known, parseArguments } from "./notation.ts";
-import type { Scene } from "./scene.ts";
+import { requireKnownName, parseArguments } from "./notation.ts";
+import type { StoryHarness } from "./scene.ts";
 
-const RULE = "----";
+const OUTPUT_SEPARATOR = "----";
 const INDENT = "  ";
 /** A command ends at a semicolon. If it ends at a colon instead, the rest of the line is its body. */
 const COMMAND = /^\s*([^\s;:]*)((?:"[^"]*"|[^;:"]|:\S)*)([;:]?)(.*)$/;
@@ -15,13 +15,13 @@ const COMMAND = /^\s*([^\s;:]*)((?:"[^"]*"|[^;:"]|:\S)*)([;:]?)(.*)$/;
  * Commands whose arguments are topics and fields. An argument that looks like a command does not indicate a missing
  * semicolon here.
  */
-const SHOWS = ["watch", "open", "count", "page"];
+const OUTPUT_COMMANDS = ["watch", "open", "count", "page"];
 
 /** A story, or the preface of a file. `first` is the line number at which it starts. */
-export type Part = { readonly first: number; readonly lines: readonly string[] };
+export type StorySection = { readonly first: number; readonly lines: readonly string[] };
 
 /** Splits a file into its preface (the lines before the first title) and its stories. */
-export function partsOf(text: string): readonly Part[] {
+export function splitSections(text: string): readonly StorySection[] {
   let next = 1;
   const parts = text.split(/\r?\n(?=# )/).map((part) => {
     const [first, lines] = [next, part.split(/\r?\n/)];
@@ -35,12 +35,13 @@ export function partsOf(text: string): readonly Part[] {
  * Runs a story, and returns its lines with the recorded output replaced by the actual output. `preface` holds the
  * file's `define` lines.
  */
-export function play(file: string, preface: Part, part: Part): readonly string[] {
-  const story = player();
-  const replay = ({ first, lines }: Part): readonly string[] =>
+export function runStory(file: string, preface: StorySection, part: StorySection): readonly string[] {
+  const story = createStory();
+  const replay = ({ first, lines }: StorySection): readonly string[] =>
     lines.flatMap((line, at) => {
       if (line.startsWith(INDENT)) return [];
-      if (line === RULE) return [line, ...counted(story.lines.splice(0)).map((each) => INDENT + each)];
+      if (line === OUTPUT_SEPARATOR)
+        return [line, ...collapseRepeats(story.lines.splice(0)).map((each) => INDENT + each)];
       try {
         if (!line.startsWith("# ")) story.run(line.replace(/(^| )\/\/.*/, ""));
       } catch (error) {
@@ -51,7 +52,8 @@ export function play(file: string, preface: Part, part: Part): readonly string[]
   replay(preface);
   const lines = replay(part);
   const last = lines.findLast((line) => line !== "" && !line.startsWith(INDENT));
-  if (last !== RULE) throw new Error(`${file}:${part.first}: a story ends with ${RULE} and what came out`);
+  if (last !== OUTPUT_SEPARATOR)
+    throw new Error(`${file}:${part.first}: a story ends with ${OUTPUT_SEPARATOR} and what came out`);
   return lines;
 }
 
@@ -59,9 +61,9 @@ export function play(file: string, preface: Part, part: Part): readonly string[]
  * Creates a story interpreter and runs `commands` in it. TypeScript tests also use this to set up a server that they
  * then inspect.
  */
-export function player(...commands: readonly string[]): Story {
+export function createStory(...commands: readonly string[]): Story {
   const defined = new Map<string, string>();
-  let scene: Scene | null = null;
+  let scene: StoryHarness | null = null;
   const story: Story = {
     get scene() {
       if (scene === null) throw new Error("no server runs: `start` comes first");
@@ -82,11 +84,13 @@ export function player(...commands: readonly string[]): Story {
     else if (name !== "") {
       const command =
         COMMANDS[name] ??
-        COMMANDS[known("command", name, [...Object.keys(COMMANDS), "define", ...defined.keys()])]!;
+        COMMANDS[requireKnownName("command", name, [...Object.keys(COMMANDS), "define", ...defined.keys()])]!;
       const given = parseArguments(words);
-      const lost = given.words.find((word) => typeof word === "string" && Object.hasOwn(COMMANDS, word));
-      if (typeof lost === "string" && !SHOWS.includes(name))
-        throw new Error(`a ; is missing before "${lost}"`);
+      const strayCommand = given.words.find(
+        (word) => typeof word === "string" && Object.hasOwn(COMMANDS, word),
+      );
+      if (typeof strayCommand === "string" && !OUTPUT_COMMANDS.includes(name))
+        throw new Error(`a ; is missing before "${strayCommand}"`);
       command(story, given, end === ":" ? rest.trim() : "");
       scene?.processEffects();
     }
@@ -97,7 +101,7 @@ export function player(...commands: readonly string[]): Story {
 }
 
 /** Collapses consecutive identical lines into one line with a count. */
-function counted(lines: readonly string[]): readonly string[] {
+function collapseRepeats(lines: readonly string[]): readonly string[] {
   if (lines.length === 0) return ["nothing"];
   return lines.flatMap((line, at) => {
     if (lines[at - 1] === line) return [];

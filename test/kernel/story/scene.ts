@@ -3,13 +3,13 @@ import type { ConnId } from "../../../kernel/ids.ts";
 import { problemRows } from "../../../kernel/status.ts";
 import type { Rig } from "../rig.ts";
 import { type Fields, print, printTime } from "./notation.ts";
-import { groupOf, PACKETS, type Said, saidBy, subjectOf } from "./topics.ts";
+import { groupOf, GOSSIP_TOPICS, type DecodedEffect, decodeEffect, subjectOf } from "./topics.ts";
 
-const QUESTIONS = new Set(["disk", "verify", "digest", "run_hook", "dial", "http_get"]);
+const REQUEST_KINDS = new Set(["disk", "verify", "digest", "run_hook", "dial", "http_get"]);
 
-export class Scene {
+export class StoryHarness {
   /** The server's requests that have no response yet, oldest first. */
-  open: Said[] = [];
+  open: DecodedEffect[] = [];
   /** The watched topics, each with the fields to print. */
   watched = new Map<string, readonly string[]>();
   /** Automatic responses by topic, as set by `always`. */
@@ -52,15 +52,17 @@ export class Scene {
   processEffects(): void {
     for (const effect of this.rig.all.splice(0)) {
       // Skip unwatched gossip, which makes up most effects and is slow to decode.
-      if (effect.kind === "send_datagram" && !PACKETS.some((topic) => this.watched.has(topic))) continue;
-      const said = saidBy(effect, (other) => this.#nameOf(other));
-      this.counts.set(said.topic, (this.counts.get(said.topic) ?? 0) + 1);
-      const isQuestion =
-        said.topic === "answer" ? false : said.id !== undefined || QUESTIONS.has(effect.kind);
-      if (isQuestion && said.topic !== "save_time") this.open.push(said);
+      if (effect.kind === "send_datagram" && !GOSSIP_TOPICS.some((topic) => this.watched.has(topic)))
+        continue;
+      const decoded = decodeEffect(effect, (other) => this.#nameOf(other));
+      this.counts.set(decoded.topic, (this.counts.get(decoded.topic) ?? 0) + 1);
+      const isRequest =
+        decoded.topic === "answer" ? false : decoded.id !== undefined || REQUEST_KINDS.has(effect.kind);
+      if (isRequest && decoded.topic !== "save_time") this.open.push(decoded);
       if (effect.kind === "dial") this.conns.set(this.#nameOf(effect.address), effect.conn);
-      if (said.topic === "put_promise" || said.topic === "remove") this.#nameStage(said.fields);
-      if (this.watched.has(said.topic) || this.watched.has(groupOf(said))) this.output(this.lineOf(said));
+      if (decoded.topic === "put_promise" || decoded.topic === "remove") this.#nameStage(decoded.fields);
+      if (this.watched.has(decoded.topic) || this.watched.has(groupOf(decoded)))
+        this.output(this.lineOf(decoded));
     }
     this.rig.pending.length = 0;
     if (this.watched.has("problems")) this.#compareProblems();
@@ -71,7 +73,7 @@ export class Scene {
   }
 
   /** Removes and returns the oldest pending request of a topic, so that the caller can respond to it. */
-  take(topic: unknown): Said {
+  take(topic: unknown): DecodedEffect {
     const at = this.open.findIndex((each) => each.topic === topic);
     if (at >= 0) return this.open.splice(at, 1)[0]!;
     throw new Error(
@@ -83,15 +85,15 @@ export class Scene {
     return this.open.some((each) => each.topic === topic);
   }
 
-  lineOf(said: Said): string {
-    const upload = said.topic === "answer" ? this.requests[(said.id ?? 0) - 1] : {};
-    const subject = subjectOf({ ...said, fields: { ...said.fields, ...upload } }).map((each) =>
+  lineOf(decoded: DecodedEffect): string {
+    const upload = decoded.topic === "answer" ? this.requests[(decoded.id ?? 0) - 1] : {};
+    const subject = subjectOf({ ...decoded, fields: { ...decoded.fields, ...upload } }).map((each) =>
       this.print(each),
     );
-    const members = (this.watched.get(said.topic) ?? []).map((name) =>
-      said.fields[name] === undefined ? `(no ${name})` : `${name}=${this.print(said.fields[name])}`,
+    const fields = (this.watched.get(decoded.topic) ?? []).map((name) =>
+      decoded.fields[name] === undefined ? `(no ${name})` : `${name}=${this.print(decoded.fields[name])}`,
     );
-    return [said.prefix, ...subject, ...members].join(" ");
+    return [decoded.prefix, ...subject, ...fields].join(" ");
   }
 
   #nameOf(other: number | string): string {

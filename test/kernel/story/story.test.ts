@@ -1,20 +1,20 @@
 /** Tests the story interpreter, in particular that an error names its line and lists the valid alternatives. */
 import { expect, test } from "vitest";
-import { partsOf, play } from "./play.ts";
+import { splitSections, runStory } from "./play.ts";
 
-function played(text: string): string {
-  const [preface, story] = partsOf(`define begun: start\n\n# a title\n${text}`);
-  return play("x.story", preface!, story!).join("\n");
+function runText(text: string): string {
+  const [preface, story] = splitSections(`define begun: start\n\n# a title\n${text}`);
+  return runStory("x.story", preface!, story!).join("\n");
 }
 
 test("replaces the recorded output and preserves all other lines", () => {
-  expect(played("begun; watch put_promise\nupload a A@5 // why\n----\n  old\n")).toBe(
+  expect(runText("begun; watch put_promise\nupload a A@5 // why\n----\n  old\n")).toBe(
     "# a title\nbegun; watch put_promise\nupload a A@5 // why\n----\n  disk put_promise /site/a A@5\n",
   );
 });
 
 test("parses a file that starts with a title and has CRLF line endings", () => {
-  expect(partsOf("# one\r\nstart\r\n# two\r\n")).toEqual([
+  expect(splitSections("# one\r\nstart\r\n# two\r\n")).toEqual([
     { first: 1, lines: [] },
     { first: 1, lines: ["# one", "start"] },
     { first: 3, lines: ["# two", ""] },
@@ -42,5 +42,5 @@ test.each([
   ["watch disk", /`start` comes first$/],
   ["begun; open", /^x.story:3: a story ends with ----/],
 ])("rejects the invalid story %j", (text, words) => {
-  expect(() => played(text)).toThrow(words);
+  expect(() => runText(text)).toThrow(words);
 });

@@ -8,7 +8,7 @@ import { sentFrames, sentPackets } from "../rig.ts";
 import type { Fields } from "./notation.ts";
 
 /** An effect with its payload decoded. `id` is the RPC ID if the effect is a request, or a response to an upload. */
-export type Said = {
+export type DecodedEffect = {
   readonly topic: string;
   readonly prefix: string;
   readonly fields: Fields;
@@ -18,11 +18,11 @@ export type Said = {
 
 type Message = Request | Response | Notification | GossipMessage;
 type Named<Name> = Extract<DiskRequest | Effect, { kind: Name }> | Extract<Message, { type: Name }>;
-type MemberOf<Union> = Union extends unknown ? keyof Union : never;
+type FieldOf<Union> = Union extends unknown ? keyof Union : never;
 type Topic = DiskRequest["kind"] | Effect["kind"] | Message["type"];
 
 /** The fields that a story may watch, besides path and image. The compiler checks them against the kernel's types. */
-const MEMBERS = {
+const WATCHABLE_FIELDS = {
   recover: [],
   adopt: ["root"],
   check_start: ["check"],
@@ -86,10 +86,10 @@ const MEMBERS = {
   CompleteAck: [],
   Canary: ["done", "over", "failed"],
   ConfigSync: ["paths"],
-} satisfies { readonly [Name in Topic]?: readonly MemberOf<Named<Name>>[] };
+} satisfies { readonly [Name in Topic]?: readonly FieldOf<Named<Name>>[] };
 
 export const TOPICS: Readonly<Record<string, readonly string[]>> = {
-  ...MEMBERS,
+  ...WATCHABLE_FIELDS,
   ...Object.fromEntries(
     Object.entries(LOG_EVENTS).map(([mark, row]) => [
       `log:${mark}`,
@@ -103,7 +103,7 @@ export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   problems: ["what"], // Status page problems as they start, change and end.
 };
 
-export const PACKETS = [
+export const GOSSIP_TOPICS = [
   "BaseDirs",
   "Downloading",
   "Reconcile",
@@ -116,7 +116,7 @@ export const PACKETS = [
 /**
  * Returns the broader topic (`receipts`, `log` or `disk`) that includes this effect, or else the effect's own topic.
  */
-export function groupOf({ topic, effect }: Said): string {
+export function groupOf({ topic, effect }: DecodedEffect): string {
   if (topic === "ReceivedImage" || topic === "AbortedImage") return "receipts";
   if (effect.kind === "trace") return "log";
   return effect.kind === "disk" && topic !== "save_time" ? "disk" : topic;
@@ -126,37 +126,42 @@ export function groupOf({ topic, effect }: Said): string {
  * Decodes an effect for printing.
  * @param nameOf Returns the story's name for a connection or an address.
  */
-export function saidBy(effect: Effect, nameOf: (other: number | string) => string): Said {
-  const said = (topic: string, head: string, fields: Fields): Said => ({ topic, prefix: head, fields, effect });
+export function decodeEffect(effect: Effect, nameOf: (other: number | string) => string): DecodedEffect {
+  const decoded = (topic: string, prefix: string, fields: Fields): DecodedEffect => ({
+    topic,
+    prefix,
+    fields,
+    effect,
+  });
   switch (effect.kind) {
     case "disk":
-      return said(effect.request.kind, `disk ${effect.request.kind}`, effect.request);
+      return decoded(effect.request.kind, `disk ${effect.request.kind}`, effect.request);
     case "trace":
-      return said(`log:${effect.mark}`, `log ${effect.mark}`, effect.fields);
+      return decoded(`log:${effect.mark}`, `log ${effect.mark}`, effect.fields);
     case "run_hook":
-      return said(effect.kind, `run ${effect.event}`, effect);
+      return decoded(effect.kind, `run ${effect.event}`, effect);
     case "dial":
-      return said(effect.kind, `dial ${nameOf(effect.address)}`, effect);
+      return decoded(effect.kind, `dial ${nameOf(effect.address)}`, effect);
     case "send_datagram": {
       const { message } = sentPackets([effect])[0]!.packet;
-      return said(message.type, `to ${nameOf(effect.to)}: ${message.type}`, message);
+      return decoded(message.type, `to ${nameOf(effect.to)}: ${message.type}`, message);
     }
     case "send_frame": {
       const frame = sentFrames([effect])[0]!;
       const to = `to ${nameOf(effect.conn)}:`;
       if (frame.kind === "notification")
-        return said(frame.notification.type, `${to} ${frame.notification.type}`, frame.notification);
+        return decoded(frame.notification.type, `${to} ${frame.notification.type}`, frame.notification);
       if (frame.kind === "request")
-        return { ...said(frame.request.type, `${to} ${frame.request.type}`, frame.request), id: frame.id };
+        return { ...decoded(frame.request.type, `${to} ${frame.request.type}`, frame.request), id: frame.id };
       const { response } = frame;
-      if (!("accepted" in response)) return said(response.type, `${to} answer ${response.type}`, response);
+      if (!("accepted" in response)) return decoded(response.type, `${to} answer ${response.type}`, response);
       return {
-        ...said("answer", `${to} ${response.accepted ? "accepted" : "refused"}`, response),
+        ...decoded("answer", `${to} ${response.accepted ? "accepted" : "refused"}`, response),
         id: frame.id,
       };
     }
     default:
-      return said(effect.kind, effect.kind, effect);
+      return decoded(effect.kind, effect.kind, effect);
   }
 }
 
@@ -164,7 +169,7 @@ export function saidBy(effect: Effect, nameOf: (other: number | string) => strin
  * Returns the values that every output line includes if the effect has them: the path, the image or version, and the
  * reason.
  */
-export function subjectOf({ fields }: Said): readonly unknown[] {
+export function subjectOf({ fields }: DecodedEffect): readonly unknown[] {
   const { place, path, key, state, image, reason } = fields as Fields & { place?: Fields };
   const name = place?.["path"] ?? path ?? (fields["kind"] === "adopt" ? key : null);
   return [name, state ?? image, reason].filter((each) => each !== undefined && each !== null);

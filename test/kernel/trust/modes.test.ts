@@ -4,14 +4,14 @@
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { KeyedMode } from "../../../kernel/security.ts";
-import { shortIds, unwrap, wrap } from "../../../kernel/trust/envelope.ts";
-import { addressOf, createRig, NOTHING, type Rig } from "../rig.ts";
-import { isHeard, K1, peerOf, sealedTo, securityOf, serverIn } from "./peer.ts";
+import { shortKeyIds, decodeEnvelope, encodeEnvelope } from "../../../kernel/trust/envelope.ts";
+import { addressOf, createRig, EMPTY_GOSSIP, type Rig } from "../rig.ts";
+import { isKnownPeer, K1, createFakePeer, sealedEnvelopesTo, securityOf, startServerInMode } from "./peer.ts";
 
 const DAY_MS = 86_400_000;
 const kindsOf = (effects: readonly Effect[]): readonly string[] =>
   effects.flatMap(({ kind }) => (kind === "disk" || kind === "trace" ? [] : [kind]));
-const settledIn = ({ all }: Rig): readonly string[] =>
+const settledModes = ({ all }: Rig): readonly string[] =>
   all.flatMap((each) => (each.kind === "settle_mode" ? [each.mode] : []));
 
 function newServer(): Rig {
@@ -23,7 +23,7 @@ function newServer(): Rig {
 /**
  * Responds to the pending requests for a peer's mode; a null `mode` makes them fail. Returns false if none was pending.
  */
-function answer(rig: Rig, peer: number, mode: KeyedMode | null, run = "other"): boolean {
+function respondWithMode(rig: Rig, peer: number, mode: KeyedMode | null, run = "other"): boolean {
   const { waiting } = rig.node.runtime.operations;
   const body = mode === null ? null : new TextEncoder().encode(JSON.stringify({ run, security: { mode } }));
   const open = rig.all.flatMap((each) =>
@@ -39,9 +39,9 @@ function answer(rig: Rig, peer: number, mode: KeyedMode | null, run = "other"): 
 }
 
 /** Returns a new server that reached none of its peers at start-up. */
-function alone(): Rig {
+function isolatedNewServer(): Rig {
   const rig = newServer();
-  for (const peer of [1, 2]) answer(rig, peer, null);
+  for (const peer of [1, 2]) respondWithMode(rig, peer, null);
   expect(kindsOf(rig.all)).toContain("ready");
   return rig;
 }
@@ -49,10 +49,13 @@ function alone(): Rig {
 test("a new server sends no plaintext before querying its peers, and becomes closed if any of them is", () => {
   const rig = newServer();
   rig.wait(1_000);
-  answer(rig, 1, "mixed");
+  respondWithMode(rig, 1, "mixed");
   rig.wait(1_000);
-  answer(rig, 2, "closed");
-  expect([kindsOf(rig.all), settledIn(rig)]).toEqual([["http_get", "http_get", "settle_mode"], ["closed"]]);
+  respondWithMode(rig, 2, "closed");
+  expect([kindsOf(rig.all), settledModes(rig)]).toEqual([
+    ["http_get", "http_get", "settle_mode"],
+    ["closed"],
+  ]);
   expect(kindsOf(rig.feed({ kind: "security_changed", security: securityOf("closed") }))).toEqual(["ready"]);
 });
 
@@ -60,23 +63,23 @@ test("a new server waits up to three seconds for its peer names to resolve", () 
   const rig = newServer();
   const peers = [1, 2].map((peer) => ({ address: addressOf(peer), name: `n${peer}` }));
   rig.feed({ kind: "peers_resolved", peers, isPartial: true });
-  for (const peer of [1, 2]) answer(rig, peer, "mixed");
+  for (const peer of [1, 2]) respondWithMode(rig, peer, "mixed");
   expect(kindsOf(rig.wait(2_000))).toEqual([]);
   expect(kindsOf(rig.wait(1_500))).toContain("ready");
   rig.wait(1_500);
-  expect(settledIn(rig)).toEqual([]); // The unresolved peer might be in closed mode.
+  expect(settledModes(rig)).toEqual([]); // The unresolved peer might be in closed mode.
 });
 
 test("a new server adopts closed mode from a peer that appears later, before accepting its gossip", () => {
-  const rig = alone();
-  const peer = peerOf(rig, 1);
+  const rig = isolatedNewServer();
+  const peer = createFakePeer(rig, 1);
   peer.mode = "closed";
   peer.send();
-  expect(settledIn(rig)).toEqual([]); // An unauthenticated datagram could be a replay.
+  expect(settledModes(rig)).toEqual([]); // An unauthenticated datagram could be a replay.
   rig.wait(1_000);
   peer.prove();
   peer.send();
-  expect([isHeard(rig, 1), settledIn(rig)[0]]).toEqual([false, "closed"]);
+  expect([isKnownPeer(rig, 1), settledModes(rig)[0]]).toEqual([false, "closed"]);
 });
 
 test.each([
@@ -84,72 +87,72 @@ test.each([
   ["mixed", true, undefined],
 ] as const)(
   "a new server queries an older release for its mode before accepting its gossip: %s",
-  (mode, counts, settled) => {
-    const rig = alone();
+  (mode, isAccepted, settled) => {
+    const rig = isolatedNewServer();
     rig.wait(1_000);
-    const peer = peerOf(rig, 1);
+    const peer = createFakePeer(rig, 1);
     peer.mode = null;
     peer.prove();
     peer.send();
-    expect(isHeard(rig, 1)).toBe(false);
-    expect(answer(rig, 1, mode)).toBe(true);
+    expect(isKnownPeer(rig, 1)).toBe(false);
+    expect(respondWithMode(rig, 1, mode)).toBe(true);
     peer.send();
-    expect([isHeard(rig, 1), settledIn(rig)[0]]).toEqual([counts, settled]);
+    expect([isKnownPeer(rig, 1), settledModes(rig)[0]]).toEqual([isAccepted, settled]);
   },
 );
 
 test("a new server queries its peers again to find a closed server that does not list it", () => {
-  const rig = alone();
+  const rig = isolatedNewServer();
   rig.wait(11_000);
-  answer(rig, 2, "closed");
-  expect(settledIn(rig)).toEqual(["closed"]);
+  respondWithMode(rig, 2, "closed");
+  expect(settledModes(rig)).toEqual(["closed"]);
 });
 
 test("a new server settles on mixed mode once every listed peer has authenticated in mixed mode", () => {
-  const rig = alone();
-  peerOf(rig, 1).prove();
-  rig.gossip(2, NOTHING);
+  const rig = isolatedNewServer();
+  createFakePeer(rig, 1).prove();
+  rig.gossip(2, EMPTY_GOSSIP);
   rig.wait(11_000);
-  expect([isHeard(rig, 2), answer(rig, 2, null), settledIn(rig)]).toEqual([true, false, []]);
-  peerOf(rig, 2).prove();
+  expect([isKnownPeer(rig, 2), respondWithMode(rig, 2, null), settledModes(rig)]).toEqual([true, false, []]);
+  createFakePeer(rig, 2).prove();
   rig.wait(1_500);
-  expect(settledIn(rig)).toEqual(["mixed"]);
+  expect(settledModes(rig)).toEqual(["mixed"]);
 });
 
 test("a new server ignores its own status page when choosing a mode", () => {
   const rig = newServer();
-  for (const peer of [1, 2]) answer(rig, peer, "mixed", rig.node.membership.incarnationId);
+  for (const peer of [1, 2]) respondWithMode(rig, peer, "mixed", rig.node.membership.incarnationId);
   rig.wait(1_500);
-  expect(settledIn(rig)).toEqual([]);
+  expect(settledModes(rig)).toEqual([]);
 });
 
 test("a server that has settled on mixed mode does not adopt a peer's closed mode", () => {
-  const rig = serverIn("mixed");
-  const peer = peerOf(rig, 1);
+  const rig = startServerInMode("mixed");
+  const peer = createFakePeer(rig, 1);
   peer.mode = "closed";
   peer.prove();
   peer.send();
-  expect([isHeard(rig, 1), settledIn(rig)]).toEqual([true, []]);
+  expect([isKnownPeer(rig, 1), settledModes(rig)]).toEqual([true, []]);
 });
 
 test("adds the mode to the envelope without moving any bytes that older releases read", () => {
   const envelope = {
     ask: "01".repeat(8),
     receiver: "02".repeat(4),
-    accepts: shortIds([K1]),
+    accepts: shortKeyIds([K1]),
     packet: Uint8Array.of(9),
   };
-  const [flags = 0, ...rest] = wrap({ ...envelope, mode: "closed" });
-  expect([flags & 7, ...rest]).toEqual([...wrap(envelope)]);
-  expect(unwrap(wrap(envelope))?.mode).toBeNull();
-  const rig = serverIn("closed");
-  expect(new Set(sealedTo(rig.all, 1).map(({ mode }) => mode))).toEqual(new Set(["closed"]));
+  const [flags = 0, ...rest] = encodeEnvelope({ ...envelope, mode: "closed" });
+  expect([flags & 7, ...rest]).toEqual([...encodeEnvelope(envelope)]);
+  expect(decodeEnvelope(encodeEnvelope(envelope))?.mode).toBeNull();
+  const rig = startServerInMode("closed");
+  expect(new Set(sealedEnvelopesTo(rig.all, 1).map(({ mode }) => mode))).toEqual(new Set(["closed"]));
 });
 
-/** Moves the wall clock forward by `ms`, calls `speak` to let the peer send, and returns the mode mismatch problem. */
-function problemAfter(rig: Rig, ms: number, speak: () => void): string | undefined {
+/** Moves the wall clock forward by `ms`, calls `sendFromPeer` to let the peer send, and returns the mode mismatch problem. */
+function problemAfter(rig: Rig, ms: number, sendFromPeer: () => void): string | undefined {
   rig.setClock(ms);
-  speak();
+  sendFromPeer();
   rig.wait(1_500);
   return rig.node.problems.list.get("modes");
 }
@@ -167,44 +170,44 @@ test.each([
   ],
 ] as const)(
   "a %s server reports a problem when a peer's mode has differed for a day",
-  (own, other, words) => {
-    const rig = serverIn(own);
-    const peer = peerOf(rig, 1);
+  (own, other, expectedMessage) => {
+    const rig = startServerInMode(own);
+    const peer = createFakePeer(rig, 1);
     peer.mode = other;
     peer.prove();
     expect(problemAfter(rig, 0, () => peer.send())).toBeUndefined();
     rig.feed({ kind: "config_changed", directories: rig.node.config.directories });
     expect(problemAfter(rig, DAY_MS - 60_000, () => peer.send())).toBeUndefined();
-    expect(problemAfter(rig, 60_000, () => peer.send())).toMatch(words);
+    expect(problemAfter(rig, 60_000, () => peer.send())).toMatch(expectedMessage);
     peer.mode = own;
     expect(problemAfter(rig, 0, () => peer.send())).toBeUndefined();
   },
 );
 
 test("queries an older release for its mode as soon as it authenticates, even right after a failed query", () => {
-  const rig = alone();
+  const rig = isolatedNewServer();
   rig.feed({ kind: "security_changed", security: securityOf("closed") });
-  const peer = peerOf(rig, 1);
+  const peer = createFakePeer(rig, 1);
   peer.mode = null;
   peer.prove();
   rig.wait(1_500);
-  expect(answer(rig, 1, "mixed")).toBe(true);
+  expect(respondWithMode(rig, 1, "mixed")).toBe(true);
 });
 
 test("reads an older release's mode from its status page, and treats a peer without a key as a mismatch", () => {
-  const rig = serverIn("closed");
-  const peer = peerOf(rig, 1);
+  const rig = startServerInMode("closed");
+  const peer = createFakePeer(rig, 1);
   peer.mode = null;
   peer.prove();
   rig.wait(1_500);
-  expect(problemAfter(rig, 0, () => answer(rig, 1, "mixed"))).toBeUndefined();
+  expect(problemAfter(rig, 0, () => respondWithMode(rig, 1, "mixed"))).toBeUndefined();
   expect(problemAfter(rig, DAY_MS, () => peer.send())).toMatch(/these servers are in mixed mode: n1/);
   rig.wait(10_000);
-  expect(problemAfter(rig, 0, () => answer(rig, 1, "closed"))).toBeUndefined();
+  expect(problemAfter(rig, 0, () => respondWithMode(rig, 1, "closed"))).toBeUndefined();
 
-  const mixed = serverIn("mixed");
-  problemAfter(mixed, 0, () => mixed.gossip(2, NOTHING));
-  expect(problemAfter(mixed, DAY_MS, () => mixed.gossip(2, NOTHING))).toMatch(
+  const mixed = startServerInMode("mixed");
+  problemAfter(mixed, 0, () => mixed.gossip(2, EMPTY_GOSSIP));
+  expect(problemAfter(mixed, DAY_MS, () => mixed.gossip(2, EMPTY_GOSSIP))).toMatch(
     /have no cluster key: n2; give them/,
   );
 });

@@ -6,16 +6,20 @@ import { expect, test } from "vitest";
 import type { UnixMs } from "../../../kernel/ids.ts";
 import type { KeyId } from "../../../kernel/security.ts";
 import { statusPage } from "../../../kernel/status.ts";
-import { addressOf, NOTHING, type Rig, WALL } from "../rig.ts";
-import { K1, K2, peerOf, problemOf, securityOf, serverIn } from "./peer.ts";
+import { addressOf, EMPTY_GOSSIP, type Rig, START_WALL_MS } from "../rig.ts";
+import { K1, K2, createFakePeer, keyProblemOf, securityOf, startServerInMode } from "./peer.ts";
 
 const DAY_MS = 86_400_000;
 
-type Page = { readonly mode: string; readonly servers: readonly object[]; readonly next_step: string | null };
-const pageOf = (rig: Rig): Page =>
-  (statusPage(rig.node, "/status/") as unknown as { readonly security: Page }).security;
-const nextStep = (rig: Rig): string | null => pageOf(rig).next_step;
-const pass = (rig: Rig, seconds: number, each: () => void = () => {}): void => {
+type SecurityStatus = {
+  readonly mode: string;
+  readonly servers: readonly object[];
+  readonly next_step: string | null;
+};
+const securityStatusOf = (rig: Rig): SecurityStatus =>
+  (statusPage(rig.node, "/status/") as unknown as { readonly security: SecurityStatus }).security;
+const nextStep = (rig: Rig): string | null => securityStatusOf(rig).next_step;
+const advance = (rig: Rig, seconds: number, each: () => void = () => {}): void => {
   for (let second = 0; second < seconds; second++) {
     each();
     rig.wait(1_000);
@@ -23,9 +27,9 @@ const pass = (rig: Rig, seconds: number, each: () => void = () => {}): void => {
 };
 
 test("lists each peer with its authentication state, its current key and the keys it accepts", () => {
-  const rig = serverIn("mixed");
-  peerOf(rig, 2).prove([K1, K2]);
-  expect(pageOf(rig)).toEqual({
+  const rig = startServerInMode("mixed");
+  createFakePeer(rig, 2).prove([K1, K2]);
+  expect(securityStatusOf(rig)).toEqual({
     mode: "mixed",
     follows: false,
     keys: [K1],
@@ -46,8 +50,8 @@ test("lists each peer with its authentication state, its current key and the key
 });
 
 test("suggests closed mode once every peer has authenticated, and names peers that are still in mixed mode", () => {
-  const rig = serverIn("mixed");
-  const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
+  const rig = startServerInMode("mixed");
+  const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
   for (const peer of peers) peer.prove();
   expect(nextStep(rig)).toBe("every listed server uses TLS: set mode: closed");
   rig.feed({ kind: "security_changed", security: securityOf("closed") });
@@ -58,8 +62,8 @@ test("suggests closed mode once every peer has authenticated, and names peers th
 });
 
 test("names the servers that each step of a key rotation is waiting for", () => {
-  const rig = serverIn("closed");
-  const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
+  const rig = startServerInMode("closed");
+  const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
   for (const peer of peers) peer.prove();
   const change = (...keys: readonly KeyId[]) =>
     rig.feed({ kind: "security_changed", security: securityOf("closed", ...keys) });
@@ -83,8 +87,8 @@ test("names the servers that each step of a key rotation is waiting for", () => 
 });
 
 test("advises adding the key, not reordering it, for a server that missed the first rotation step", () => {
-  const rig = serverIn("closed");
-  const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
+  const rig = startServerInMode("closed");
+  const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
   for (const peer of peers) peer.prove();
   rig.feed({ kind: "security_changed", security: securityOf("closed", K2, K1) });
   peers[0].send({ keys: [K2, K1] });
@@ -94,8 +98,8 @@ test("advises adding the key, not reordering it, for a server that missed the fi
 test.each(["mixed", "closed"] as const)(
   "names a peer that uses an unknown key in the next step of a %s server",
   (mode) => {
-    const rig = serverIn(mode);
-    const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
+    const rig = startServerInMode(mode);
+    const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
     for (const peer of peers) peer.prove();
     rig.feed({ kind: "datagram_unopened", from: addressOf(2) });
     expect(nextStep(rig)).toBe(
@@ -107,8 +111,8 @@ test.each(["mixed", "closed"] as const)(
 );
 
 test("reports a server that was down during a rotation as still using the removed key", () => {
-  const rig = serverIn("closed");
-  const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
+  const rig = startServerInMode("closed");
+  const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
   for (const peer of peers) peer.prove();
   rig.feed({ kind: "security_changed", security: securityOf("closed", K2) });
   peers[0].send({ keys: [K2] });
@@ -118,92 +122,92 @@ test("reports a server that was down during a rotation as still using the remove
 });
 
 test("reports a peer with an unknown key as a problem until it authenticates", () => {
-  const rig = serverIn("closed");
-  pass(rig, 7, () => rig.feed({ kind: "datagram_unopened", from: addressOf(1) }));
-  expect(problemOf(rig, 1)).toBe(
+  const rig = startServerInMode("closed");
+  advance(rig, 7, () => rig.feed({ kind: "datagram_unopened", from: addressOf(1) }));
+  expect(keyProblemOf(rig, 1)).toBe(
     "n1 (10.0.0.1:24783) uses a cluster key that this server does not have: give both servers the same cluster.key",
   );
-  expect(problemOf(rig, 2)).toBeNull();
-  peerOf(rig, 1).prove();
-  expect(problemOf(rig, 1)).toBeNull();
+  expect(keyProblemOf(rig, 2)).toBeNull();
+  createFakePeer(rig, 1).prove();
+  expect(keyProblemOf(rig, 1)).toBeNull();
 });
 
 test("reports a peer without a key as a problem in closed mode", () => {
-  const rig = serverIn("closed");
-  pass(rig, 3, () => rig.gossip(1, NOTHING));
-  expect(problemOf(rig, 1)).toBeNull(); // The peer may have only just started.
-  pass(rig, 4, () => rig.gossip(1, NOTHING));
-  expect(problemOf(rig, 1)).toMatch(/^n1 .* sends datagrams without a cluster key, .*copy cluster\.key/);
-  pass(rig, 61);
-  expect(problemOf(rig, 1)).toBeNull();
+  const rig = startServerInMode("closed");
+  advance(rig, 3, () => rig.gossip(1, EMPTY_GOSSIP));
+  expect(keyProblemOf(rig, 1)).toBeNull(); // The peer may have only just started.
+  advance(rig, 4, () => rig.gossip(1, EMPTY_GOSSIP));
+  expect(keyProblemOf(rig, 1)).toMatch(/^n1 .* sends datagrams without a cluster key, .*copy cluster\.key/);
+  advance(rig, 61);
+  expect(keyProblemOf(rig, 1)).toBeNull();
 });
 
 test("reports a peer that stops using its key, but not forged plaintext datagrams", () => {
-  const rig = serverIn("mixed");
-  const peer = peerOf(rig, 1);
+  const rig = startServerInMode("mixed");
+  const peer = createFakePeer(rig, 1);
   peer.prove();
-  pass(rig, 90, () => {
-    rig.gossip(1, NOTHING);
+  advance(rig, 90, () => {
+    rig.gossip(1, EMPTY_GOSSIP);
     peer.send();
   });
-  expect(problemOf(rig, 1)).toBeNull();
-  pass(rig, 62, () => rig.gossip(1, NOTHING));
-  expect(problemOf(rig, 1)).toMatch(/^n1 .* has stopped using the cluster key, .*copy cluster\.key/);
+  expect(keyProblemOf(rig, 1)).toBeNull();
+  advance(rig, 62, () => rig.gossip(1, EMPTY_GOSSIP));
+  expect(keyProblemOf(rig, 1)).toMatch(/^n1 .* has stopped using the cluster key, .*copy cluster\.key/);
 });
 
 test("ignores a peer that reverts to plaintext until a reload, and explains this in the next step", () => {
-  const rig = serverIn("mixed");
-  const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
+  const rig = startServerInMode("mixed");
+  const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
   for (const peer of peers) peer.prove();
-  const isHeard = () => {
+  const acceptsPlaintext = () => {
     const before = rig.node.auth.refused.plain;
-    rig.gossip(1, NOTHING);
+    rig.gossip(1, EMPTY_GOSSIP);
     return rig.node.auth.refused.plain === before;
   };
-  pass(rig, 7, () => {
-    rig.gossip(1, NOTHING);
+  advance(rig, 7, () => {
+    rig.gossip(1, EMPTY_GOSSIP);
     peers[1].send();
   });
-  expect([isHeard(), nextStep(rig)]).toEqual([
+  expect([acceptsPlaintext(), nextStep(rig)]).toEqual([
     false,
     expect.stringMatching(/^these servers have stopped using the cluster key and are ignored: n1; .*SIGHUP/),
   ]);
   rig.feed({ kind: "config_changed", directories: rig.node.config.directories });
-  expect([isHeard(), problemOf(rig, 1)]).toEqual([true, null]);
+  expect([acceptsPlaintext(), keyProblemOf(rig, 1)]).toEqual([true, null]);
   peers[1].send();
   expect(nextStep(rig)).toBe("wait until these servers have authenticated with a cluster key: n1");
 });
 
 test("reports on a server without a key that a peer uses one, until the key is installed", () => {
-  const rig = serverIn("open", { security: { mode: "open", keys: [] } });
-  pass(rig, 7, () => rig.feed({ kind: "datagram_unopened", from: addressOf(1) }));
-  expect(problemOf(rig, 1)).toMatch(/^n1 .* but this server has none: copy cluster\.key from that server/);
+  const rig = startServerInMode("open", { security: { mode: "open", keys: [] } });
+  advance(rig, 7, () => rig.feed({ kind: "datagram_unopened", from: addressOf(1) }));
+  expect(keyProblemOf(rig, 1)).toMatch(/^n1 .* but this server has none: copy cluster\.key from that server/);
   rig.feed({ kind: "security_changed", security: securityOf("mixed") });
-  peerOf(rig, 1).prove();
-  expect(problemOf(rig, 1)).toBeNull();
+  createFakePeer(rig, 1).prove();
+  expect(keyProblemOf(rig, 1)).toBeNull();
 });
 
 test("mentions the cluster key as a possible cause of a silent peer in closed mode", () => {
-  const rig = serverIn("closed");
-  pass(rig, 120, () => {
+  const rig = startServerInMode("closed");
+  advance(rig, 120, () => {
     for (const each of rig.all.splice(0))
       if (each.kind === "http_get") rig.feed({ kind: "http_got", op: each.op, body: null });
   });
   const problems = [...rig.node.problems.list].filter(([about]) => about.startsWith("peer "));
   expect(problems.length).toBe(2);
-  for (const [, what] of problems) expect(what).toContain("both servers have the same cluster.key");
+  for (const [, message] of problems) expect(message).toContain("both servers have the same cluster.key");
 });
 
 test("checks clock skew over TLS in closed mode", () => {
-  const rig = serverIn("closed");
-  const peers = [peerOf(rig, 1), peerOf(rig, 2)];
+  const rig = startServerInMode("closed");
+  const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)];
   for (const peer of peers) peer.prove();
-  pass(rig, 30, () => {
+  advance(rig, 30, () => {
     for (const peer of peers) peer.send();
     for (const each of rig.all.splice(0)) {
       if (each.kind !== "http_get") continue;
       expect(each.tls).toBe(true);
-      const date = (WALL + rig.now().mono + DAY_MS) as UnixMs;
+      const date = (START_WALL_MS + rig.now().mono + DAY_MS) as UnixMs;
       rig.feed({ kind: "http_got", op: each.op, body: new Uint8Array([0x7b, 0x7d]), date });
     }
   });

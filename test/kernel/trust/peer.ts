@@ -5,19 +5,25 @@
 import type { Effect } from "../../../kernel/effect.ts";
 import type { MachineId } from "../../../kernel/ids.ts";
 import type { KeyedMode, KeyId, Security, SecurityMode } from "../../../kernel/security.ts";
-import { type Envelope, receiverOf, shortIds, unwrap, wrap } from "../../../kernel/trust/envelope.ts";
-import { modeToTell } from "../../../kernel/trust/state.ts";
+import {
+  type AuthEnvelope,
+  receiverIdOf,
+  shortKeyIds,
+  decodeEnvelope,
+  encodeEnvelope,
+} from "../../../kernel/trust/envelope.ts";
+import { announcedMode } from "../../../kernel/trust/state.ts";
 import { encodePacket, type GossipMessage } from "../../../kernel/wire/packet.ts";
-import { addressOf, createRig, machineOf, NOTHING, type Rig, type RigOptions } from "../rig.ts";
+import { addressOf, createRig, machineOf, EMPTY_GOSSIP, type Rig, type RigOptions } from "../rig.ts";
 
-export const keyOf = (name: string): KeyId => `SHA256:${name.padEnd(43, "A")}` as KeyId;
-export const [K1, K2] = [keyOf("K1"), keyOf("K2")];
+export const fakeKeyId = (name: string): KeyId => `SHA256:${name.padEnd(43, "A")}` as KeyId;
+export const [K1, K2] = [fakeKeyId("K1"), fakeKeyId("K2")];
 
 export function securityOf(mode: SecurityMode, ...keys: readonly KeyId[]): Security {
   return { mode, keys: keys.length === 0 ? [K1] : keys };
 }
 
-export function serverIn(mode: SecurityMode, more: RigOptions = {}): Rig {
+export function startServerInMode(mode: SecurityMode, more: RigOptions = {}): Rig {
   const rig = createRig({ security: securityOf(mode), ...more });
   rig.start();
   rig.wait(1_000);
@@ -25,15 +31,15 @@ export function serverIn(mode: SecurityMode, more: RigOptions = {}): Rig {
 }
 
 /** Returns the envelopes of the sealed datagrams that `effects` send to a peer. */
-export function sealedTo(effects: readonly Effect[], peer: number): readonly Envelope[] {
+export function sealedEnvelopesTo(effects: readonly Effect[], peer: number): readonly AuthEnvelope[] {
   return effects.flatMap((effect) => {
     if (effect.kind !== "send_datagram" || effect.sealed !== true || effect.to !== addressOf(peer)) return [];
-    const envelope = unwrap(effect.bytes);
+    const envelope = decodeEnvelope(effect.bytes);
     return envelope === null ? [] : [envelope];
   });
 }
 
-export type Sent = {
+export type SealedDatagramOptions = {
   readonly keys?: readonly KeyId[];
   /** Sequence number of the datagram. Defaults to the next one. */
   readonly count?: number;
@@ -45,42 +51,43 @@ export type Sent = {
 };
 
 /** Returns a fake peer for one incarnation. It advertises the server's own mode unless the test sets `mode`. */
-export function peerOf(rig: Rig, peer: number, run = `run ${peer}`) {
+export function createFakePeer(rig: Rig, peer: number, run = `run ${peer}`) {
   let count = 0;
-  const player = {
+  const fakePeer = {
     /** The mode to advertise. Null imitates an older release, which advertises none. */
     mode: undefined as KeyedMode | null | undefined,
     send({
       keys = [K1],
       from = peer,
-      message = NOTHING,
+      message = EMPTY_GOSSIP,
       ask,
       answer,
       ...more
-    }: Sent = {}): readonly Effect[] {
+    }: SealedDatagramOptions = {}): readonly Effect[] {
       count = more.count ?? count + 1;
       const machine = machineOf(peer);
       const packet =
         message === null
           ? {}
           : { packet: encodePacket({ machine, yourConfig: rig.node.directories.digest, message }) };
-      const numbers = { ask: ask ?? null, answer: answer ?? null };
-      const receiver = more.receiver === undefined ? null : receiverOf(more.receiver);
-      const mode = player.mode === undefined ? modeToTell(rig.node.config.security) : player.mode;
-      const bytes = wrap({ ...numbers, receiver, mode, accepts: shortIds(keys), ...packet });
+      const nonces = { ask: ask ?? null, answer: answer ?? null };
+      const receiver = more.receiver === undefined ? null : receiverIdOf(more.receiver);
+      const mode = fakePeer.mode === undefined ? announcedMode(rig.node.config.security) : fakePeer.mode;
+      const bytes = encodeEnvelope({ ...nonces, receiver, mode, accepts: shortKeyIds(keys), ...packet });
       const seal = { key: keys[0] as KeyId, run, count };
       return rig.feed({ kind: "datagram", from: addressOf(from), bytes, seal });
     },
     /** Authenticates the peer: sends a datagram, receives the challenge and echoes its nonce. */
     prove(keys: readonly KeyId[] = [K1]): void {
-      const [envelope] = sealedTo(player.send({ keys }), peer);
+      const [envelope] = sealedEnvelopesTo(fakePeer.send({ keys }), peer);
       if (envelope?.ask == null) throw new Error("the server must send a challenge");
-      player.send({ keys, answer: envelope.ask, message: null });
+      fakePeer.send({ keys, answer: envelope.ask, message: null });
     },
   };
-  return player;
+  return fakePeer;
 }
 
-export const isHeard = (rig: Rig, peer: number): boolean => rig.node.gossip.view.peers.has(machineOf(peer));
-export const problemOf = (rig: Rig, peer: number): string | null =>
+export const isKnownPeer = (rig: Rig, peer: number): boolean =>
+  rig.node.gossip.view.peers.has(machineOf(peer));
+export const keyProblemOf = (rig: Rig, peer: number): string | null =>
   rig.node.problems.list.get(`key of ${addressOf(peer)}`) ?? null;

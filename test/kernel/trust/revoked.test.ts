@@ -7,35 +7,35 @@ import type { KeyRing } from "../../../kernel/config.ts";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { Address, ConnId, VPath } from "../../../kernel/ids.ts";
 import { connectionTo } from "../../../kernel/rpc/links.ts";
-import type { KeyId, Proof } from "../../../kernel/security.ts";
+import type { KeyId, AuthProof } from "../../../kernel/security.ts";
 import type { PublicKey } from "../../../kernel/signature/public-key.ts";
 import {
   addressOf,
   createRig,
   directoryOf,
-  found,
+  foundImage,
   imageOf,
   pathOf,
   type Rig,
   sentFrames,
   stateOf,
-  WALL,
+  START_WALL_MS,
 } from "../rig.ts";
-import { K1, K2, securityOf, serverIn } from "./peer.ts";
+import { K1, K2, securityOf, startServerInMode } from "./peer.ts";
 
 const [MASTER, TEAM] = ["11".repeat(32) as PublicKey, "22".repeat(32) as PublicKey];
-const server = (key: KeyId): Proof => ({ by: "cluster", key });
-const user = (key: PublicKey): Proof => ({ by: "user", keys: [key] });
+const server = (key: KeyId): AuthProof => ({ by: "cluster", key });
+const user = (key: PublicKey): AuthProof => ({ by: "user", keys: [key] });
 const closedIn = (effects: readonly Effect[]): readonly number[] =>
   effects.flatMap((each) => (each.kind === "close" ? [each.conn] : []));
 
-function accept(rig: Rig, conn: number, proof: Proof): readonly Effect[] {
+function accept(rig: Rig, conn: number, proof: AuthProof): readonly Effect[] {
   const address = "10.9.9.9:40000" as Address;
   return rig.feed({ kind: "conn_open", conn: conn as ConnId, address, side: "accepted", proof });
 }
 
 /** Starts dialling a peer, and returns a function that completes the handshake. */
-function dial(rig: Rig, peer: number): (proof: Proof) => readonly Effect[] {
+function dial(rig: Rig, peer: number): (proof: AuthProof) => readonly Effect[] {
   const address = addressOf(peer);
   const conn = connectionTo(rig.node.connections, address, rig.now().mono, []) as ConnId;
   return (proof) => rig.feed({ kind: "conn_open", conn, address, side: "dialled", proof });
@@ -44,7 +44,7 @@ function dial(rig: Rig, peer: number): (proof: Proof) => readonly Effect[] {
 test.each(["closed", "mixed"] as const)(
   "a %s server immediately closes exactly the connections that use a removed cluster key",
   (mode) => {
-    const rig = serverIn(mode, { security: securityOf(mode, K1, K2) });
+    const rig = startServerInMode(mode, { security: securityOf(mode, K1, K2) });
     const change = (...keys: readonly KeyId[]) =>
       closedIn(rig.feed({ kind: "security_changed", security: securityOf(mode, ...keys) }));
     dial(rig, 1)(server(K1));
@@ -60,7 +60,7 @@ test.each(["closed", "mixed"] as const)(
 );
 
 test("rejects a request on a revoked connection that has not closed yet", () => {
-  const rig = serverIn("closed");
+  const rig = startServerInMode("closed");
   accept(rig, 2, server(K1));
   rig.feed({ kind: "security_changed", security: securityOf("closed", K2) });
   expect(sentFrames(rig.request(2, 1, { type: "GetBaseDir", path: "/site" as VPath }))).toMatchObject([
@@ -68,13 +68,13 @@ test("rejects a request on a revoked connection that has not closed yet", () => 
   ]);
 });
 
-const ringOf = (more: Partial<KeyRing>): KeyRing => ({
+const ringOf = (overrides: Partial<KeyRing>): KeyRing => ({
   master: [MASTER],
   named: new Map(),
   ending: [],
-  ...more,
+  ...overrides,
 });
-const ofTeam = (...keys: readonly string[]) =>
+const teamDirectories = (...keys: readonly string[]) =>
   ["other", "site"].map((key) => directoryOf(key, { uploadKeys: keys.includes(key) ? ["team"] : [] }));
 
 /**
@@ -83,45 +83,50 @@ const ofTeam = (...keys: readonly string[]) =>
  */
 function withTeam(ring = ringOf({ named: new Map([["team", [TEAM]]]) })): Rig {
   const rig = createRig({ keys: ["other", "site"], security: securityOf("closed") });
-  rig.start([found(pathOf("a"), stateOf(imageOf(1), WALL))]);
+  rig.start([foundImage(pathOf("a"), stateOf(imageOf(1), START_WALL_MS))]);
   rig.feed({ kind: "keys_changed", keys: ring });
-  rig.feed({ kind: "config_changed", directories: ofTeam("other", "site") });
+  rig.feed({ kind: "config_changed", directories: teamDirectories("other", "site") });
   expect([...accept(rig, 2, user(TEAM)), ...accept(rig, 4, user(MASTER))]).toEqual([]);
   return rig;
 }
 
 test("closes a user's connection when the key is removed or no directory lists it any more", () => {
   expect(closedIn(withTeam().feed({ kind: "keys_changed", keys: ringOf({}) }))).toEqual([2]);
-  expect(closedIn(withTeam().feed({ kind: "config_changed", directories: ofTeam() }))).toEqual([2]);
-  expect(closedIn(withTeam().feed({ kind: "config_changed", directories: ofTeam("site") }))).toEqual([]);
+  expect(closedIn(withTeam().feed({ kind: "config_changed", directories: teamDirectories() }))).toEqual([2]);
+  expect(closedIn(withTeam().feed({ kind: "config_changed", directories: teamDirectories("site") }))).toEqual(
+    [],
+  );
 });
 
 test("closes a user's connection when the key expires", () => {
-  const rig = withTeam(ringOf({ ending: [{ key: TEAM, until: WALL + 5_000, name: "team", uploads: true }] }));
+  const rig = withTeam(
+    ringOf({ ending: [{ key: TEAM, until: START_WALL_MS + 5_000, name: "team", uploads: true }] }),
+  );
   expect([closedIn(rig.wait(3_000)), closedIn(rig.wait(3_000))]).toEqual([[], [2]]);
 });
 
 test("keeps a user's connection open while its directory is being reconfigured", () => {
-  const directories = ofTeam("other", "site").map((each) => ({ ...each, numLevels: 2 }));
+  const directories = teamDirectories("other", "site").map((each) => ({ ...each, numLevels: 2 }));
   expect(closedIn(withTeam().feed({ kind: "config_changed", directories }))).toEqual([]);
 });
 
 test("rejects a user's queued requests after access to their directory is revoked", () => {
   const rig = withTeam();
-  const asked = 40;
-  for (let id = 1; id <= asked; id++) rig.request(2, id, { type: "GetIndexAt", path: pathOf("a") });
-  const reading = (): number => rig.pending.filter(({ request }) => request.kind === "read_index").length;
-  const begun = reading();
-  expect(begun).toBeLessThan(asked);
-  rig.feed({ kind: "config_changed", directories: ofTeam("other") });
-  for (let read = 0; read < begun; read++) rig.disk("read_index", { ok: false, code: "io", detail: "" });
-  expect(reading()).toBe(0);
-  expect(JSON.stringify(sentFrames(rig.all, 2)).match(/may_not_read/g)).toHaveLength(asked - begun);
+  const requestCount = 40;
+  for (let id = 1; id <= requestCount; id++) rig.request(2, id, { type: "GetIndexAt", path: pathOf("a") });
+  const pendingReads = (): number =>
+    rig.pending.filter(({ request }) => request.kind === "read_index").length;
+  const started = pendingReads();
+  expect(started).toBeLessThan(requestCount);
+  rig.feed({ kind: "config_changed", directories: teamDirectories("other") });
+  for (let read = 0; read < started; read++) rig.disk("read_index", { ok: false, code: "io", detail: "" });
+  expect(pendingReads()).toBe(0);
+  expect(JSON.stringify(sentFrames(rig.all, 2)).match(/may_not_read/g)).toHaveLength(requestCount - started);
 });
 
 test("sends a user no receipts for an announced image at paths the user may not access", () => {
   const rig = withTeam();
-  rig.feed({ kind: "config_changed", directories: ofTeam("other") });
+  rig.feed({ kind: "config_changed", directories: teamDirectories("other") });
   const image = imageOf(2);
   for (const conn of [2, 4])
     rig.frame(conn, { kind: "notification", notification: { type: "PublishImage", image } });
@@ -133,7 +138,7 @@ test("sends a user no receipts for an announced image at paths the user may not 
 
 test("does not request blocks from a user for a path the user may not access", () => {
   const rig = withTeam();
-  rig.feed({ kind: "config_changed", directories: ofTeam("other") });
+  rig.feed({ kind: "config_changed", directories: teamDirectories("other") });
   const image = imageOf(2);
   rig.frame(2, { kind: "notification", notification: { type: "PublishImage", image } });
   rig.upload(4, 1, "b", image);

@@ -2,21 +2,21 @@
 import { expect, test } from "vitest";
 import type { CanaryPlan } from "../../../kernel/canary-plan.ts";
 import type { Digest } from "../../../kernel/ids.ts";
-import { readPlan, cborOfPlan } from "../../../kernel/wire/canary-plan.ts";
+import { readCanaryPlan, cborOfCanaryPlan } from "../../../kernel/wire/canary-plan.ts";
 import { decodeFrame, encodeFrame } from "../../../kernel/wire/frame.ts";
 import type { Message } from "../../../kernel/wire/message.ts";
 import { decodeStateFile, encodeState } from "../../../kernel/wire/state-file.ts";
-import { imageOf, machineOf, pathOf, stateOf, WALL } from "../rig.ts";
+import { imageOf, machineOf, pathOf, stateOf, START_WALL_MS } from "../rig.ts";
 
 const SIGNATURE = new Uint8Array(64).fill(7);
 const PLAN: CanaryPlan = {
   steps: [[machineOf(1)], [machineOf(2), machineOf(3)]],
-  retreat: { image: imageOf(1), timestamp: WALL + 1, signatures: [SIGNATURE] },
+  retreat: { image: imageOf(1), timestamp: START_WALL_MS + 1, signatures: [SIGNATURE] },
 };
 const UPLOAD = {
   path: pathOf("a"),
   image: imageOf(2),
-  timestamp: WALL,
+  timestamp: START_WALL_MS,
   signatures: [SIGNATURE],
   canary: PLAN,
 };
@@ -33,7 +33,7 @@ test.each<Message>([
       type: "GetBaseDir",
       configHash: DIGEST,
       keepListHash: DIGEST,
-      listing: [["a", stateOf(imageOf(2), WALL)]],
+      listing: [["a", stateOf(imageOf(2), START_WALL_MS)]],
       canaries: new Map([["a", PLAN]]),
     },
   },
@@ -42,7 +42,7 @@ test.each<Message>([
 });
 
 test("round-trips a canary plan through a state file", () => {
-  const state = stateOf(imageOf(2), WALL);
+  const state = stateOf(imageOf(2), START_WALL_MS);
   const bytes = encodeState(pathOf("a"), state, { stage: "ab", mode: "replace" }, PLAN);
   expect(decodeStateFile(bytes)).toMatchObject({ ok: true, value: { state, canary: PLAN } });
 });
@@ -69,6 +69,6 @@ test.each([
     ]),
   ],
 ])("rejects %j as a canary plan", (value) => {
-  expect(readPlan(value)).toBeUndefined();
-  expect(readPlan(cborOfPlan(PLAN))).toEqual(PLAN);
+  expect(readCanaryPlan(value)).toBeUndefined();
+  expect(readCanaryPlan(cborOfCanaryPlan(PLAN))).toEqual(PLAN);
 });

@@ -4,17 +4,17 @@ import { decode as strictDecode } from "cborg";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type Cbor, decodeCbor, encodeCbor, encodeCborEndingIn } from "../../../kernel/wire/cbor.ts";
-import { guardCbor } from "../../../kernel/wire/guard.ts";
+import { validateCbor } from "../../../kernel/wire/guard.ts";
 import { CBOR_ITEMS_MAX } from "../../../kernel/wire/limits.ts";
 
 const bytes = (hex: string) => Uint8Array.from(Buffer.from(hex, "hex"));
 const read = (file: string) => JSON.parse(readFileSync(`test/vectors/${file}`, "utf8"));
 
 /** Converts a vector's JSON notation to a CBOR value. */
-function valueOf(meaning: unknown): Cbor {
-  if (Array.isArray(meaning)) return meaning.map(valueOf);
-  if (typeof meaning !== "object" || meaning === null) return meaning as Cbor;
-  const { $bytes, $map } = meaning as { $bytes?: string; $map?: [unknown, unknown][] };
+function valueOf(notation: unknown): Cbor {
+  if (Array.isArray(notation)) return notation.map(valueOf);
+  if (typeof notation !== "object" || notation === null) return notation as Cbor;
+  const { $bytes, $map } = notation as { $bytes?: string; $map?: [unknown, unknown][] };
   if ($bytes !== undefined) return bytes($bytes);
   return new Map(($map ?? []).map(([key, each]) => [valueOf(key) as string, valueOf(each)]));
 }
@@ -25,12 +25,12 @@ const valid: { name: string; hex: string; meaning: unknown }[] = [
   ...read("state.json").valid.map((each: { file: string }) => ({ ...each, name: each.file })),
 ];
 
-describe.each(valid)("CBOR vector $name", ({ hex, meaning }) => {
+describe.each(valid)("CBOR vector $name", ({ hex, meaning: notation }) => {
   test("encodes to the expected bytes and round-trips", () => {
-    expect(Buffer.from(encodeCbor(valueOf(meaning))).toString("hex")).toBe(hex);
+    expect(Buffer.from(encodeCbor(valueOf(notation))).toString("hex")).toBe(hex);
     const decoded = decodeCbor(bytes(hex), "refuse");
     if (!decoded.ok) throw new Error(decoded.code);
-    expect(Buffer.from(encodeCbor(narrowed(decoded.value))).toString("hex")).toBe(hex);
+    expect(Buffer.from(encodeCbor(withoutBigints(decoded.value))).toString("hex")).toBe(hex);
   });
 
   test("is rejected when truncated at any length", () => {
@@ -39,10 +39,10 @@ describe.each(valid)("CBOR vector $name", ({ hex, meaning }) => {
   });
 });
 
-function narrowed(value: unknown): Cbor {
+function withoutBigints(value: unknown): Cbor {
   if (typeof value === "bigint") return value <= Number.MAX_SAFE_INTEGER ? Number(value) : String(value);
-  if (Array.isArray(value)) return value.map(narrowed);
-  if (value instanceof Map) return new Map(Array.from(value, ([key, each]) => [key, narrowed(each)]));
+  if (Array.isArray(value)) return value.map(withoutBigints);
+  if (value instanceof Map) return new Map(Array.from(value, ([key, each]) => [key, withoutBigints(each)]));
   return value as Cbor;
 }
 
@@ -89,8 +89,8 @@ test.each(hostile)("rejects %s in linear time and bounded memory", (_, input, co
   expect(decodeCbor(input, "refuse")).toMatchObject({ ok: false, code });
   // The unguarded decoder took 28 s on the worst of these inputs. The validator must reject all of them except
   // duplicate keys, which it leaves to the decoder.
-  const { looked, at } = counted(input);
-  const guarded = guardCbor(looked, "refuse", CBOR_ITEMS_MAX);
+  const { looked: proxied, at } = countReads(input);
+  const guarded = validateCbor(proxied, "refuse", CBOR_ITEMS_MAX);
   expect(guarded).toMatchObject(code === "cbor_duplicate_key" ? { ok: true } : { ok: false, code });
   expect(at()).toBeLessThanOrEqual(input.length + 8);
   const grew = Array.from({ length: 5 }, () => {
@@ -103,15 +103,15 @@ test.each(hostile)("rejects %s in linear time and bounded memory", (_, input, co
 });
 
 /** Wraps `input` in a proxy that counts reads of its bytes. */
-function counted(input: Uint8Array): { readonly looked: Uint8Array; readonly at: () => number } {
+function countReads(input: Uint8Array): { readonly looked: Uint8Array; readonly at: () => number } {
   let count = 0;
-  const looked = new Proxy(input, {
+  const proxied = new Proxy(input, {
     get(target, name) {
       if (typeof name === "string" && /^[0-9]+$/.test(name)) count += 1;
       return Reflect.get(target, name, target) as unknown;
     },
   });
-  return { looked, at: () => count };
+  return { looked: proxied, at: () => count };
 }
 
 test("rejects a message with more items than the limit", () => {
@@ -148,13 +148,13 @@ test("decodes an indefinite-length string as the concatenation of its chunks", (
       const decoded = decodeCbor(Buffer.concat([bytes("9f"), ...open, bytes("ff")]), "refuse");
       expect(decoded).toMatchObject({ ok: true });
       const whole = strings.map((parts) => Uint8Array.from(Buffer.concat(parts)));
-      if (decoded.ok) expect(encodeCbor(narrowed(decoded.value))).toEqual(encodeCbor(whole));
+      if (decoded.ok) expect(encodeCbor(withoutBigints(decoded.value))).toEqual(encodeCbor(whole));
     }),
   );
 });
 
 /** Decodes with an independent library. Returns null for indefinite-length strings, which it does not support. */
-function strictly(input: Uint8Array): { readonly value: unknown } | null {
+function referenceDecode(input: Uint8Array): { readonly value: unknown } | null {
   try {
     return { value: strictDecode(input, { useMaps: true, strict: false, allowBigInt: true }) };
   } catch (error) {
@@ -189,10 +189,10 @@ test("never throws on random bytes, and agrees with an independent decoder on ac
     fc.property(item, (input) => {
       const decoded = decodeCbor(input, "refuse");
       if (!decoded.ok) return;
-      const strict = strictly(input);
+      const strict = referenceDecode(input);
       if (strict === null) return;
       compared += 1;
-      expect(encodeCbor(narrowed(decoded.value))).toEqual(encodeCbor(narrowed(strict.value)));
+      expect(encodeCbor(withoutBigints(decoded.value))).toEqual(encodeCbor(withoutBigints(strict.value)));
     }),
     { numRuns: 2000 },
   );

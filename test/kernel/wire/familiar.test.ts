@@ -6,16 +6,16 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { FEATURES } from "../../../kernel/features/feature.ts";
 import type { Digest, ImageId } from "../../../kernel/ids.ts";
-import { keyed, next } from "../../../kernel/prng.ts";
+import { keyedPrng, nextUint32 } from "../../../kernel/prng.ts";
 import { toHex } from "../../../kernel/text.ts";
-import { readPacket, sumFrom } from "../../../kernel/wire/packet-memo.ts";
+import { decodePacketCached, hashBytesFrom } from "../../../kernel/wire/packet-memo.ts";
 import { decodePacket, encodePacket } from "../../../kernel/wire/packet.ts";
-import { machineOf, NOTHING, pathOf } from "../rig.ts";
+import { machineOf, EMPTY_GOSSIP, pathOf } from "../rig.ts";
 
-const OWN = "c0".repeat(32) as Digest;
+const OWN_CONFIG = "c0".repeat(32) as Digest;
 const MESSAGES = [
-  NOTHING,
-  { ...NOTHING, watching: [pathOf("x")] },
+  EMPTY_GOSSIP,
+  { ...EMPTY_GOSSIP, watching: [pathOf("x")] },
   { type: "CompleteAck", path: pathOf("x") },
 ] as const;
 
@@ -25,7 +25,7 @@ test("returns the same result as the decoder for repeated, corrupted, truncated 
   const packet = fc
     .record({
       machine: fc.integer({ min: 0, max: 3 }).map(machineOf),
-      yourConfig: fc.oneof(fc.constant(null), fc.constant(OWN), digest),
+      yourConfig: fc.oneof(fc.constant(null), fc.constant(OWN_CONFIG), digest),
       message: fc.constantFrom(...MESSAGES),
       more: fc.constantFrom(
         {},
@@ -48,27 +48,27 @@ test("returns the same result as the decoder for repeated, corrupted, truncated 
     fc.nat().map((at) => (bytes: Uint8Array) => bytes.slice(0, at % bytes.length)),
     fc.uint8Array({ maxLength: 3 }).map((more) => (bytes: Uint8Array) => Uint8Array.of(...bytes, ...more)),
   );
-  let taken = 0;
+  let accepted = 0;
   fc.assert(
     fc.property(fc.array(fc.tuple(packet, change), { maxLength: 8 }), (all) => {
       for (const [bytes, changed] of all) {
         const sent = changed(bytes);
-        const read = readPacket(sent, machineOf(1), OWN);
+        const read = decodePacketCached(sent, machineOf(1), OWN_CONFIG);
         expect(read).toEqual(decodePacket(sent));
-        if (read.ok) taken += 1;
+        if (read.ok) accepted += 1;
       }
     }),
     { numRuns: 500 },
   );
-  expect(taken).toBeGreaterThan(500);
+  expect(accepted).toBeGreaterThan(500);
 });
 
 test.each([{}, { features: FEATURES }, { zone: "north" }, { features: FEATURES, zone: "north" }])(
   "decodes identical messages from two servers only once, with the extra fields %j",
   (more) => {
     const [first, second] = [1, 2].map((each) => {
-      const sent = { machine: machineOf(each), yourConfig: OWN, message: NOTHING, ...more };
-      const read = readPacket(encodePacket(sent), null, OWN);
+      const sent = { machine: machineOf(each), yourConfig: OWN_CONFIG, message: EMPTY_GOSSIP, ...more };
+      const read = decodePacketCached(encodePacket(sent), null, OWN_CONFIG);
       expect(read).toMatchObject({ ok: true, value: { machine: sent.machine, ...more } });
       return read.ok && read.value.message;
     });
@@ -77,32 +77,37 @@ test.each([{}, { features: FEATURES }, { zone: "north" }, { features: FEATURES, 
 );
 
 test("does not confuse two messages whose checksums collide", () => {
-  const sums = new Map<number, Uint8Array>();
-  const headless = encodePacket({ machine: machineOf(1), yourConfig: null, message: NOTHING });
+  const byChecksum = new Map<number, Uint8Array>();
+  const headless = encodePacket({ machine: machineOf(1), yourConfig: null, message: EMPTY_GOSSIP });
   const from = headless.indexOf(0xf6) + 1;
   let pair: readonly Uint8Array[] = [];
-  const prng = keyed("familiar");
+  const prng = keyedPrng("familiar");
   // A 32-bit checksum collides after about 80,000 messages.
   for (let n = 0; n < 1_000_000 && pair.length === 0; n++) {
-    const word = next(prng).toString(16).padStart(8, "0");
+    const word = nextUint32(prng).toString(16).padStart(8, "0");
     const image = word.repeat(8) as ImageId;
     const message = { type: "Complete", path: pathOf("x"), image } as const;
     const bytes = encodePacket({ machine: machineOf(1), yourConfig: null, message });
-    const before = sums.get(sumFrom(bytes, from));
-    if (before === undefined) sums.set(sumFrom(bytes, from), bytes);
+    const before = byChecksum.get(hashBytesFrom(bytes, from));
+    if (before === undefined) byChecksum.set(hashBytesFrom(bytes, from), bytes);
     else pair = [before, bytes, before];
   }
   expect(pair).not.toEqual([]);
-  for (const bytes of pair) expect(readPacket(bytes, null, OWN)).toEqual(decodePacket(bytes));
+  for (const bytes of pair) expect(decodePacketCached(bytes, null, OWN_CONFIG)).toEqual(decodePacket(bytes));
 });
 
 test("reuses a decoded message across servers while keeping each sender's machine ID", () => {
-  const said = { ...NOTHING, baseDirs: new Map([[pathOf("once"), OWN]]) };
+  const gossipMessage = { ...EMPTY_GOSSIP, baseDirs: new Map([[pathOf("once"), OWN_CONFIG]]) };
   const [one, other] = [1, 2].map((at) =>
-    readPacket(
-      encodePacket({ machine: machineOf(at), yourConfig: OWN, message: said, features: FEATURES }),
+    decodePacketCached(
+      encodePacket({
+        machine: machineOf(at),
+        yourConfig: OWN_CONFIG,
+        message: gossipMessage,
+        features: FEATURES,
+      }),
       null,
-      OWN,
+      OWN_CONFIG,
     ),
   );
   if (one?.ok !== true || other?.ok !== true) throw new Error("both packets must decode");

@@ -8,7 +8,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { ImageId, MachineId, VPath } from "../../../kernel/ids.ts";
 import { decodeFrame, encodeFrame } from "../../../kernel/wire/frame.ts";
-import { TEXT_LENGTH_MAX, TIMES_ENTRIES } from "../../../kernel/wire/limits.ts";
+import { TEXT_LENGTH_MAX, MTIMES_PER_RESPONSE } from "../../../kernel/wire/limits.ts";
 import type { Message } from "../../../kernel/wire/message.ts";
 import { decodePacket, encodePacket } from "../../../kernel/wire/packet.ts";
 
@@ -37,10 +37,10 @@ describe.each(gossip.packets)("packet vector $name", ({ hex }) => {
   });
 });
 
-const QUESTION = { type: "GetTimes", image: "ab".repeat(32) as ImageId, path: "/a/b" as VPath } as const;
+const TIMES_REQUEST = { type: "GetTimes", image: "ab".repeat(32) as ImageId, path: "/a/b" as VPath } as const;
 
 test.each<Message>([
-  { kind: "request", id: 1, request: { ...QUESTION, from: 65_536 } },
+  { kind: "request", id: 1, request: { ...TIMES_REQUEST, from: 65_536 } },
   { kind: "response", id: 1, response: { type: "GetTimes", data: Uint8Array.of(1, 2, 3, 4) } },
   { kind: "response", id: 1, response: { type: "GetTimes", data: null } },
 ])("round-trips a GetTimes message", (message) => {
@@ -48,9 +48,9 @@ test.each<Message>([
 });
 
 test("rejects a GetTimes request beyond the maximum index size, and an oversized response", () => {
-  const data = new Uint8Array(8 * (TIMES_ENTRIES + 1));
+  const data = new Uint8Array(8 * (MTIMES_PER_RESPONSE + 1));
   for (const message of [
-    { kind: "request", id: 1, request: { ...QUESTION, from: 2_000_000 } },
+    { kind: "request", id: 1, request: { ...TIMES_REQUEST, from: 2_000_000 } },
     { kind: "response", id: 1, response: { type: "GetTimes", data } },
   ] as const)
     expect(decodeFrame(encodeFrame(message))).toMatchObject({ ok: false, code: "bad_field" });
@@ -102,7 +102,7 @@ test("reports the ID of an invalid response so that its pending request fails", 
 test("truncates a long string without retaining the original in memory", () => {
   setFlagsFromString("--expose-gc");
   const collect: () => void = runInNewContext("gc");
-  const held = (): number => {
+  const retainedBytes = (): number => {
     collect();
     const { heapUsed, external } = process.memoryUsage();
     return heapUsed + external;
@@ -130,9 +130,9 @@ test("truncates a long string without retaining the original in memory", () => {
     },
   ];
   const frames = messages("n".repeat(long)).map(encodeFrame);
-  const before = held();
+  const before = retainedBytes();
   const decoded = frames.map((frame) => decodeFrame(frame));
-  const after = held();
+  const after = retainedBytes();
   expect(decoded).toEqual(messages("n".repeat(TEXT_LENGTH_MAX)).map((message) => ({ ok: true, message })));
   expect(after - before).toBeLessThan(long);
 });
@@ -149,7 +149,7 @@ test("rejects an upload with more than 16 signatures", () => {
 });
 
 test("never throws on a corrupted or truncated message", () => {
-  const near = fc
+  const corrupted = fc
     .tuple(fc.constantFrom(...wire.messages, ...gossip.packets), fc.nat(), fc.nat(255), fc.nat(255))
     .map(([{ hex }, at, value, cut]) => {
       const changed = bytes(hex);
@@ -158,7 +158,7 @@ test("never throws on a corrupted or truncated message", () => {
     });
   let read = 0;
   fc.assert(
-    fc.property(near, (input) => {
+    fc.property(corrupted, (input) => {
       if (decodeFrame(input).ok) read += 1;
       if (decodePacket(input).ok) read += 1;
     }),

@@ -59,27 +59,27 @@ test("ignores unknown fields, and accepts the long signature lists that 0.6.12 a
 test.each([
   ["a state file", null],
   ["an upload record", { stage: "ab12", mode: "append" }],
-])("detects any flipped bit in %s unless it leaves the content unchanged", (_, promise) => {
+])("detects any flipped bit in %s unless it leaves the content unchanged", (_, pending) => {
   const state = decodeState(bytes(states.valid[0]?.hex ?? ""));
   if (!state.ok) throw new Error(state.detail);
-  const written = encodeState(PATH, state.value, promise);
+  const written = encodeState(PATH, state.value, pending);
   expect(decodeStateFile(written)).toEqual({
     ok: true,
-    value: { state: state.value, pending: promise, path: PATH, canary: null },
+    value: { state: state.value, pending, path: PATH, canary: null },
   });
-  let unseen = 0;
+  let undetected = 0;
   for (let bit = 0; bit < written.length * 8; bit++) {
     const changed = written.slice();
     changed[bit >> 3] = (changed[bit >> 3] ?? 0) ^ (1 << (bit & 7));
     const file = decodeStateFile(changed);
     if (!file.ok) continue;
     const { path, ...rest } = file.value;
-    expect(rest).toEqual({ state: state.value, pending: promise, canary: null });
+    expect(rest).toEqual({ state: state.value, pending, canary: null });
     // The caller detects a changed path, since it knows the file's location.
-    if (path === null || path === PATH) unseen += 1;
+    if (path === null || path === PATH) undetected += 1;
   }
   // Only flips in the field names `check` and `path` go undetected, since they leave nothing to compare with.
-  expect(unseen).toBeLessThan("checkpath".length * 8 + 1);
+  expect(undetected).toBeLessThan("checkpath".length * 8 + 1);
 });
 
 test.each(hashes.base_dir_hash)(

@@ -2,11 +2,11 @@
  * Counts the outcomes of the simulated attacks in a chaos run. An attack that never reached a running server is a
  * failure, because it tested nothing.
  */
-import { ATTACKS, type Attack, type From, FROM } from "./plan.ts";
+import { ATTACKS, type AttackKind, type AttackOrigin, ATTACK_ORIGINS } from "./plan.ts";
 
 /** The result of one attack, which `hostile.ts` prints as a line of JSON. */
-export type Attacked = {
-  readonly attack: Attack;
+export type AttackResult = {
+  readonly attack: AttackKind;
   readonly target: string;
   /** Start of the attack, in Unix milliseconds. */
   readonly begun: number;
@@ -30,7 +30,7 @@ export type AttackCount = {
   readonly seen: Record<string, number>;
 };
 
-export class Attacks {
+export class AttackTally {
   readonly #counts = new Map<string, AttackCount>();
 
   /**
@@ -38,24 +38,24 @@ export class Attacks {
    * @param upSince Unix time in milliseconds since which the server has run without interruption
    * @returns a description of the failure, or null if there is none
    */
-  add(from: From, told: Attacked, upSince: number): string | null {
-    const { attack, target, begun, tries, seen, how } = told;
+  add(origin: AttackOrigin, result: AttackResult, upSince: number): string | null {
+    const { attack, target, begun, tries, seen, how } = result;
     // The server may have restarted between the attacker's two status requests.
-    const outcome = told.outcome === "missed" && upSince > begun ? "away" : told.outcome;
-    const count = this.#counts.get(`${attack} ${from}`) ?? newCount();
-    this.#counts.set(`${attack} ${from}`, count);
+    const outcome = result.outcome === "missed" && upSince > begun ? "away" : result.outcome;
+    const count = this.#counts.get(`${attack} ${origin}`) ?? newCount();
+    this.#counts.set(`${attack} ${origin}`, count);
     count.attacks += 1;
     count[outcome] += 1;
     count.tries += tries;
     for (const [kind, times] of Object.entries(seen)) count.seen[kind] = (count.seen[kind] ?? 0) + times;
     return outcome === "missed"
-      ? `${attack} of a ${from} never reached ${target}: ${how || JSON.stringify({ tries, seen })}`
+      ? `${attack} of a ${origin} never reached ${target}: ${how || JSON.stringify({ tries, seen })}`
       : null;
   }
 
   /** Returns the counts for each combination of attack and origin, in the order of `ATTACKS`. */
   counts(): Readonly<Record<string, AttackCount>> {
-    const names = ATTACKS.flatMap((attack) => FROM.map((from) => `${attack} ${from}`));
+    const names = ATTACKS.flatMap((attack) => ATTACK_ORIGINS.map((origin) => `${attack} ${origin}`));
     return Object.fromEntries(names.map((name) => [name, this.#counts.get(name) ?? newCount()]));
   }
 }

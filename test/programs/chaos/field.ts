@@ -9,104 +9,117 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { newKeyPair } from "../../../adapters/keys/pair.ts";
-import { type Attacked, Attacks } from "./attacks.ts";
-import { Judge } from "./judge.ts";
-import { HOSTILE, Lines } from "./lines.ts";
-import { FROM, type From, SERVERS } from "./plan.ts";
+import { type AttackResult, AttackTally } from "./attacks.ts";
+import { ChaosChecker } from "./judge.ts";
+import { ATTACKER_HOSTS, ChaosNetwork } from "./lines.ts";
+import { ATTACK_ORIGINS, type AttackOrigin, SERVERS } from "./plan.ts";
 import { ChaosServer } from "./server.ts";
-import type { Field } from "./trouble.ts";
-import { Uploads } from "./uploads.ts";
+import type { FaultTargets } from "./trouble.ts";
+import { UploadWorkload } from "./uploads.ts";
 
 /** The complete testbed. `busy` holds the last fault queued for each server. */
-export type Whole = Field & {
-  readonly attacks: Attacks;
-  readonly uploads: Uploads;
+export type ChaosTestbed = FaultTargets & {
+  readonly attacks: AttackTally;
+  readonly uploads: UploadWorkload;
   readonly busy: Map<number, Promise<void>>;
 };
 
 /** Destroys the testbed, including its disks and network namespaces, when a run is interrupted. */
-let undo: () => Promise<void> = async () => undefined;
-export function stopAll(): Promise<void> {
-  return undo();
+let teardown: () => Promise<void> = async () => undefined;
+export function abortTestbed(): Promise<void> {
+  return teardown();
 }
 
-export async function makeField(
-  folder: string,
+export async function createTestbed(
+  directory: string,
   seed: number,
-  blame: (what: string) => void,
-  say: (what: string) => void,
-): Promise<Whole> {
+  reportViolation: (message: string) => void,
+  log: (message: string) => void,
+): Promise<ChaosTestbed> {
   const keys = newKeyPair("chaos");
-  const keyFile = join(folder, "key");
+  const keyFile = join(directory, "key");
   writeFileSync(keyFile, keys.private, { mode: 0o600 });
-  const lines = new Lines();
-  const judge = new Judge();
+  const network = new ChaosNetwork();
+  const checker = new ChaosChecker();
   const servers = SERVERS.map((number): ChaosServer => {
-    const server: ChaosServer = new ChaosServer(number, lines, folder, keys.public, {
-      onUnexpectedExit(what) {
+    const server: ChaosServer = new ChaosServer(number, network, directory, keys.public, {
+      onUnexpectedExit(message) {
         // A server may fail to start on a full disk. Any other unrequested exit is a violation.
-        if (server.needsSweep) say(what);
-        else blame(what);
-        setTimeout(() => void server.start().catch((error: unknown) => blame(String(error))), 1_000);
+        if (server.needsSweep) log(message);
+        else reportViolation(message);
+        setTimeout(
+          () => void server.start().catch((error: unknown) => reportViolation(String(error))),
+          1_000,
+        );
       },
-      onStopTimeout: blame,
+      onStopTimeout: reportViolation,
     });
     return server;
   });
-  const uploads = new Uploads(folder, lines, judge, keyFile, seed);
-  const attacks = new Attacks();
-  const attackers = FROM.map((from) => spawnHostile(from, lines, servers, attacks, blame));
-  const [peer, stranger] = attackers;
-  if (peer === undefined || stranger === undefined) throw new Error("both attackers must have been started");
+  const uploads = new UploadWorkload(directory, network, checker, keyFile, seed);
+  const attacks = new AttackTally();
+  const attackers = ATTACK_ORIGINS.map((origin) =>
+    spawnAttacker(origin, network, servers, attacks, reportViolation),
+  );
+  const [peer, unlisted] = attackers;
+  if (peer === undefined || unlisted === undefined) throw new Error("both attackers must have been started");
   const killAll = (): void => {
     for (const each of attackers) each.kill("SIGKILL");
     uploads.kill();
     for (const each of servers) each.kill();
-    lines.close();
+    network.close();
   };
   // Leave no process or network namespace behind, however the harness exits.
   process.once("exit", killAll);
-  undo = async () => {
+  teardown = async () => {
     for (const each of attackers) each.removeAllListeners("exit").kill("SIGKILL");
     uploads.kill();
     await Promise.all(servers.map((each) => each.drop()));
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   };
   await Promise.all(servers.map((each) => each.start()));
-  return { servers, network: lines, checker: judge, attackers: { peer, stranger }, attacks, uploads, busy: new Map() };
+  return {
+    servers,
+    network,
+    checker,
+    attackers: { peer, stranger: unlisted },
+    attacks,
+    uploads,
+    busy: new Map(),
+  };
 }
 
 /** Starts an attacker process in its own network namespace, and records the results that it prints. */
-function spawnHostile(
-  from: From,
-  lines: Lines,
+function spawnAttacker(
+  origin: AttackOrigin,
+  network: ChaosNetwork,
   servers: readonly ChaosServer[],
-  attacks: Attacks,
-  blame: (what: string) => void,
+  attacks: AttackTally,
+  reportViolation: (message: string) => void,
 ): ChildProcess {
-  const [command = "", ...first] = lines.namespacePrefix(HOSTILE[from]);
+  const [command = "", ...first] = network.namespacePrefix(ATTACKER_HOSTS[origin]);
   const file = fileURLToPath(new URL("./hostile.ts", import.meta.url));
-  const words = [...process.execArgv, file, lines.addressOf(HOSTILE[from]), String(lines.port)];
-  const child = spawn(command, [...first, process.execPath, ...words], {
+  const args = [...process.execArgv, file, network.addressOf(ATTACKER_HOSTS[origin]), String(network.port)];
+  const child = spawn(command, [...first, process.execPath, ...args], {
     stdio: ["pipe", "pipe", "inherit"],
     detached: true, // Keeps Ctrl-C in a terminal from reaching the child.
   });
   createInterface({ input: child.stdout }).on("line", (line) => {
-    const told = JSON.parse(line) as Attacked;
-    const server = servers.find(({ number }) => lines.addressOf(number) === told.target);
-    const wrong = attacks.add(from, told, server?.upSince ?? 0);
-    if (wrong !== null) blame(wrong);
+    const result = JSON.parse(line) as AttackResult;
+    const server = servers.find(({ number }) => network.addressOf(number) === result.target);
+    const violation = attacks.add(origin, result, server?.upSince ?? 0);
+    if (violation !== null) reportViolation(violation);
   });
   child.once("exit", (status) => {
-    if (status !== 0) blame(`the hostile ${from} has ended with ${status}`);
+    if (status !== 0) reportViolation(`the hostile ${origin} has ended with ${status}`);
   });
   return child;
 }
 
 /** Waits for the running attacks to finish, then shuts down the servers. */
-export async function close({ servers, attackers: hostile }: Whole): Promise<void> {
+export async function closeTestbed({ servers, attackers }: ChaosTestbed): Promise<void> {
   await Promise.all(
-    Object.values(hostile).map(async (each) => {
+    Object.values(attackers).map(async (each) => {
       const ended = once(each, "close");
       each.stdin?.end();
       await ended;

@@ -5,11 +5,11 @@
  * The checker is independent of the server's code. Its only inputs are the uploads, the confirmations that clients
  * received, and the disk reports of `check.py`.
  */
-import { NOTHING, type Seen, type SeenPath } from "../../system/rig/seen.ts";
+import { ABSENT_PATH, type DiskInspection, type PathInspection } from "../../system/rig/seen.ts";
 import type { ServerNumber } from "./plan.ts";
 
 /** One upload by one client, which may still be running. Times are Unix milliseconds on the host's clock. */
-export type Uploaded = {
+export type TrackedUpload = {
   readonly path: string;
   readonly image: string;
   /** The upload was signed at some time between `from` and `to`. */
@@ -21,27 +21,27 @@ export type Uploaded = {
 };
 
 /** A consistent view of one server's disk, taken while the server is suspended. */
-export type Look = {
+export type ChaosDiskSnapshot = {
   readonly server: ServerNumber;
   /** Time of the snapshot. The server stayed suspended from then until the snapshot was complete. */
   readonly at: number;
-  readonly seen: Seen;
+  readonly seen: DiskInspection;
   /** Entries of the image directory. */
   readonly names: readonly string[];
   /** Entries in the root of the server's disk. */
   readonly rootEntries: readonly string[];
 };
 
-const NOT_ITS_OWN = /^(db|site|lost\+found|ballast)$/;
+const EXPECTED_ROOT_ENTRY = /^(db|site|lost\+found|ballast)$/;
 
-export class Judge {
-  readonly #uploads: Uploaded[] = [];
+export class ChaosChecker {
+  readonly #uploads: TrackedUpload[] = [];
   readonly #paths = new Set<string>();
   /** Signature timestamp of each image, as read from the disks. */
   readonly #signed = new Map<string, number>();
   readonly #last = new Map<string, string>();
 
-  addUpload(upload: Uploaded): void {
+  addUpload(upload: TrackedUpload): void {
     this.#uploads.push(upload);
     this.#paths.add(upload.path);
   }
@@ -52,19 +52,23 @@ export class Judge {
   }
 
   /** Returns a description of each violation in one disk snapshot. */
-  check({ server, at, seen, names, rootEntries: beside }: Look): readonly string[] {
+  check({ server, at, seen, names, rootEntries }: ChaosDiskSnapshot): readonly string[] {
     const out = seen.wrong.map((each) => `server ${server}: ${each}`);
     for (const { signed } of Object.values(seen.paths))
       for (const [image, time] of Object.entries(signed)) this.#signed.set(image, time);
     const foreign = [
       ...names.filter((name) => !name.startsWith(".tmp.") && !this.#paths.has(`/site/${name}`)),
-      ...beside.filter((name) => !NOT_ITS_OWN.test(name)),
+      ...rootEntries.filter((name) => !EXPECTED_ROOT_ENTRY.test(name)),
       ...Object.keys(seen.paths).filter((path) => !this.#paths.has(path)),
     ];
     if (foreign.length > 0) out.push(`server ${server}: foreign: ${[...new Set(foreign)].join(" ")}`);
     for (const path of this.#paths) {
-      const own = seen.paths[path] ?? NOTHING;
-      out.push(...this.#checkPath(server, path, own, at).map((what) => `server ${server}, ${path}: ${what}`));
+      const own = seen.paths[path] ?? ABSENT_PATH;
+      out.push(
+        ...this.#checkPath(server, path, own, at).map(
+          (violation) => `server ${server}, ${path}: ${violation}`,
+        ),
+      );
       if (own.tree !== null) this.#last.set(`${server} ${path}`, own.tree);
     }
     return out;
@@ -74,29 +78,29 @@ export class Judge {
    * Returns the reasons why the servers have not converged: different trees, pending uploads or leftovers. Returns an
    * empty list once they have.
    */
-  findDivergence(looks: readonly Look[]): readonly string[] {
+  findDivergence(snapshots: readonly ChaosDiskSnapshot[]): readonly string[] {
     const out: string[] = [];
     for (const path of this.#paths) {
-      const trees = looks.map(({ seen }) => (seen.paths[path] ?? NOTHING).tree);
-      if (new Set(trees).size > 1) out.push(`${path}: ${trees.map((tree) => short(tree)).join(" ")}`);
-      const promised = looks.filter(({ seen }) => (seen.paths[path] ?? NOTHING).promised !== null);
+      const trees = snapshots.map(({ seen }) => (seen.paths[path] ?? ABSENT_PATH).tree);
+      if (new Set(trees).size > 1) out.push(`${path}: ${trees.map((tree) => shortId(tree)).join(" ")}`);
+      const promised = snapshots.filter(({ seen }) => (seen.paths[path] ?? ABSENT_PATH).promised !== null);
       if (promised.length > 0)
         out.push(`${path}: promised on ${promised.map(({ server }) => server).join(" ")}`);
     }
-    for (const { server, seen } of looks)
+    for (const { server, seen } of snapshots)
       if (seen.left.length > 0) out.push(`server ${server}: left over: ${seen.left.join(" ")}`);
     return out;
   }
 
   /** For converged servers, reports each path whose version is older than a confirmed upload. */
-  findStaleVersions(looks: readonly Look[]): readonly string[] {
+  findStaleVersions(snapshots: readonly ChaosDiskSnapshot[]): readonly string[] {
     const out: string[] = [];
     for (const path of this.#paths) {
-      const tree = looks[0]?.seen.paths[path]?.tree ?? null;
-      const told = this.#uploads.filter((each) => each.path === path && each.received.size > 0);
-      const newer = told.find((each) => tree === null || this.#isOlder(path, tree, each.image));
+      const tree = snapshots[0]?.seen.paths[path]?.tree ?? null;
+      const confirmed = this.#uploads.filter((each) => each.path === path && each.received.size > 0);
+      const newer = confirmed.find((each) => tree === null || this.#isOlder(path, tree, each.image));
       if (newer !== undefined)
-        out.push(`${path}: ${short(tree)} is everywhere, and ${short(newer.image)} is newer`);
+        out.push(`${path}: ${shortId(tree)} is everywhere, and ${shortId(newer.image)} is newer`);
     }
     return out;
   }
@@ -106,7 +110,7 @@ export class Judge {
     readonly accepted: number;
     readonly received: number;
   } {
-    const count = (which: (upload: Uploaded) => boolean): number => this.#uploads.filter(which).length;
+    const count = (which: (upload: TrackedUpload) => boolean): number => this.#uploads.filter(which).length;
     return {
       uploads: this.#uploads.length,
       accepted: count(({ accepted }) => accepted),
@@ -114,25 +118,27 @@ export class Judge {
     };
   }
 
-  #checkPath(server: ServerNumber, path: string, own: SeenPath, at: number): readonly string[] {
+  #checkPath(server: ServerNumber, path: string, own: PathInspection, at: number): readonly string[] {
     const { tree, state, promised } = own;
     const out: string[] = [];
-    const told = this.#uploads.filter(
+    const confirmed = this.#uploads.filter(
       (each) => each.path === path && (each.received.get(server) ?? Number.POSITIVE_INFINITY) < at,
     );
     if (tree === null) {
-      if (told.length > 0) out.push("lost: a client was told that an image is here, and none is");
+      if (confirmed.length > 0) out.push("lost: a client was told that an image is here, and none is");
       return out;
     }
-    if (this.#findUpload(path, tree) === undefined) return [`${short(tree)} was never uploaded there`];
+    if (this.#findUpload(path, tree) === undefined) return [`${shortId(tree)} was never uploaded there`];
     if (state !== tree && promised !== tree)
-      out.push(`${short(tree)} is there, and ${short(state)} and ${short(promised)} are promised`);
-    const lost = told.find((each) => this.#isOlder(path, tree, each.image));
+      out.push(`${shortId(tree)} is there, and ${shortId(state)} and ${shortId(promised)} are promised`);
+    const lost = confirmed.find((each) => this.#isOlder(path, tree, each.image));
     if (lost !== undefined)
-      out.push(`lost: ${short(tree)} is there, older than ${short(lost.image)}, which a client was told of`);
+      out.push(
+        `lost: ${shortId(tree)} is there, older than ${shortId(lost.image)}, which a client was told of`,
+      );
     const last = this.#last.get(`${server} ${path}`);
     if (last !== undefined && this.#isOlder(path, tree, last))
-      out.push(`rolled back: ${short(tree)} is there, older than ${short(last)}, which was there`);
+      out.push(`rolled back: ${shortId(tree)} is there, older than ${shortId(last)}, which was there`);
     return out;
   }
 
@@ -148,11 +154,11 @@ export class Judge {
     return first !== undefined && second !== undefined && first.to < second.from;
   }
 
-  #findUpload(path: string, image: string): Uploaded | undefined {
+  #findUpload(path: string, image: string): TrackedUpload | undefined {
     return this.#uploads.find((each) => each.path === path && each.image === image);
   }
 }
 
-function short(image: string | null): string {
+function shortId(image: string | null): string {
   return image === null ? "nothing" : image.slice(0, 8);
 }

@@ -3,23 +3,23 @@
  * root and `ip`.
  */
 import { execFileSync } from "node:child_process";
-import { namespacePlace, type Place } from "../../rig/place.ts";
-import { type From, type Line, SERVERS, type ServerNumber } from "./plan.ts";
+import { createNamespaceNetwork, type TestNetwork } from "../../rig/place.ts";
+import { type AttackOrigin, type DirectedLink, SERVERS, type ServerNumber } from "./plan.ts";
 
-const ROW = 1;
+const NETWORK_NUMBER = 1;
 /**
  * Host numbers of the two attackers. All servers list the address of `peer`, although no server runs there; no server
  * lists the other address.
  */
-export const HOSTILE: Readonly<Record<From, number>> = {
+export const ATTACKER_HOSTS: Readonly<Record<AttackOrigin, number>> = {
   peer: SERVERS.length + 1,
   stranger: SERVERS.length + 2,
 };
 /** A MAC address that no host on the bridge has. Packets sent to it are dropped silently, as on a broken link. */
-const NOWHERE = "02:00:00:00:00:99";
+const BLACKHOLE_MAC = "02:00:00:00:00:99";
 
-export class Lines {
-  readonly #namespaces: Place = namespacePlace(ROW, HOSTILE.stranger);
+export class ChaosNetwork {
+  readonly #namespaces: TestNetwork = createNamespaceNetwork(NETWORK_NUMBER, ATTACKER_HOSTS.stranger);
   /** Number of active faults per link. A link is restored when its last fault ends. */
   readonly #cuts = new Map<string, number>();
 
@@ -40,29 +40,29 @@ export class Lines {
   }
 
   /** Drops all packets from the link's first server to its second. */
-  cut(line: Line): void {
-    const count = (this.#cuts.get(String(line)) ?? 0) + 1;
-    this.#cuts.set(String(line), count);
-    if (count === 1) this.#neighbour(line, "replace", ["lladdr", NOWHERE, "nud", "permanent"]);
+  cut(link: DirectedLink): void {
+    const count = (this.#cuts.get(String(link)) ?? 0) + 1;
+    this.#cuts.set(String(link), count);
+    if (count === 1) this.#neighbour(link, "replace", ["lladdr", BLACKHOLE_MAC, "nud", "permanent"]);
   }
 
-  restore(line: Line): void {
-    const count = (this.#cuts.get(String(line)) ?? 0) - 1;
-    this.#cuts.set(String(line), count);
-    if (count === 0) this.#neighbour(line, "del", []);
+  restore(link: DirectedLink): void {
+    const count = (this.#cuts.get(String(link)) ?? 0) - 1;
+    this.#cuts.set(String(link), count);
+    if (count === 0) this.#neighbour(link, "del", []);
   }
 
   setLink(server: ServerNumber, to: "up" | "down"): void {
-    execFileSync("ip", ["link", "set", `v${ROW}x${server}`, to]);
+    execFileSync("ip", ["link", "set", `v${NETWORK_NUMBER}x${server}`, to]);
   }
 
   close(): void {
     this.#namespaces.close();
   }
 
-  #neighbour([from, to]: Line, what: string, how: readonly string[]): void {
-    const words = ["-n", this.#nameOf(from), "neigh", what, this.addressOf(to), ...how, "dev", "eth0"];
-    execFileSync("ip", words, { stdio: "pipe" });
+  #neighbour([from, to]: DirectedLink, action: string, options: readonly string[]): void {
+    const args = ["-n", this.#nameOf(from), "neigh", action, this.addressOf(to), ...options, "dev", "eth0"];
+    execFileSync("ip", args, { stdio: "pipe" });
   }
 
   #nameOf(node: number): string {

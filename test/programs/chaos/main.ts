@@ -3,12 +3,12 @@
  */
 import { randomInt } from "node:crypto";
 import { build } from "../../adapters/built.ts";
-import { EXIT_OF, isInHub, runInHub } from "../../rig/place.ts";
-import { expectNeeds } from "../../system/rig/needs.ts";
-import { HELP, type Options, parseOptions } from "./options.ts";
-import { stopAll } from "./field.ts";
-import { objectOf, textOf } from "./report.ts";
-import { optionsOf, wrongUsage } from "../../usage.ts";
+import { SIGNAL_EXIT_STATUS, isInHub, runInHub } from "../../rig/place.ts";
+import { expectPrerequisites } from "../../system/rig/needs.ts";
+import { HELP, type ChaosOptions, parseOptions } from "./options.ts";
+import { abortTestbed } from "./field.ts";
+import { summaryToJson, formatChaosSummary } from "./report.ts";
+import { parseScriptOptions, reportUsageError } from "../../usage.ts";
 import { runChaos } from "./run.ts";
 
 const SEED_MAX = 1_000_000;
@@ -16,28 +16,28 @@ const SEED_MAX = 1_000_000;
 process.exitCode = await main();
 
 async function main(): Promise<number> {
-  const options = optionsOf("chaos", HELP, parseOptions);
+  const options = parseScriptOptions("chaos", HELP, parseOptions);
   if (isInHub()) return run(options);
   const status = await runInHub("it");
-  return typeof status === "number" ? status : wrongUsage("chaos", status);
+  return typeof status === "number" ? status : reportUsageError("chaos", status);
 }
 
-async function run({ minutes, plant, json, ...options }: Options): Promise<number> {
+async function run({ minutes, plant, json, ...options }: ChaosOptions): Promise<number> {
   let stopping: Promise<never> | null = null;
-  for (const [signal, status] of Object.entries(EXIT_OF)) {
+  for (const [signal, status] of Object.entries(SIGNAL_EXIT_STATUS)) {
     process.on(signal, () => {
-      stopping ??= stopAll().then(() => process.exit(status));
+      stopping ??= abortTestbed().then(() => process.exit(status));
     });
   }
-  expectNeeds("ip", "nsenter", "mkfs.ext4", "losetup", "/usr/bin/python3");
+  expectPrerequisites("ip", "nsenter", "mkfs.ext4", "losetup", "/usr/bin/python3");
   const seed = options.seed ?? randomInt(1, SEED_MAX);
   await build();
   process.stderr.write(`seed ${seed}\n`);
-  const say = (text: string): void => void process.stderr.write(`${text}\n`);
-  const summary = await runChaos({ minutes, seed, plant }, say).catch((error: unknown) => {
+  const log = (text: string): void => void process.stderr.write(`${text}\n`);
+  const summary = await runChaos({ minutes, seed, plant }, log).catch((error: unknown) => {
     if (stopping === null) throw error;
     return stopping; // Errors during the teardown after a signal are expected.
   });
-  process.stdout.write(json ? `${JSON.stringify(objectOf(summary))}\n` : textOf(summary));
+  process.stdout.write(json ? `${JSON.stringify(summaryToJson(summary))}\n` : formatChaosSummary(summary));
   return summary.wrong.length === 0 ? 0 : 1;
 }

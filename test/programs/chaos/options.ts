@@ -1,18 +1,18 @@
 /** Parses the command line of `npm run chaos`. */
 import { parseArgs } from "node:util";
-import { refuse, wholeNumber } from "../../usage.ts";
+import { throwUsageError, parseWholeNumber } from "../../usage.ts";
 
 /** Violations that `--plant` can inject, to prove that the checker detects them. */
-export const PLANTS = ["content", "lost", "foreign", "rollback"] as const;
-export type Plant = (typeof PLANTS)[number];
-export type Options = {
+export const INJECTABLE_VIOLATIONS = ["content", "lost", "foreign", "rollback"] as const;
+export type InjectedViolation = (typeof INJECTABLE_VIOLATIONS)[number];
+export type ChaosOptions = {
   readonly minutes: number;
   readonly seed: number | null;
   readonly json: boolean;
-  readonly plant: Plant | null;
+  readonly plant: InjectedViolation | null;
 };
 
-const MINUTES = 15;
+const DEFAULT_MINUTES = 15;
 const MINUTES_MAX = 10_000;
 
 export const HELP = `Usage: npm run chaos -- [options]
@@ -23,33 +23,35 @@ a key attacks them, and an unknown host, each attack with a proof that it came. 
 mended, and all servers must come to have the same, and the newest. Needs root and Debian's iproute2, util-linux,
 e2fsprogs, mount and python3.
 
-  --minutes N     how long, before all is mended (${MINUTES})
+  --minutes N     how long, before all is mended (${DEFAULT_MINUTES})
   --seed N        of the plan; printed, and another one each time
-  --plant WHAT    does by hand, at a look in the middle, what must be found: ${PLANTS.join(", ")}
+  --plant WHAT    does by hand, at a look in the middle, what must be found: ${INJECTABLE_VIOLATIONS.join(", ")}
   --json          the summary as one JSON object
   --help          this
 
 Status: 0 nothing is wrong, 1 something is, 64 wrong usage, 130 it was stopped, and has left nothing behind.
 `;
 
-export function parseOptions(args: readonly string[]): Options {
+export function parseOptions(args: readonly string[]): ChaosOptions {
   const { values } = parseArgs({
     args: [...args],
     options: {
-      minutes: { type: "string", default: String(MINUTES) },
+      minutes: { type: "string", default: String(DEFAULT_MINUTES) },
       seed: { type: "string" },
       plant: { type: "string" },
       json: { type: "boolean", default: false },
     },
   });
   const { minutes, seed, plant, json } = values;
-  const plantOf = (name: string): Plant =>
-    PLANTS.find((each) => each === name) ?? refuse(`--plant is one of ${PLANTS.join(", ")}`);
+  const parseViolation = (name: string): InjectedViolation =>
+    INJECTABLE_VIOLATIONS.find((each) => each === name) ??
+    throwUsageError(`--plant is one of ${INJECTABLE_VIOLATIONS.join(", ")}`);
   return {
     minutes:
-      wholeNumber(minutes, 1, MINUTES_MAX) ?? refuse(`--minutes is a whole number from 1 to ${MINUTES_MAX}`),
-    seed: seed === undefined ? null : (wholeNumber(seed) ?? refuse("--seed is a whole number")),
-    plant: plant === undefined ? null : plantOf(plant),
+      parseWholeNumber(minutes, 1, MINUTES_MAX) ??
+      throwUsageError(`--minutes is a whole number from 1 to ${MINUTES_MAX}`),
+    seed: seed === undefined ? null : (parseWholeNumber(seed) ?? throwUsageError("--seed is a whole number")),
+    plant: plant === undefined ? null : parseViolation(plant),
     json,
   };
 }

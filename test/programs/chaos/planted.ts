@@ -4,14 +4,14 @@
  */
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Plant } from "./options.ts";
-import type { Uploads } from "./uploads.ts";
+import type { InjectedViolation } from "./options.ts";
+import type { UploadWorkload } from "./uploads.ts";
 
-export function plantIn(images: string, plant: Plant, uploads: Uploads): void {
+export function injectViolation(images: string, violation: InjectedViolation, uploads: UploadWorkload): void {
   const name = readdirSync(images).find((each) => !each.startsWith("."));
   if (name === undefined) throw new Error("there is no image to corrupt");
   const path = join(images, name);
-  switch (plant) {
+  switch (violation) {
     case "content": {
       const file = join(path, "number");
       writeFileSync(file, readFileSync(file, "utf8").replace(/^./, "x"));

@@ -1,19 +1,19 @@
 /** Formats the summary of a chaos run as text or JSON. */
 import type { AttackCount } from "./attacks.ts";
-import type { Judge } from "./judge.ts";
-import { type Fault, LINE_FAULTS, SERVER_FAULTS } from "./plan.ts";
+import type { ChaosChecker } from "./judge.ts";
+import { type ChaosFault, LINK_FAULTS, SERVER_FAULTS } from "./plan.ts";
 
 /** Minimum upload rate, both before the first fault and in every minute. A run with less load is invalid. */
-export const UPLOADS_A_MINUTE = 20;
+export const MIN_UPLOADS_PER_MINUTE = 20;
 /** Limit on the peak resident memory of each server, under any fault. */
-export const MEBIBYTES_MAX = 256;
+export const SERVER_MEMORY_MAX_MIB = 256;
 
-export type Summary = {
+export type ChaosSummary = {
   readonly seed: number;
   readonly minutes: number;
-  readonly faults: readonly Fault[];
+  readonly faults: readonly ChaosFault[];
   readonly attacks: Readonly<Record<string, AttackCount>>;
-  readonly figures: ReturnType<Judge["uploadCounts"]>;
+  readonly figures: ReturnType<ChaosChecker["uploadCounts"]>;
   /** Confirmed uploads per minute before the first fault. */
   readonly before: number;
   /** Number of uploads started in each minute. */
@@ -26,42 +26,46 @@ export type Summary = {
   readonly wrong: readonly string[];
 };
 
-export function objectOf({ faults, perMinute, ...rest }: Summary): object {
+export function summaryToJson({ faults, perMinute, ...rest }: ChaosSummary): object {
   return {
     ...rest,
     faults: faults.length,
-    kinds: countsOf(faults),
+    kinds: countFaultsByKind(faults),
     least_uploads_a_minute: Math.min(...perMinute),
   };
 }
 
-export function textOf(summary: Summary): string {
+export function formatChaosSummary(summary: ChaosSummary): string {
   const { seed, minutes, faults, figures, before, perMinute, looks, settledMs, mebibytes, wrong } = summary;
-  const kinds = Object.entries(countsOf(faults)).map(([kind, count]) => `  ${kind.padEnd(26)} ${count}`);
+  const kinds = Object.entries(countFaultsByKind(faults)).map(
+    ([kind, count]) => `  ${kind.padEnd(26)} ${count}`,
+  );
   return [
     `seed ${seed}, ${minutes} minutes, ${faults.length} faults`,
     ...kinds,
     "attacks: how many, how many came to the server, was it away, what was sent, what shows that it came",
-    ...Object.entries(summary.attacks).map(([name, each]) => `  ${name.padEnd(26)} ${lineOf(each)}`),
+    ...Object.entries(summary.attacks).map(
+      ([name, each]) => `  ${name.padEnd(26)} ${formatAttackCount(each)}`,
+    ),
     `uploads: ${figures.uploads} begun, ${figures.accepted} accepted, ${figures.received} confirmed by a server`,
     `uploads a minute: ${before} confirmed before the first fault, at least ${Math.min(...perMinute)} begun in any`,
     `looks at a disk: ${looks}`,
     `all servers alike and at rest ${(settledMs / 1_000).toFixed(0)} s after the last fault`,
     `most MiB of each server: ${mebibytes.join(" ")}`,
     `violations: ${wrong.length}`,
-    ...wrong.map((what) => `  ${what}`),
+    ...wrong.map((violation) => `  ${violation}`),
     "",
   ].join("\n");
 }
 
-function lineOf({ attacks, reached, away, tries, seen }: AttackCount): string {
-  const shown = Object.entries(seen).map(([kind, count]) => `${count} ${kind}`);
-  return `${attacks}, ${reached}, ${away}, ${tries}, ${shown.join(" ")}`;
+function formatAttackCount({ attacks, reached, away, tries, seen }: AttackCount): string {
+  const evidence = Object.entries(seen).map(([kind, count]) => `${count} ${kind}`);
+  return `${attacks}, ${reached}, ${away}, ${tries}, ${evidence.join(" ")}`;
 }
 
-function countsOf(faults: readonly Fault[]): Readonly<Record<string, number>> {
+function countFaultsByKind(faults: readonly ChaosFault[]): Readonly<Record<string, number>> {
   const count = (kind: string): number => faults.filter((fault) => fault.kind === kind).length;
-  const kinds = [...SERVER_FAULTS, ...LINE_FAULTS, "hostile"];
+  const kinds = [...SERVER_FAULTS, ...LINK_FAULTS, "hostile"];
   const cuts = faults.filter((fault) => fault.kind === "power_cut" && fault.journal === "written").length;
   const counts = kinds.map((kind): [string, number] => [kind, count(kind)]);
   return { ...Object.fromEntries(counts), "power_cut, journal written": cuts };

@@ -13,35 +13,35 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import { listens, type Running, start, until } from "../../rig/process.ts";
+import { waitUntilListening, type RunningProcess, spawnProcess, until } from "../../rig/process.ts";
 import { serverCommand, writeConfig } from "../../rig/server.ts";
-import { type Disk, type Journal, makeImage, mountImage } from "../../system/rig/disk.ts";
-import { check } from "../../system/rig/seen.ts";
-import type { Look } from "./judge.ts";
-import { HOSTILE, type Lines } from "./lines.ts";
+import { type LoopbackDisk, type JournalFate, makeDiskImage, mountDiskImage } from "../../system/rig/disk.ts";
+import { inspectDisk } from "../../system/rig/seen.ts";
+import type { ChaosDiskSnapshot } from "./judge.ts";
+import { ATTACKER_HOSTS, type ChaosNetwork } from "./lines.ts";
 import { SERVERS, type ServerNumber } from "./plan.ts";
-import { stopped } from "./stop.ts";
+import { stopWithTimeout } from "./stop.ts";
 
 const DISK_MEGABYTES = 96;
-const START_MS_MAX = 60_000;
+const START_TIMEOUT_MS = 60_000;
 /** Longer than the server's own shutdown timeout, even on a slow machine. */
-const STOP_MS_MAX = 60_000;
-const FILL = 'head -c 1G /dev/zero >"$1"; sync -f "$1"';
+const STOP_TIMEOUT_MS = 60_000;
+const FILL_DISK_SCRIPT = 'head -c 1G /dev/zero >"$1"; sync -f "$1"';
 
-export type Told = {
+export type ChaosServerCallbacks = {
   /** Called when the server exits without having been stopped. */
-  onUnexpectedExit(what: string): void;
+  onUnexpectedExit(message: string): void;
   /** Called when the server did not exit after SIGTERM and had to be killed. */
-  onStopTimeout(what: string): void;
+  onStopTimeout(message: string): void;
 };
 
 export class ChaosServer {
   readonly number: ServerNumber;
-  readonly #network: Lines;
+  readonly #network: ChaosNetwork;
   readonly #directory: string;
-  readonly #disk: Disk;
-  readonly #callbacks: Told;
-  #running: Running | null = null;
+  readonly #disk: LoopbackDisk;
+  readonly #callbacks: ChaosServerCallbacks;
+  #running: RunningProcess | null = null;
   #paused = false;
   #full = false;
   #mib = 0;
@@ -50,17 +50,23 @@ export class ChaosServer {
   #closed = false;
   #upSince = 0;
 
-  constructor(number: ServerNumber, lines: Lines, folder: string, publicKey: string, told: Told) {
+  constructor(
+    number: ServerNumber,
+    network: ChaosNetwork,
+    directory: string,
+    publicKey: string,
+    callbacks: ChaosServerCallbacks,
+  ) {
     this.number = number;
-    this.#network = lines;
-    this.#directory = join(folder, `server-${number}`);
-    this.#callbacks = told;
+    this.#network = network;
+    this.#directory = join(directory, `server-${number}`);
+    this.#callbacks = callbacks;
     mkdirSync(this.#directory, { recursive: true });
     const image = join(this.#directory, "disk.img");
-    makeImage(image, DISK_MEGABYTES);
-    this.#disk = mountImage(image, join(this.#directory, "disk"));
+    makeDiskImage(image, DISK_MEGABYTES);
+    this.#disk = mountDiskImage(image, join(this.#directory, "disk"));
     mkdirSync(join(this.#disk.root, "db"));
-    const peers = [...SERVERS, HOSTILE.peer].map((each) => lines.addressOf(each));
+    const peers = [...SERVERS, ATTACKER_HOSTS.peer].map((each) => network.addressOf(each));
     const directories = { site: { directory: this.images } };
     writeConfig(join(this.#directory, "config"), { masterKeys: [publicKey], peers, directories });
     this.setClock(0);
@@ -85,8 +91,10 @@ export class ChaosServer {
       port: this.#network.port,
       number: this.number,
     });
-    const words = [...this.#network.namespacePrefix(this.number), ...command];
-    const running = start([...words, "--override-clock", join(this.#directory, "clock")], { group: true });
+    const args = [...this.#network.namespacePrefix(this.number), ...command];
+    const running = spawnProcess([...args, "--override-clock", join(this.#directory, "clock")], {
+      group: true,
+    });
     this.#running = running;
     this.#upSince = Date.now();
     void running.ended.then(() => {
@@ -94,9 +102,11 @@ export class ChaosServer {
       // Save the log, because the directory is preserved after a failed run.
       if (existsSync(this.#directory)) appendFileSync(join(this.#directory, "log"), running.log());
       if (!this.#stopRequested)
-        this.#callbacks.onUnexpectedExit(`server ${this.number} ended with ${running.end()}: ${lastLineOf(running)}`);
+        this.#callbacks.onUnexpectedExit(
+          `server ${this.number} ended with ${running.end()}: ${lastLineOf(running)}`,
+        );
     });
-    await listens(running, START_MS_MAX);
+    await waitUntilListening(running, START_TIMEOUT_MS);
   }
 
   /** Stops the server. If it does not exit in time, reports the state of its threads and kills it. */
@@ -105,15 +115,15 @@ export class ChaosServer {
     if (running === null) return;
     this.#mib = this.mebibytes;
     this.#stopRequested = true;
-    const doing = await stopped(running, signal, STOP_MS_MAX);
-    if (doing === null) return void (await running.ended);
-    const what = `server ${this.number} ${doing}; ${lastLineOf(running)}`;
-    if (signal === "SIGKILL") throw new Error(what);
-    this.#callbacks.onStopTimeout(what);
+    const threadStates = await stopWithTimeout(running, signal, STOP_TIMEOUT_MS);
+    if (threadStates === null) return void (await running.ended);
+    const message = `server ${this.number} ${threadStates}; ${lastLineOf(running)}`;
+    if (signal === "SIGKILL") throw new Error(message);
+    this.#callbacks.onStopTimeout(message);
     await this.stop("SIGKILL");
   }
 
-  async cutPower(journal: Journal): Promise<void> {
+  async cutPower(journal: JournalFate): Promise<void> {
     await this.stop("SIGKILL");
     this.#disk.cut(journal);
     this.freeDisk(); // The power cut may have undone an earlier deletion of the ballast file.
@@ -133,7 +143,7 @@ export class ChaosServer {
   /** Fills the disk completely, including the blocks reserved for root. */
   fillDisk(): void {
     this.#full = true;
-    spawnSync("sh", ["-c", FILL, "sh", this.#ballast()]);
+    spawnSync("sh", ["-c", FILL_DISK_SCRIPT, "sh", this.#ballast()]);
   }
 
   freeDisk(): void {
@@ -158,17 +168,23 @@ export class ChaosServer {
    * Suspends the server and takes a snapshot of its disk. `before` runs while the server is suspended, and may modify
    * the disk.
    */
-  async snapshot(before: () => void = () => undefined): Promise<Look> {
+  async snapshot(before: () => void = () => undefined): Promise<ChaosDiskSnapshot> {
     const running = this.#running;
     running?.signal("SIGSTOP");
     try {
       if (running !== null)
-        await until("the server is suspended", () => running.end() !== null || isStill(running.pid));
+        await until("the server is suspended", () => running.end() !== null || isSuspended(running.pid));
       before();
       const at = Date.now();
       const { root } = this.#disk;
-      const beside = readdirSync(root);
-      return { server: this.number, at, seen: check(root), names: readdirSync(this.images), rootEntries: beside };
+      const rootEntries = readdirSync(root);
+      return {
+        server: this.number,
+        at,
+        seen: inspectDisk(root),
+        names: readdirSync(this.images),
+        rootEntries,
+      };
     } finally {
       if (!this.#paused) running?.signal("SIGCONT");
     }
@@ -207,11 +223,11 @@ export class ChaosServer {
   }
 }
 
-function lastLineOf(server: Running): string {
+function lastLineOf(server: RunningProcess): string {
   return server.log().trimEnd().split("\n").at(-1) ?? "";
 }
 
-function isStill(pid: number): boolean {
+function isSuspended(pid: number): boolean {
   try {
     const tasks = `/proc/${pid}/task`;
     return readdirSync(tasks).every((each) => /\) T /.test(readFileSync(`${tasks}/${each}/stat`, "utf8")));

@@ -1,27 +1,27 @@
 /** Stops a process with a timeout, and describes its threads if it does not exit. */
 import { readdirSync, readFileSync } from "node:fs";
-import { pause, type Running } from "../../rig/process.ts";
+import { pause, type RunningProcess } from "../../rig/process.ts";
 
-const LOOK_MS = 10;
+const POLL_INTERVAL_MS = 10;
 
 /**
  * Sends a signal and waits for the process to exit. Returns null if it exits in time, and otherwise a description of
  * its threads.
  */
-export async function stopped(
-  running: Running,
+export async function stopWithTimeout(
+  running: RunningProcess,
   signal: NodeJS.Signals,
-  msMax: number,
+  timeoutMs: number,
 ): Promise<string | null> {
   const hasEnded = (): boolean => running.end() !== null;
   running.signal(signal);
-  const deadline = performance.now() + msMax;
-  while (!hasEnded() && performance.now() < deadline) await pause(LOOK_MS);
-  return hasEnded() ? null : `has not ended ${msMax} ms after ${signal}: ${stateOf(running.pid)}`;
+  const deadline = performance.now() + timeoutMs;
+  while (!hasEnded() && performance.now() < deadline) await pause(POLL_INTERVAL_MS);
+  return hasEnded() ? null : `has not ended ${timeoutMs} ms after ${signal}: ${describeThreads(running.pid)}`;
 }
 
 /** Reads the name, state and wait channel of each thread of a process from `/proc`. */
-function stateOf(pid: number): string {
+function describeThreads(pid: number): string {
   try {
     const tasks = `/proc/${pid}/task`;
     const states = readdirSync(tasks).map((each) => {

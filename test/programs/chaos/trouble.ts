@@ -1,41 +1,46 @@
 /** Applies the scheduled faults to the servers and the network, and reverts them. */
 import type { ChildProcess } from "node:child_process";
 import { unreachable } from "../../../kernel/assert.ts";
-import type { Judge } from "./judge.ts";
-import type { Lines } from "./lines.ts";
-import type { Fault, From, ServerFault } from "./plan.ts";
+import type { ChaosChecker } from "./judge.ts";
+import type { ChaosNetwork } from "./lines.ts";
+import type { ChaosFault, AttackOrigin, ServerFault } from "./plan.ts";
 import type { ChaosServer } from "./server.ts";
 
-export type Field = {
+export type FaultTargets = {
   readonly servers: readonly ChaosServer[];
-  readonly network: Lines;
-  readonly checker: Judge;
-  readonly attackers: Readonly<Record<From, ChildProcess>>;
+  readonly network: ChaosNetwork;
+  readonly checker: ChaosChecker;
+  readonly attackers: Readonly<Record<AttackOrigin, ChildProcess>>;
 };
 
-type FaultOf<Kind> = Extract<Fault, { readonly kind: Kind }>;
+type FaultOf<Kind> = Extract<ChaosFault, { readonly kind: Kind }>;
 
 /** Injects a fault, and returns a function that reverts it. */
-export async function begin(field: Field, fault: Fault): Promise<() => void | Promise<void>> {
-  const { network: lines, attackers: hostile } = field;
+export async function injectChaosFault(
+  targets: FaultTargets,
+  fault: ChaosFault,
+): Promise<() => void | Promise<void>> {
+  const { network, attackers } = targets;
   switch (fault.kind) {
     case "one_way":
     case "cut":
     case "partition":
-      for (const line of fault.lines) lines.cut(line);
+      for (const link of fault.lines) network.cut(link);
       return () => {
-        for (const line of fault.lines) lines.restore(line);
+        for (const link of fault.lines) network.restore(link);
       };
     case "hostile":
-      hostile[fault.from].stdin?.write(`${fault.attack} ${lines.addressOf(fault.server)} ${fault.forMs}\n`);
+      attackers[fault.from].stdin?.write(
+        `${fault.attack} ${network.addressOf(fault.server)} ${fault.forMs}\n`,
+      );
       return () => undefined;
     default:
-      return beginAt(field, serverOf(field, fault.server), fault);
+      return injectServerFault(targets, serverOf(targets, fault.server), fault);
   }
 }
 
-async function beginAt(
-  { network: lines, checker: judge }: Field,
+async function injectServerFault(
+  { network, checker }: FaultTargets,
   server: ChaosServer,
   { kind, sizeMs, journal }: FaultOf<ServerFault>,
 ): Promise<() => void | Promise<void>> {
@@ -47,7 +52,7 @@ async function beginAt(
       await server.stop("SIGTERM");
       return () => server.start();
     case "power_cut":
-      judge.powerCut(server.number);
+      checker.powerCut(server.number);
       await server.cutPower(journal);
       return () => server.start();
     case "pause":
@@ -61,14 +66,14 @@ async function beginAt(
       server.setClock(kind === "clock_back" ? -sizeMs : sizeMs);
       return () => server.setClock(0);
     case "link_down":
-      lines.setLink(server.number, "down");
-      return () => lines.setLink(server.number, "up");
+      network.setLink(server.number, "down");
+      return () => network.setLink(server.number, "up");
     default:
       return unreachable(kind);
   }
 }
 
-function serverOf({ servers }: Field, number: number): ChaosServer {
+function serverOf({ servers }: FaultTargets, number: number): ChaosServer {
   const found = servers.find((each) => each.number === number);
   if (found === undefined) throw new Error(`there is no server ${number}`);
   return found;

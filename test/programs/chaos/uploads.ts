@@ -5,17 +5,17 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { below, chance, keyed, type Prng, sample } from "../../../kernel/prng.ts";
-import { CLIENT } from "../../rig/server.ts";
-import { idOf } from "../../system/rig/seen.ts";
-import type { Judge, Uploaded } from "./judge.ts";
-import type { Lines } from "./lines.ts";
+import { randomBelow, chance, keyedPrng, type Prng, sample } from "../../../kernel/prng.ts";
+import { CLIENT_PROGRAM } from "../../rig/server.ts";
+import { computeTreeImageId } from "../../system/rig/seen.ts";
+import type { ChaosChecker, TrackedUpload } from "./judge.ts";
+import type { ChaosNetwork } from "./lines.ts";
 import { SERVERS, type ServerNumber } from "./plan.ts";
 
 const NAMES = Array.from({ length: 12 }, (_, at) => `dir-${at}`);
 export const PATHS = NAMES.map((name) => `/site/${name}`);
 const SIZES = [0, 1, 500, 20_000, 32_768, 65_537, 200_000]; // File sizes up to a few blocks.
-const AT_ONCE_MAX = 12;
+const CONCURRENT_UPLOADS_MAX = 12;
 const DEADLINE = "25s";
 /**
  * Maximum value for `--confirm`. Only direct confirmations count, because a listed attacker can forge receipts in
@@ -23,10 +23,10 @@ const DEADLINE = "25s";
  */
 const CONFIRMED_MAX = 3;
 
-export class Uploads {
+export class UploadWorkload {
   readonly #directory: string;
-  readonly #network: Lines;
-  readonly #checker: Judge;
+  readonly #network: ChaosNetwork;
+  readonly #checker: ChaosChecker;
   readonly #keyFile: string;
   readonly #prng: Prng;
   /** The source directory of the first upload to each path. */
@@ -38,12 +38,12 @@ export class Uploads {
   #running = 0;
   #nth = 0;
 
-  constructor(folder: string, lines: Lines, judge: Judge, keyFile: string, seed: number) {
-    this.#directory = join(folder, "sources");
+  constructor(directory: string, lines: ChaosNetwork, checker: ChaosChecker, keyFile: string, seed: number) {
+    this.#directory = join(directory, "sources");
     this.#network = lines;
-    this.#checker = judge;
+    this.#checker = checker;
     this.#keyFile = keyFile;
-    this.#prng = keyed(seed, "uploads");
+    this.#prng = keyedPrng(seed, "uploads");
     mkdirSync(this.#directory);
   }
 
@@ -51,9 +51,9 @@ export class Uploads {
   startRandomUploads(): void {
     const [path = ""] = sample(this.#prng, PATHS, 1);
     const twice = chance(this.#prng, 1, 6);
-    for (let left = twice ? 2 : 1; left > 0 && this.#running < AT_ONCE_MAX; left--) {
-      const count = 1 + below(this.#prng, 3);
-      const confirm = String(1 + below(this.#prng, CONFIRMED_MAX));
+    for (let left = twice ? 2 : 1; left > 0 && this.#running < CONCURRENT_UPLOADS_MAX; left--) {
+      const count = 1 + randomBelow(this.#prng, 3);
+      const confirm = String(1 + randomBelow(this.#prng, CONFIRMED_MAX));
       void this.upload(path, sample(this.#prng, SERVERS, count), confirm);
     }
   }
@@ -66,9 +66,9 @@ export class Uploads {
   ): Promise<{ status: number | null; image: string }> {
     this.#running += 1;
     const tree = this.#createTree(path);
-    const upload: Uploaded = {
+    const upload: TrackedUpload = {
       path,
-      image: idOf(tree),
+      image: computeTreeImageId(tree),
       from: Date.now(),
       to: Number.POSITIVE_INFINITY,
       accepted: false,
@@ -88,15 +88,19 @@ export class Uploads {
     ];
     args.push("--confirm", confirm);
     const hosts = to.map((each) => this.#network.addressOf(each));
-    const child = spawn(process.execPath, [CLIENT, ...args, "--replace", `${tree}:${path}`, ...hosts], {
-      stdio: ["ignore", "pipe", "ignore"],
-    });
+    const child = spawn(
+      process.execPath,
+      [CLIENT_PROGRAM, ...args, "--replace", `${tree}:${path}`, ...hosts],
+      {
+        stdio: ["ignore", "pipe", "ignore"],
+      },
+    );
     this.#clients.add(child);
-    let rest = "";
+    let partialLine = "";
     child.stdout.on("data", (bytes: Buffer) => {
-      const lines = (rest + bytes.toString()).split("\n");
-      rest = lines.pop() ?? "";
-      for (const line of lines) hear(this.#network, upload, line);
+      const lines = (partialLine + bytes.toString()).split("\n");
+      partialLine = lines.pop() ?? "";
+      for (const line of lines) recordClientEvent(this.#network, upload, line);
     });
     const status = await new Promise<number | null>((done) => child.once("close", done));
     this.#clients.delete(child);
@@ -123,7 +127,7 @@ export class Uploads {
     writeFileSync(join(tree, "number"), String(this.#nth));
     for (const at of [1, 2, 3, 4]) {
       const version = chance(this.#prng, 1, 2) ? this.#nth : 0;
-      const size = SIZES[version === 0 ? at : below(this.#prng, SIZES.length)] ?? 0;
+      const size = SIZES[version === 0 ? at : randomBelow(this.#prng, SIZES.length)] ?? 0;
       const line = `${path} ${at} ${version}\n`;
       writeFileSync(
         join(tree, at % 2 === 0 ? `in/${at}` : String(at)),
@@ -135,14 +139,14 @@ export class Uploads {
   }
 }
 
-function hear(lines: Lines, upload: Uploaded, line: string): void {
-  const told = JSON.parse(line) as { readonly type: string; readonly host?: string };
-  if (told.type === "accepted") {
+function recordClientEvent(network: ChaosNetwork, upload: TrackedUpload, line: string): void {
+  const event = JSON.parse(line) as { readonly type: string; readonly host?: string };
+  if (event.type === "accepted") {
     upload.accepted = true;
     upload.to = Math.min(upload.to, Date.now());
   }
-  if (told.type !== "confirmed") return;
-  const server = SERVERS.find((each) => told.host?.startsWith(`${lines.addressOf(each)}:`));
-  if (server === undefined) throw new Error(`confirmed by ${told.host}, which is not a server`);
+  if (event.type !== "confirmed") return;
+  const server = SERVERS.find((each) => event.host?.startsWith(`${network.addressOf(each)}:`));
+  if (server === undefined) throw new Error(`confirmed by ${event.host}, which is not a server`);
   if (!upload.received.has(server)) upload.received.set(server, Date.now());
 }

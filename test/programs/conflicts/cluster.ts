@@ -13,23 +13,23 @@ import type { Effect } from "../../../kernel/effect.ts";
 import type { Event } from "../../../kernel/event.ts";
 import type { Address, ConnId, Digest, ImageId, MachineId, MonoMs, UnixMs } from "../../../kernel/ids.ts";
 import { createNode, type NodeState, step, wakeAt } from "../../../kernel/node.ts";
-import { below, keyed } from "../../../kernel/prng.ts";
+import { randomBelow, keyedPrng } from "../../../kernel/prng.ts";
 import { uploadPayload, type SignatureCheck } from "../../../kernel/signature/payload.ts";
 import { decodeFrame, encodeFrame } from "../../../kernel/wire/frame.ts";
 import type { Message } from "../../../kernel/wire/message.ts";
-import { createHeap } from "../../../sim/world/heap.ts";
+import { createEventHeap } from "../../../sim/world/heap.ts";
 import { directoryOf, imageOf, pathOf } from "../../kernel/rig.ts";
-import { type PlannedUpload, type Schedule, WALL } from "./plan.ts";
-import { createToyDisk, textOf, type ToyDisk } from "./toy-disk.ts";
-import { OPEN } from "../../../kernel/security.ts";
+import { type PlannedUpload, type ConflictSchedule, START_UNIX_MS } from "./plan.ts";
+import { createConflictDisk, fakeIndexText, type ConflictDisk } from "./toy-disk.ts";
+import { OPEN_SECURITY } from "../../../kernel/security.ts";
 
 export const PATH = pathOf("current");
 const KEYS = ["11", "22"].map((each) => each.repeat(32) as PublicKey);
 const PORT = 24_783;
 
-export type Server = { readonly node: NodeState; readonly disk: ToyDisk };
-export type Cluster = {
-  readonly servers: readonly Server[];
+export type ConflictServer = { readonly node: NodeState; readonly disk: ConflictDisk };
+export type ConflictCluster = {
+  readonly servers: readonly ConflictServer[];
   /** Positions in the schedule of the uploads that at least one server accepted. */
   readonly accepted: ReadonlySet<number>;
   /** Runs the cluster until the virtual clock reaches `ms`. */
@@ -38,14 +38,14 @@ export type Cluster = {
   isQuiescent(): boolean;
 };
 
-type Peer = { readonly deliver: (event: Event) => void };
-type Conn = { readonly to: number; readonly conn: ConnId; lastDeliveryAt: number };
+type Endpoint = { readonly deliver: (event: Event) => void };
+type ConnectionEnd = { readonly to: number; readonly conn: ConnId; lastDeliveryAt: number };
 
-export function runSchedule(schedule: Schedule): Cluster {
-  const { nodes: count, delayMs, diskMs, partition: split } = schedule;
-  const dice = keyed(schedule.seed, "lines");
+export function runSchedule(schedule: ConflictSchedule): ConflictCluster {
+  const { nodes: count, delayMs, diskMs, partition } = schedule;
+  const prng = keyedPrng(schedule.seed, "lines");
   const accepted = new Set<number>();
-  const heap = createHeap();
+  const heap = createEventHeap();
   let now = 0;
   let busy = 0;
   const after = (ms: number, act: () => void): void => heap.push(now + ms, act);
@@ -53,26 +53,27 @@ export function runSchedule(schedule: Schedule): Cluster {
     ...Array.from({ length: count }, (_, at) => `10.0.0.${at + 1}:${PORT}` as Address),
     ...schedule.uploads.map((_, at) => `10.0.1.${at + 1}:40000` as Address),
   ];
-  const ends: Map<ConnId, Conn>[] = addresses.map(() => new Map());
-  const peers: Peer[] = [];
-  const even = addresses.map(() => 2);
+  const ends: Map<ConnId, ConnectionEnd>[] = addresses.map(() => new Map());
+  const peers: Endpoint[] = [];
+  const nextAcceptedId = addresses.map(() => 2);
 
   /**
    * Returns true if the partition separates two hosts now. Frames on an open connection are delayed until it heals,
    * never lost.
    */
-  function apart(a: number, b: number): boolean {
-    if (split === null || now < split.from || now >= split.to || a >= count || b >= count) return false;
-    return split.some.includes(a) !== split.some.includes(b);
+  function isPartitioned(a: number, b: number): boolean {
+    if (partition === null || now < partition.from || now >= partition.to || a >= count || b >= count)
+      return false;
+    return partition.some.includes(a) !== partition.some.includes(b);
   }
 
   function dial(from: number, conn: ConnId, address: Address): void {
     const to = addresses.indexOf(address);
-    after(1 + below(dice, delayMs), () => {
-      if (to < 0 || to >= count || apart(from, to))
+    after(1 + randomBelow(prng, delayMs), () => {
+      if (to < 0 || to >= count || isPartitioned(from, to))
         return peers[from]?.deliver({ kind: "conn_closed", conn, why: "refused" });
-      const theirs = (even[to] ?? 0) as ConnId;
-      even[to] = theirs + 2;
+      const theirs = (nextAcceptedId[to] ?? 0) as ConnId;
+      nextAcceptedId[to] = theirs + 2;
       ends[from]?.set(conn, { to, conn: theirs, lastDeliveryAt: now });
       ends[to]?.set(theirs, { to: from, conn, lastDeliveryAt: now });
       const side = addresses[from] as Address;
@@ -84,8 +85,8 @@ export function runSchedule(schedule: Schedule): Cluster {
   function sendFrame(from: number, conn: ConnId, bytes: Uint8Array): void {
     const end = ends[from]?.get(conn);
     if (end === undefined) return;
-    const wait = apart(from, end.to) && split !== null ? split.to - now : 0;
-    end.lastDeliveryAt = Math.max(end.lastDeliveryAt, now + wait + 1 + below(dice, delayMs));
+    const wait = isPartitioned(from, end.to) && partition !== null ? partition.to - now : 0;
+    end.lastDeliveryAt = Math.max(end.lastDeliveryAt, now + wait + 1 + randomBelow(prng, delayMs));
     busy += 1;
     heap.push(end.lastDeliveryAt, () => {
       busy -= 1;
@@ -99,13 +100,13 @@ export function runSchedule(schedule: Schedule): Cluster {
     ends[from]?.delete(conn);
     ends[end.to]?.delete(end.conn);
     after(1, () => peers[from]?.deliver({ kind: "conn_closed", conn, why: "asked" }));
-    after(1 + below(dice, delayMs), () =>
+    after(1 + randomBelow(prng, delayMs), () =>
       peers[end.to]?.deliver({ kind: "conn_closed", conn: end.conn, why: "closed" }),
     );
   }
 
-  function addServer(at: number): Server {
-    const clock = () => ({ mono: now as MonoMs, wall: (WALL + now) as UnixMs });
+  function addServer(at: number): ConflictServer {
+    const clock = () => ({ mono: now as MonoMs, wall: (START_UNIX_MS + now) as UnixMs });
     const machine = (at + 1).toString(16).padStart(32, "0") as MachineId;
     const config = {
       machine,
@@ -115,11 +116,11 @@ export function runSchedule(schedule: Schedule): Cluster {
       acceptUnlisted: false,
       features: FEATURES,
       settings: DEFAULT_SETTINGS,
-      security: OPEN,
+      security: OPEN_SECURITY,
       limits: DEFAULT_LIMITS,
     };
     const node = createNode(config, `${schedule.seed}/${at}`, clock());
-    const disk = createToyDisk();
+    const disk = createConflictDisk();
     let alarm = -1;
     let diskAt = 0;
     const feed = (event: Event): void => {
@@ -132,7 +133,7 @@ export function runSchedule(schedule: Schedule): Cluster {
         if (wakeAt(node) <= now || alarm === -1) feed({ kind: "wake" });
       });
     };
-    const answer = (ms: number, event: () => Event): void => {
+    const completeAfter = (ms: number, event: () => Event): void => {
       busy += 1;
       after(ms, () => {
         busy -= 1;
@@ -143,8 +144,8 @@ export function runSchedule(schedule: Schedule): Cluster {
       switch (effect.kind) {
         case "send_datagram": {
           const to = addresses.indexOf(effect.to);
-          if (to < 0 || apart(at, to)) return;
-          return after(1 + below(dice, delayMs), () =>
+          if (to < 0 || isPartitioned(at, to)) return;
+          return after(1 + randomBelow(prng, delayMs), () =>
             peers[to]?.deliver({ kind: "datagram", from: addresses[at] as Address, bytes: effect.bytes }),
           );
         }
@@ -156,21 +157,25 @@ export function runSchedule(schedule: Schedule): Cluster {
           return close(at, effect.conn);
         case "disk":
           // Requests complete in order, as they do on a real disk for a single path.
-          diskAt = Math.max(diskAt, now) + 1 + below(dice, diskMs);
-          return answer(diskAt - now, () => {
+          diskAt = Math.max(diskAt, now) + 1 + randomBelow(prng, diskMs);
+          return completeAfter(diskAt - now, () => {
             return { kind: "disk_done", op: effect.op, result: disk.handle(effect.request) };
           });
         case "verify":
-          return answer(1, () => ({ kind: "verified", op: effect.op, holds: effect.checks.map(holds) }));
+          return completeAfter(1, () => ({
+            kind: "verified",
+            op: effect.op,
+            holds: effect.checks.map(isValidSignature),
+          }));
         case "digest":
-          return answer(1, () => {
+          return completeAfter(1, () => {
             const digest = createHash("sha256").update(effect.bytes).digest("hex") as Digest;
             return { kind: "digested", op: effect.op, digest };
           });
         case "http_get":
-          return answer(1, () => ({ kind: "http_got", op: effect.op, body: null }));
+          return completeAfter(1, () => ({ kind: "http_got", op: effect.op, body: null }));
         case "resolve":
-          return answer(1, () => ({ kind: "resolved", op: effect.op, addresses: [] }));
+          return completeAfter(1, () => ({ kind: "resolved", op: effect.op, addresses: [] }));
         case "trace":
         case "ready":
           return;
@@ -191,12 +196,12 @@ export function runSchedule(schedule: Schedule): Cluster {
     const at = count + nth;
     const image = imageOf(upload.image);
     let conns = 1;
-    const say = (conn: ConnId, message: Message): void => sendFrame(at, conn, encodeFrame(message));
+    const send = (conn: ConnId, message: Message): void => sendFrame(at, conn, encodeFrame(message));
     peers[at] = {
       deliver(event) {
         if (event.kind === "conn_open") {
-          say(event.conn, { kind: "notification", notification: { type: "PublishImage", image } });
-          say(event.conn, { kind: "request", id: 1, request: requestOf(upload, image) });
+          send(event.conn, { kind: "notification", notification: { type: "PublishImage", image } });
+          send(event.conn, { kind: "request", id: 1, request: requestOf(upload, image) });
         }
         if (event.kind !== "frame") return;
         const decoded = decodeFrame(event.bytes);
@@ -211,9 +216,9 @@ export function runSchedule(schedule: Schedule): Cluster {
         if (message.kind !== "request") return;
         const response =
           message.request.type === "GetIndex"
-            ? ({ type: "GetIndex", data: textOf(image) } as const)
+            ? ({ type: "GetIndex", data: fakeIndexText(image) } as const)
             : ({ type: "Error", text: "nothing else is here" } as const);
-        say(event.conn, { kind: "response", id: message.id, response });
+        send(event.conn, { kind: "response", id: message.id, response });
       },
     };
     heap.push(upload.at, () => {
@@ -259,6 +264,6 @@ function sign(payload: Uint8Array, publicKey: Uint8Array): Uint8Array {
   return createHash("sha512").update(payload).update(publicKey).digest();
 }
 
-function holds({ payload, signature, publicKey }: SignatureCheck): boolean {
+function isValidSignature({ payload, signature, publicKey }: SignatureCheck): boolean {
   return Buffer.compare(sign(payload, publicKey), signature) === 0;
 }

@@ -1,15 +1,15 @@
 /** Runs a sample of the schedules of `npm run conflicts`, and checks that they detect mutants of the winner rule. */
 import { spawn, spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
-import { judgeSchedule } from "./judge.ts";
-import { planSchedule } from "./plan.ts";
+import { checkSchedule } from "./judge.ts";
+import { generateSchedule } from "./plan.ts";
 import { mutantOf, parseOptions, search } from "./search.ts";
 
 const MAIN = ["--import", "tsx", "test/programs/conflicts/main.ts"];
-const asked = { seed: 1, jobs: 1, mutant: null };
+const defaults = { seed: 1, jobs: 1, mutant: null };
 
 test("every schedule converges on the expected winner on every server", async () => {
-  const { found, ...tally } = await search({ ...asked, schedules: 60 });
+  const { found, ...tally } = await search({ ...defaults, schedules: 60 });
   expect(found).toBe(null);
   expect(tally.schedules).toBe(60);
   // The schedules must actually produce conflicts, ties and re-signed images.
@@ -22,17 +22,17 @@ test.each(["winner_reversed", "tie_to_the_first", "older_accepted"])(
   "detects the mutant %s",
   async (name) => {
     const mutant = mutantOf(name);
-    const { found } = await search({ ...asked, schedules: 150, mutant });
+    const { found } = await search({ ...defaults, schedules: 150, mutant });
     expect(found?.wrong).toMatch(/is the winner|shows image|has the signatures|still promises/);
     // The failing seed must fail again with the mutant, and pass without it.
     const seed = found?.seed ?? 0;
-    expect((await search({ ...asked, seed, schedules: 1, mutant })).found).toEqual(found);
-    expect(judgeSchedule(planSchedule(seed)).wrong).toBe(null);
+    expect((await search({ ...defaults, seed, schedules: 1, mutant })).found).toEqual(found);
+    expect(checkSchedule(generateSchedule(seed)).wrong).toBe(null);
   },
 );
 
 test("reports the range of seeds when a worker times out", async () => {
-  const { found, ...tally } = await search({ ...asked, seed: 7, schedules: 60, timeoutMs: 1 });
+  const { found, ...tally } = await search({ ...defaults, seed: 7, schedules: 60, timeoutMs: 1 });
   expect(found).toEqual({
     seed: 7,
     schedules: 50,
@@ -45,14 +45,16 @@ test("reports the range of seeds when a worker times out", async () => {
 /**
  * A preloaded module that speeds up interval timers, so that the progress line appears after one second instead of ten.
  */
-const HURRIED = `data:text/javascript,import timers from "node:timers"; import module from "node:module";
+const FAST_TIMERS = `data:text/javascript,import timers from "node:timers"; import module from "node:module";
   const every = timers.setInterval; timers.setInterval = (act, ms) => every(act, ms / 10); module.syncBuiltinESMExports();`;
 
 test("prints progress lines to a pipe during a long search", async () => {
-  const words = ["--import", HURRIED, ...MAIN, "--schedules", "100000", "--jobs", "1"];
-  const long = spawn(process.execPath, words, { stdio: ["ignore", "ignore", "pipe"] });
-  const said = await new Promise((done) => long.stderr.once("data", (bytes: Buffer) => done(String(bytes))));
-  expect(said).toMatch(/^[0-9]+ of 100000 seeds, [0-9]+ s\n$/);
+  const args = ["--import", FAST_TIMERS, ...MAIN, "--schedules", "100000", "--jobs", "1"];
+  const long = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe"] });
+  const output = await new Promise((done) =>
+    long.stderr.once("data", (bytes: Buffer) => done(String(bytes))),
+  );
+  expect(output).toMatch(/^[0-9]+ of 100000 seeds, [0-9]+ s\n$/);
   long.kill("SIGINT");
   const status = await new Promise((done) => long.once("close", done));
   expect(status).toBe(130);

@@ -5,11 +5,11 @@
 import { toHex } from "../../../kernel/text.ts";
 import type { SignedState } from "../../../kernel/wire/signed-state.ts";
 import { imageOf } from "../../kernel/rig.ts";
-import { type Cluster, PATH, runSchedule, type Server } from "./cluster.ts";
-import type { PlannedUpload, Schedule } from "./plan.ts";
-import { nameOf, timeOf } from "./toy-disk.ts";
+import { type ConflictCluster, PATH, runSchedule, type ConflictServer } from "./cluster.ts";
+import type { PlannedUpload, ConflictSchedule } from "./plan.ts";
+import { describeState, newestTimestampOf } from "./toy-disk.ts";
 
-export type Verdict = {
+export type ScheduleVerdict = {
   /** A description of the failure, or null if every server has the winner. */
   readonly wrong: string | null;
   /**
@@ -25,53 +25,57 @@ export type Verdict = {
  * Time allowed for convergence after the last upload and the partition. It covers more gossip rounds than a cluster of
  * this size needs.
  */
-const SETTLE_MS_MAX = 60_000;
-const LOOK_MS = 250;
+const CONVERGENCE_TIMEOUT_MS = 60_000;
+const POLL_INTERVAL_MS = 250;
 /** The converged state must remain stable for this long. */
-const STAY_MS = 2_500;
+const STABLE_MS = 2_500;
 
-export function judgeSchedule(schedule: Schedule): Verdict {
+export function checkSchedule(schedule: ConflictSchedule): ScheduleVerdict {
   const cluster = runSchedule(schedule);
   const last = Math.max(schedule.partition?.to ?? 0, ...schedule.uploads.map(({ at }) => at));
   let ms = last;
-  let lack: string | null = "nothing has happened";
-  while (lack !== null && ms < last + SETTLE_MS_MAX) {
-    ms += LOOK_MS;
+  let divergence: string | null = "nothing has happened";
+  while (divergence !== null && ms < last + CONVERGENCE_TIMEOUT_MS) {
+    ms += POLL_INTERVAL_MS;
     cluster.runUntil(ms);
-    lack = cluster.isQuiescent() ? lackOf(schedule, cluster) : "messages are in flight";
+    divergence = cluster.isQuiescent() ? findDivergence(schedule, cluster) : "messages are in flight";
   }
-  cluster.runUntil(ms + STAY_MS);
-  const back = cluster.servers.flatMap(({ disk }, at) =>
-    disk.rollbacks.map((what) => `n${at} shows ${what}`),
+  cluster.runUntil(ms + STABLE_MS);
+  const rollbacks = cluster.servers.flatMap(({ disk }, at) =>
+    disk.rollbacks.map((description) => `n${at} shows ${description}`),
   );
-  const taken = schedule.uploads.filter((_, nth) => cluster.accepted.has(nth));
-  const images = new Set(taken.map(({ image }) => image));
+  const acceptedUploads = schedule.uploads.filter((_, nth) => cluster.accepted.has(nth));
+  const images = new Set(acceptedUploads.map(({ image }) => image));
   return {
     wrong:
-      back[0] ?? lackOf(schedule, cluster) ?? (lack === null ? null : "the cluster never becomes quiescent"),
+      rollbacks[0] ??
+      findDivergence(schedule, cluster) ??
+      (divergence === null ? null : "the cluster never becomes quiescent"),
     conflict: images.size > 1,
-    equalTimes: taken.some((a) => taken.some((b) => a.timestamp === b.timestamp && a.image !== b.image)),
-    resigned: taken.length > images.size,
+    equalTimes: acceptedUploads.some((a) =>
+      acceptedUploads.some((b) => a.timestamp === b.timestamp && a.image !== b.image),
+    ),
+    resigned: acceptedUploads.length > images.size,
   };
 }
 
-function lackOf(schedule: Schedule, { servers, accepted }: Cluster): string | null {
-  const taken = schedule.uploads.filter((_, nth) => accepted.has(nth));
-  const winner = taken.reduce<PlannedUpload | null>(
+function findDivergence(schedule: ConflictSchedule, { servers, accepted }: ConflictCluster): string | null {
+  const acceptedUploads = schedule.uploads.filter((_, nth) => accepted.has(nth));
+  const winner = acceptedUploads.reduce<PlannedUpload | null>(
     (best, each) => (best === null || isGreater(each, best) ? each : best),
     null,
   );
   if (winner === null) return "no upload was accepted";
   for (const [at, { disk }] of servers.entries()) {
     const own = disk.current.get(PATH);
-    const what = `image ${winner.image} of ${winner.timestamp} is the winner`;
-    if (own === undefined) return `n${at} has nothing, and ${what}`;
-    if (own.image !== imageOf(winner.image) || timeOf(own) !== winner.timestamp)
-      return `n${at} has ${nameOf(own)}, and ${what}`;
+    const description = `image ${winner.image} of ${winner.timestamp} is the winner`;
+    if (own === undefined) return `n${at} has nothing, and ${description}`;
+    if (own.image !== imageOf(winner.image) || newestTimestampOf(own) !== winner.timestamp)
+      return `n${at} has ${describeState(own)}, and ${description}`;
     if (disk.pending.size > 0)
-      return `n${at} still promises ${[...disk.pending.values()].map(({ state }) => nameOf(state)).join(" ")}`;
+      return `n${at} still promises ${[...disk.pending.values()].map(({ state }) => describeState(state)).join(" ")}`;
   }
-  const lists = servers.map(({ disk }: Server) => listOf(disk.current.get(PATH)));
+  const lists = servers.map(({ disk }: ConflictServer) => formatSignatures(disk.current.get(PATH)));
   const other = lists.findIndex((list) => list !== lists[0]);
   return other < 0 ? null : `n0 has the signatures ${lists[0]}, and n${other} has ${lists[other]}`;
 }
@@ -84,6 +88,6 @@ function isGreater(a: PlannedUpload, b: PlannedUpload): boolean {
   return a.timestamp > b.timestamp || (a.timestamp === b.timestamp && a.image > b.image);
 }
 
-function listOf(state: SignedState | undefined): string {
+function formatSignatures(state: SignedState | undefined): string {
   return (state?.signatures ?? []).map(({ bytes }) => toHex(bytes.subarray(0, 4))).join(" ");
 }

@@ -4,8 +4,8 @@
  */
 import { EXIT } from "../../../sim/cli/command.ts";
 import { startProgress } from "../../../sim/cli/progress.ts";
-import { EXIT_USAGE, optionsOf } from "../../usage.ts";
-import { parseOptions, SCHEDULES, search } from "./search.ts";
+import { EXIT_USAGE, parseScriptOptions } from "../../usage.ts";
+import { parseOptions, DEFAULT_SCHEDULES, search } from "./search.ts";
 
 const EXIT_FOUND = 1;
 
@@ -16,7 +16,7 @@ and by another key, slow lines and disks, a split. Each has to end with the calc
 every server, and no server may show an older version than before. The kernels are those of production; lines, disks and
 signatures cost nothing.
 
-  --schedules N   how many (${SCHEDULES})
+  --schedules N   how many (${DEFAULT_SCHEDULES})
   --seed N        of the first; the others follow (1)
   --jobs N        processes side by side; one a processor
   --mutant NAME   plants the bug test/mutants/NAME.mutant, which has to be found
@@ -27,15 +27,15 @@ Status: 0 all well, ${EXIT_FOUND} a schedule went wrong and is printed, ${EXIT_U
 `;
 
 async function main(): Promise<number> {
-  const { json, ...asked } = optionsOf("conflicts", HELP, parseOptions);
-  const began = performance.now();
+  const { json, ...options } = parseScriptOptions("conflicts", HELP, parseOptions);
+  const startedAt = performance.now();
   process.once("SIGINT", () => process.exit(EXIT.interrupted)); // A normal exit also deletes the bundled worker.
-  const progress = startProgress(asked.schedules, process.stderr);
+  const progress = startProgress(options.schedules, process.stderr);
   const { found, ...tally } = await search({
-    ...asked,
+    ...options,
     progress: (done) => progress.count(done),
   }).finally(() => progress.end());
-  const seconds = (performance.now() - began) / 1_000;
+  const seconds = (performance.now() - startedAt) / 1_000;
   const rate = Math.round(tally.schedules / seconds);
   const text = [
     ...(found === null

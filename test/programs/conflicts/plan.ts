@@ -4,9 +4,9 @@
  * A schedule signs a few images repeatedly with two keys and with timestamps that often tie. It also varies the upload
  * times, the target servers and the latencies, and may include a network partition.
  */
-import { below, chance, keyed, type Prng, sample } from "../../../kernel/prng.ts";
+import { randomBelow, chance, keyedPrng, type Prng, sample } from "../../../kernel/prng.ts";
 
-export type Schedule = {
+export type ConflictSchedule = {
   readonly seed: number;
   readonly nodes: number;
   readonly uploads: readonly PlannedUpload[];
@@ -31,61 +31,78 @@ const UPLOADS = [2, 6] as const;
 /** Range of the number of images. It is small, so that an earlier image often returns with a new signature. */
 const IMAGES = [1, 3] as const;
 /** Range of the number of distinct timestamps in a schedule. They are one millisecond apart. */
-const STAMPS = [1, 3] as const;
+const TIMESTAMPS = [1, 3] as const;
 /** Time spans for the uploads of a schedule: simultaneous, overlapping or sequential. */
-const WITHIN_MS = [0, 20, 200, 2_500] as const;
+const UPLOAD_WINDOWS_MS = [0, 20, 200, 2_500] as const;
 const DELAYS_MS = [1, 5, 60] as const;
-const DISKS_MS = [1, 10, 60] as const;
+const DISK_DELAYS_MS = [1, 10, 60] as const;
 const BEGIN_MS = 100; // All servers have started by then.
-const SPLIT_MS_MAX = 2_000;
-export const WALL = 1_700_000_000_000;
+const PARTITION_MS_MAX = 2_000;
+export const START_UNIX_MS = 1_700_000_000_000;
 
-export function planSchedule(seed: number): Schedule {
-  const dice = keyed(seed, "conflicts");
-  const nodes = between(dice, NODES);
+export function generateSchedule(seed: number): ConflictSchedule {
+  const prng = keyedPrng(seed, "conflicts");
+  const nodes = between(prng, NODES);
   const servers = Array.from({ length: nodes }, (_, at) => at);
-  const images = between(dice, IMAGES);
-  const stamps = between(dice, STAMPS);
-  const within = pick(dice, WITHIN_MS);
+  const images = between(prng, IMAGES);
+  const timestampCount = between(prng, TIMESTAMPS);
+  const windowMs = pick(prng, UPLOAD_WINDOWS_MS);
   const uploads = Array.from(
-    { length: between(dice, UPLOADS) },
+    { length: between(prng, UPLOADS) },
     (): PlannedUpload => ({
-      at: BEGIN_MS + below(dice, within + 1),
-      timestamp: WALL + below(dice, stamps),
-      image: 1 + below(dice, images),
-      key: below(dice, 2),
-      to: sample(dice, servers, 1 + below(dice, 3)),
+      at: BEGIN_MS + randomBelow(prng, windowMs + 1),
+      timestamp: START_UNIX_MS + randomBelow(prng, timestampCount),
+      image: 1 + randomBelow(prng, images),
+      key: randomBelow(prng, 2),
+      to: sample(prng, servers, 1 + randomBelow(prng, 3)),
     }),
   );
-  const from = below(dice, BEGIN_MS + within + 1);
-  const split = chance(dice, 1, 2)
+  const from = randomBelow(prng, BEGIN_MS + windowMs + 1);
+  const partition = chance(prng, 1, 2)
     ? {
-        some: sample(dice, servers, 1 + below(dice, nodes - 1)),
+        some: sample(prng, servers, 1 + randomBelow(prng, nodes - 1)),
         from,
-        to: from + below(dice, SPLIT_MS_MAX),
+        to: from + randomBelow(prng, PARTITION_MS_MAX),
       }
     : null;
-  return { seed, nodes, uploads, delayMs: pick(dice, DELAYS_MS), diskMs: pick(dice, DISKS_MS), partition: split };
+  return {
+    seed,
+    nodes,
+    uploads,
+    delayMs: pick(prng, DELAYS_MS),
+    diskMs: pick(prng, DISK_DELAYS_MS),
+    partition,
+  };
 }
 
-export function printSchedule({ seed, nodes, uploads, delayMs, diskMs, partition: split }: Schedule): string {
+export function printSchedule({
+  seed,
+  nodes,
+  uploads,
+  delayMs,
+  diskMs,
+  partition,
+}: ConflictSchedule): string {
   const lines = uploads
     .toSorted((a, b) => a.at - b.at)
     .map(
       ({ at, timestamp, image, key, to }) =>
-        `  at ${at} ms image ${image} signed at +${timestamp - WALL} ms with key ${key}, to ${to.join(" ")}`,
+        `  at ${at} ms image ${image} signed at +${timestamp - START_UNIX_MS} ms with key ${key}, to ${to.join(" ")}`,
     );
-  const apart = split === null ? "" : `, ${split.some.join(" ")} apart from ${split.from} to ${split.to} ms`;
+  const partitionText =
+    partition === null
+      ? ""
+      : `, ${partition.some.join(" ")} apart from ${partition.from} to ${partition.to} ms`;
   return [
-    `schedule ${seed}: ${nodes} servers, messages up to ${delayMs} ms, disks up to ${diskMs} ms${apart}`,
+    `schedule ${seed}: ${nodes} servers, messages up to ${delayMs} ms, disks up to ${diskMs} ms${partitionText}`,
     ...lines,
   ].join("\n");
 }
 
-function between(dice: Prng, [least, most]: readonly [number, number]): number {
-  return least + below(dice, most - least + 1);
+function between(prng: Prng, [min, max]: readonly [number, number]): number {
+  return min + randomBelow(prng, max - min + 1);
 }
 
-function pick<T>(dice: Prng, items: readonly T[]): T {
-  return items[below(dice, items.length)] as T;
+function pick<T>(prng: Prng, items: readonly T[]): T {
+  return items[randomBelow(prng, items.length)] as T;
 }

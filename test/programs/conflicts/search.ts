@@ -3,22 +3,22 @@ import { type ChildProcess, fork } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { type Mutant, mutantNames, readMutant } from "../../../sim/cli/mutant.ts";
-import { pack, PACKED_FLAGS } from "../../../sim/cli/pack.ts";
-import { countOf } from "../../usage.ts";
-import type { Verdict } from "./judge.ts";
-import { planSchedule, printSchedule } from "./plan.ts";
-import type { Task } from "./worker.ts";
+import { createBundle, BUNDLE_V8_FLAGS } from "../../../sim/cli/pack.ts";
+import { parseCountOption } from "../../usage.ts";
+import type { ScheduleVerdict } from "./judge.ts";
+import { generateSchedule, printSchedule } from "./plan.ts";
+import type { SeedBatch } from "./worker.ts";
 
 const WORKER = new URL("./worker.ts", import.meta.url);
-export const SCHEDULES = 1_000;
-const TOGETHER = 50;
+export const DEFAULT_SCHEDULES = 1_000;
+const SCHEDULES_PER_TASK = 50;
 /**
  * Timeout for one task, about 100 times its duration on a busy machine. A kernel that never terminates counts as a
  * failure.
  */
-const ANSWER_MS_MAX = 300_000;
+const TASK_TIMEOUT_MS = 300_000;
 
-export type Search = {
+export type ConflictSearchOptions = {
   readonly schedules: number;
   readonly seed: number;
   readonly jobs: number;
@@ -29,31 +29,31 @@ export type Search = {
   readonly progress?: (done: number) => void;
 };
 /** The first failing schedule. After a timeout, it describes the range of seeds that contains the hanging schedule. */
-type Wrong = {
+type ScheduleFailure = {
   readonly seed: number;
   readonly schedules: number;
   readonly schedule: string;
   readonly wrong: string;
 };
-export type Found = Record<"schedules" | "conflicts" | "equalTimes" | "resigned", number> & {
-  readonly found: Wrong | null;
+export type ConflictSearchResult = Record<"schedules" | "conflicts" | "equalTimes" | "resigned", number> & {
+  readonly found: ScheduleFailure | null;
 };
 
-export async function search(asked: Search): Promise<Found> {
-  const { schedules, seed, jobs, mutant, timeoutMs: answerMs = ANSWER_MS_MAX, progress } = asked;
-  const { program, remove } = await pack(WORKER, mutant);
+export async function search(options: ConflictSearchOptions): Promise<ConflictSearchResult> {
+  const { schedules, seed, jobs, mutant, timeoutMs = TASK_TIMEOUT_MS, progress } = options;
+  const { program, remove } = await createBundle(WORKER, mutant);
   const sum = { schedules: 0, conflicts: 0, equalTimes: 0, resigned: 0 };
   let next = seed;
-  let found: Wrong | null = null;
+  let found: ScheduleFailure | null = null;
 
   async function work(): Promise<void> {
-    const child = fork(program, { execArgv: [...PACKED_FLAGS] });
+    const child = fork(program, { execArgv: [...BUNDLE_V8_FLAGS] });
     try {
       while (next < seed + schedules && found === null) {
-        const task: Task = { from: next, count: Math.min(TOGETHER, seed + schedules - next) };
+        const task: SeedBatch = { from: next, count: Math.min(SCHEDULES_PER_TASK, seed + schedules - next) };
         next += task.count;
-        const verdicts = await answerOf(child, task, answerMs);
-        if (verdicts === null) found ??= silence(task, answerMs);
+        const verdicts = await runTask(child, task, timeoutMs);
+        if (verdicts === null) found ??= timeoutFailure(task, timeoutMs);
         for (const [nth, { conflict, equalTimes, resigned, wrong }] of (verdicts ?? []).entries()) {
           sum.schedules += 1;
           sum.conflicts += Number(conflict);
@@ -61,7 +61,7 @@ export async function search(asked: Search): Promise<Found> {
           sum.resigned += Number(resigned);
           const at = task.from + nth;
           if (wrong !== null)
-            found ??= { seed: at, schedules: 1, schedule: printSchedule(planSchedule(at)), wrong };
+            found ??= { seed: at, schedules: 1, schedule: printSchedule(generateSchedule(at)), wrong };
         }
         progress?.(sum.schedules);
       }
@@ -79,22 +79,26 @@ export async function search(asked: Search): Promise<Found> {
 }
 
 /** Sends a task to a worker and returns its verdicts, or null after a timeout. */
-function answerOf(child: ChildProcess, task: Task, answerMs: number): Promise<readonly Verdict[] | null> {
+function runTask(
+  child: ChildProcess,
+  task: SeedBatch,
+  timeoutMs: number,
+): Promise<readonly ScheduleVerdict[] | null> {
   return new Promise((done, fail) => {
-    const gone = (code: number | null): void => fail(new Error(`a worker ended with ${code}`));
-    const late = setTimeout(() => done(null), answerMs);
-    child.once("exit", gone);
+    const onExit = (code: number | null): void => fail(new Error(`a worker ended with ${code}`));
+    const timer = setTimeout(() => done(null), timeoutMs);
+    child.once("exit", onExit);
     child.once("message", (message) => {
-      child.off("exit", gone);
-      clearTimeout(late);
-      done(message as Verdict[]);
+      child.off("exit", onExit);
+      clearTimeout(timer);
+      done(message as ScheduleVerdict[]);
     });
     child.send(task);
   });
 }
 
-function silence({ from, count }: Task, answerMs: number): Wrong {
-  const wrong = `no answer in ${answerMs} ms for the seeds ${from} to ${from + count - 1}`;
+function timeoutFailure({ from, count }: SeedBatch, timeoutMs: number): ScheduleFailure {
+  const wrong = `no answer in ${timeoutMs} ms for the seeds ${from} to ${from + count - 1}`;
   return { seed: from, schedules: count, schedule: "", wrong };
 }
 
@@ -108,7 +112,7 @@ export function mutantOf(name: string): Mutant {
   return readMutant(name);
 }
 
-export function parseOptions(args: readonly string[]): Search & { readonly json: boolean } {
+export function parseOptions(args: readonly string[]): ConflictSearchOptions & { readonly json: boolean } {
   const text = { type: "string" } as const;
   const options = {
     schedules: text,
@@ -119,9 +123,9 @@ export function parseOptions(args: readonly string[]): Search & { readonly json:
   } as const;
   const { values } = parseArgs({ args: [...args], options });
   return {
-    schedules: countOf("--schedules", values.schedules) ?? SCHEDULES,
-    seed: countOf("--seed", values.seed) ?? 1,
-    jobs: countOf("--jobs", values.jobs) ?? availableParallelism(),
+    schedules: parseCountOption("--schedules", values.schedules) ?? DEFAULT_SCHEDULES,
+    seed: parseCountOption("--seed", values.seed) ?? 1,
+    jobs: parseCountOption("--jobs", values.jobs) ?? availableParallelism(),
     mutant: values.mutant === undefined ? null : mutantOf(values.mutant),
     json: values.json === true,
   };

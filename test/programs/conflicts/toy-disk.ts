@@ -13,7 +13,7 @@ const ZERO = { bytes: 0, blocks: 0 };
 const NO_TRANSFER = { fetched: ZERO, reused: ZERO, linked: ZERO, served: ZERO };
 const DONE: DiskResult = { ok: true, value: { kind: "done" } };
 
-export type ToyDisk = {
+export type ConflictDisk = {
   handle(request: DiskRequest): DiskResult;
   /** The current version of each path. */
   readonly current: ReadonlyMap<string, SignedState>;
@@ -22,23 +22,23 @@ export type ToyDisk = {
   readonly pending: ReadonlyMap<string, { readonly state: SignedState; readonly stage: string }>;
 };
 
-export function createToyDisk(): ToyDisk {
-  const shown = new Map<string, SignedState>();
-  const promised = new Map<string, { readonly state: SignedState; readonly stage: string }>();
+export function createConflictDisk(): ConflictDisk {
+  const current = new Map<string, SignedState>();
+  const pending = new Map<string, { readonly state: SignedState; readonly stage: string }>();
   const indexes = new Set<ImageId>();
-  const stepsBack: string[] = [];
+  const rollbacks: string[] = [];
 
-  function show(path: string, state: SignedState): void {
-    const before = shown.get(path);
-    if (before !== undefined && isLess(state, before))
-      stepsBack.push(`${nameOf(before)} and then ${nameOf(state)}`);
-    shown.set(path, state);
+  function setCurrent(path: string, state: SignedState): void {
+    const before = current.get(path);
+    if (before !== undefined && isOlderState(state, before))
+      rollbacks.push(`${describeState(before)} and then ${describeState(state)}`);
+    current.set(path, state);
   }
 
-  function answer(request: DiskRequest): DiskResult {
+  function handle(request: DiskRequest): DiskResult {
     switch (request.kind) {
       case "recover":
-        return good({
+        return success({
           kind: "recovered",
           wasClean: true,
           ranUntil: null,
@@ -48,71 +48,71 @@ export function createToyDisk(): ToyDisk {
           complete: true,
         });
       case "adopt":
-        return good({ kind: "adopted", found: [], kept: [], problems: [], unread: [], complete: true });
+        return success({ kind: "adopted", found: [], kept: [], problems: [], unread: [], complete: true });
       case "put_promise":
-        promised.set(request.place.path, { state: request.state, stage: request.stage });
+        pending.set(request.place.path, { state: request.state, stage: request.stage });
         return DONE;
       case "put_state": {
         const { path } = request.place;
-        if (shown.get(path)?.image !== request.state.image) return bad("older_than_present");
-        show(path, request.state);
-        if (promised.get(path)?.stage === request.supersedes) promised.delete(path);
+        if (current.get(path)?.image !== request.state.image) return failure("older_than_present");
+        setCurrent(path, request.state);
+        if (pending.get(path)?.stage === request.supersedes) pending.delete(path);
         return DONE;
       }
       case "abort":
-        if (promised.get(request.place.path)?.stage === request.stage) promised.delete(request.place.path);
+        if (pending.get(request.place.path)?.stage === request.stage) pending.delete(request.place.path);
         return DONE;
       case "store_index":
         indexes.add(request.image);
-        return good({ kind: "index", index: emptyIndex(request.image) });
+        return success({ kind: "index", index: emptyIndex(request.image) });
       case "load_index":
         return indexes.has(request.image)
-          ? good({ kind: "index", index: emptyIndex(request.image) })
-          : bad("index_missing");
+          ? success({ kind: "index", index: emptyIndex(request.image) })
+          : failure("index_missing");
       case "read_index":
         return indexes.has(request.image)
-          ? good({ kind: "bytes", bytes: textOf(request.image) })
-          : bad("index_missing");
+          ? success({ kind: "bytes", bytes: fakeIndexText(request.image) })
+          : failure("index_missing");
       case "prepare_stage": {
         const none = { linkedBlocks: 0, linkedBytes: 0, reusedBlocks: 0, reusedBytes: 0 };
-        return good({ kind: "stage", stored: new Uint8Array(), ...none });
+        return success({ kind: "stage", stored: new Uint8Array(), ...none });
       }
       case "commit": {
         const { path } = request.place;
-        const found = promised.get(path);
+        const found = pending.get(path);
         if (found?.stage !== request.stage || found.state.image !== request.image)
-          return bad("stage_incomplete");
-        promised.delete(path);
-        show(path, found.state);
+          return failure("stage_incomplete");
+        pending.delete(path);
+        setCurrent(path, found.state);
         return DONE;
       }
       case "list_index_folders":
-        return good({ kind: "folders", folders: [] });
+        return success({ kind: "folders", folders: [] });
       default:
         return DONE;
     }
   }
 
-  return { handle: answer, current: shown, pending: promised, rollbacks: stepsBack };
+  return { handle, current, pending, rollbacks };
 }
 
 /**
  * Orders versions by their newest signature, then by image ID. Hex strings sort in the same order as the IDs' bytes.
  */
-export function isLess(a: SignedState, b: SignedState): boolean {
-  const [first, second] = [timeOf(a), timeOf(b)];
+export function isOlderState(a: SignedState, b: SignedState): boolean {
+  const [first, second] = [newestTimestampOf(a), newestTimestampOf(b)];
   return first < second || (first === second && a.image < b.image);
 }
 
-export function timeOf({ signatures }: SignedState): number {
+export function newestTimestampOf({ signatures }: SignedState): number {
   return Math.max(...signatures.map(({ timestamp }) => timestamp));
 }
 
-export function nameOf(state: SignedState): string {
-  return `image ${Number.parseInt(state.image, 16)} of ${timeOf(state)}`;
+export function describeState(state: SignedState): string {
+  return `image ${Number.parseInt(state.image, 16)} of ${newestTimestampOf(state)}`;
 }
 
-export function textOf(image: ImageId): Uint8Array {
+export function fakeIndexText(image: ImageId): Uint8Array {
   return new TextEncoder().encode(image);
 }
 
@@ -123,10 +123,10 @@ function emptyIndex(image: ImageId): PackedIndex {
   return { ...build(builder), image, textBytes: 0 };
 }
 
-function good(value: DiskValue): DiskResult {
+function success(value: DiskValue): DiskResult {
   return { ok: true, value };
 }
 
-function bad(code: StorageCode): DiskResult {
+function failure(code: StorageCode): DiskResult {
   return { ok: false, code, detail: "" };
 }

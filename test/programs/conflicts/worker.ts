@@ -1,11 +1,11 @@
 /** Worker process that checks batches of schedules for its parent. */
-import { judgeSchedule, type Verdict } from "./judge.ts";
-import { planSchedule } from "./plan.ts";
+import { checkSchedule, type ScheduleVerdict } from "./judge.ts";
+import { generateSchedule } from "./plan.ts";
 
-export type Task = { readonly from: number; readonly count: number };
+export type SeedBatch = { readonly from: number; readonly count: number };
 
-process.on("message", ({ from, count }: Task) => {
-  const verdicts: Verdict[] = [];
+process.on("message", ({ from, count }: SeedBatch) => {
+  const verdicts: ScheduleVerdict[] = [];
   while (verdicts.length < count && verdicts.at(-1)?.wrong == null)
     verdicts.push(verdictOf(from + verdicts.length));
   process.send?.(verdicts);
@@ -13,9 +13,9 @@ process.on("message", ({ from, count }: Task) => {
 process.on("disconnect", () => process.exit());
 
 /** Checks the schedule of one seed. A failed assertion in the kernel counts as a failure of the schedule. */
-function verdictOf(seed: number): Verdict {
+function verdictOf(seed: number): ScheduleVerdict {
   try {
-    return judgeSchedule(planSchedule(seed));
+    return checkSchedule(generateSchedule(seed));
   } catch (error) {
     const wrong = error instanceof Error ? (error.stack ?? error.message) : String(error);
     return { wrong, conflict: false, equalTimes: false, resigned: false };

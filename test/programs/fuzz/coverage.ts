@@ -6,7 +6,7 @@
  */
 import { type Profiler, Session } from "node:inspector";
 
-export type Coverage = {
+export type CoverageTracker = {
   /** Returns the number of characters that ran for the first time since the last query, and records them as covered. */
   readonly recordNew: () => number;
   /**
@@ -25,15 +25,15 @@ const RAN = 2;
 /**
  * Starts collecting coverage. Call it before the target's files are loaded, so that code run at load time counts too.
  */
-export function createCoverage(isWanted: (url: string) => boolean): Coverage {
+export function createCoverage(isWanted: (url: string) => boolean): CoverageTracker {
   const session = new Session();
   session.connect();
   post(session, "Profiler.enable");
   post(session, "Profiler.startPreciseCoverage", { callCount: true, detailed: true });
-  const marks = new Map<string, Uint8Array>();
+  const statesByFile = new Map<string, Uint8Array>();
 
   function take(remember: boolean): number {
-    let fresh = 0;
+    let newlyCovered = 0;
     const { result } = post(
       session,
       "Profiler.takePreciseCoverage",
@@ -44,12 +44,12 @@ export function createCoverage(isWanted: (url: string) => boolean): Coverage {
         const [whole] = ranges;
         // Skip the module's top level, which ran at load time.
         if (whole === undefined || whole.startOffset === 0) continue;
-        const known = grown(marks.get(script.url), whole.endOffset);
-        marks.set(script.url, known);
-        fresh += freshOf(known, ranges, remember);
+        const known = ensureLength(statesByFile.get(script.url), whole.endOffset);
+        statesByFile.set(script.url, known);
+        newlyCovered += countNewlyCovered(known, ranges, remember);
       }
     }
-    return fresh;
+    return newlyCovered;
   }
   return {
     recordNew: () => take(true),
@@ -57,19 +57,19 @@ export function createCoverage(isWanted: (url: string) => boolean): Coverage {
     summary() {
       let covered = 0;
       let total = 0;
-      for (const known of marks.values()) {
-        for (const mark of known) {
-          if (mark !== OUTSIDE) total += 1;
-          if (mark === RAN) covered += 1;
+      for (const known of statesByFile.values()) {
+        for (const state of known) {
+          if (state !== OUTSIDE) total += 1;
+          if (state === RAN) covered += 1;
         }
       }
-      return { covered, total, files: marks.size };
+      return { covered, total, files: statesByFile.size };
     },
     stop: () => session.disconnect(),
   };
 }
 
-function grown(known: Uint8Array | undefined, length: number): Uint8Array {
+function ensureLength(known: Uint8Array | undefined, length: number): Uint8Array {
   if (known !== undefined && known.length >= length) return known;
   const longer = new Uint8Array(length);
   longer.set(known ?? []);
@@ -80,22 +80,26 @@ function grown(known: Uint8Array | undefined, length: number): Uint8Array {
  * Counts the newly covered characters of one function. V8 lists nested ranges outermost first, so the innermost range
  * decides.
  */
-function freshOf(known: Uint8Array, ranges: readonly Profiler.CoverageRange[], remember: boolean): number {
+function countNewlyCovered(
+  known: Uint8Array,
+  ranges: readonly Profiler.CoverageRange[],
+  remember: boolean,
+): number {
   const [whole] = ranges;
   if (whole === undefined) return 0;
   const start = whole.startOffset;
   const ran = new Uint8Array(whole.endOffset - start);
   for (const { startOffset, endOffset, count } of ranges)
     ran.fill(count > 0 ? RAN : IDLE, startOffset - start, endOffset - start);
-  let fresh = 0;
+  let newlyCovered = 0;
   for (let at = 0; at < ran.length; at++) {
-    const mark = ran[at] ?? IDLE;
+    const state = ran[at] ?? IDLE;
     if (known[start + at] === OUTSIDE) known[start + at] = IDLE;
-    if (mark !== RAN || known[start + at] === RAN) continue;
-    fresh += 1;
+    if (state !== RAN || known[start + at] === RAN) continue;
+    newlyCovered += 1;
     if (remember) known[start + at] = RAN;
   }
-  return fresh;
+  return newlyCovered;
 }
 
 /**
@@ -103,10 +107,10 @@ function freshOf(known: Uint8Array, ranges: readonly Profiler.CoverageRange[], r
  * thread.
  */
 function post(session: Session, method: string, parameters: object = {}): unknown {
-  let answer: unknown = null;
+  let response: unknown = null;
   session.post(method, parameters, (error, value) => {
     if (error !== null) throw error;
-    answer = value;
+    response = value;
   });
-  return answer;
+  return response;
 }

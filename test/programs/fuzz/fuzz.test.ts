@@ -7,20 +7,20 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { createFuzzer, type Finding, judge, shrink } from "./engine.ts";
+import { createFuzzer, type FuzzFinding, checkInput, shrink } from "./engine.ts";
 import { plantedCrash } from "./target-planted.ts";
 import { corpusOf, loadTarget, TARGET_NAMES } from "./targets.ts";
 
-const TURN_MS = 300;
+const SHORT_RUN_MS = 300;
 const FUZZ = ["--import", "tsx", "test/programs/fuzz/main.ts"];
 
-let folder = "";
+let directory = "";
 beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), "fuzz-"));
+  directory = mkdtempSync(join(tmpdir(), "fuzz-"));
 });
-afterAll(() => rmSync(folder, { recursive: true }));
+afterAll(() => rmSync(directory, { recursive: true }));
 
-const said = (finding: Finding | null) => finding && `${finding.kind}: ${finding.detail}`;
+const describeFinding = (finding: FuzzFinding | null) => finding && `${finding.kind}: ${finding.detail}`;
 
 describe.each(TARGET_NAMES)("fuzz target %s", (name) => {
   test("accepts or rejects every input of its stored corpus without crashing or hanging", async () => {
@@ -28,39 +28,40 @@ describe.each(TARGET_NAMES)("fuzz target %s", (name) => {
     if (target === null) throw new Error("no such target");
     const corpus = corpusOf(name);
     expect(corpus.length).toBeGreaterThan(0);
-    for (const { file, input } of corpus) expect([file, said(judge(target, input))]).toEqual([file, null]);
+    for (const { file, input } of corpus)
+      expect([file, describeFinding(checkInput(target, input))]).toEqual([file, null]);
   });
 
   test("survives a short fuzzing run that produces several distinct outcomes", async () => {
     const target = await loadTarget(name);
     if (target === null) throw new Error("no such target");
     const fuzzer = createFuzzer(target, target.seeds(), 1);
-    for (const until = performance.now() + TURN_MS; performance.now() < until; )
-      expect(said(fuzzer.batch(50))).toBeNull();
+    for (const until = performance.now() + SHORT_RUN_MS; performance.now() < until; )
+      expect(describeFinding(fuzzer.batch(50))).toBeNull();
     expect(fuzzer.executions()).toBeGreaterThan(50);
     expect(fuzzer.outcomes.size).toBeGreaterThan(3);
   });
 });
 
 test("generates the same inputs for the same seed", () => {
-  const course = () => {
+  const generateInputs = () => {
     const inputs: string[] = [];
-    const seen = (input: Uint8Array) => void inputs.push(Buffer.from(input).toString("hex"));
-    createFuzzer(plantedCrash, plantedCrash.seeds(), 7, null, seen).batch(500);
+    const record = (input: Uint8Array) => void inputs.push(Buffer.from(input).toString("hex"));
+    createFuzzer(plantedCrash, plantedCrash.seeds(), 7, null, record).batch(500);
     return inputs;
   };
-  expect(course()).toEqual(course());
-  expect(new Set(course()).size).toBeGreaterThan(200);
+  expect(generateInputs()).toEqual(generateInputs());
+  expect(new Set(generateInputs()).size).toBeGreaterThan(200);
 });
 
 test("finds a crash and minimises its input", () => {
-  const wanted = { ...plantedCrash, run: crashAt(0x9f) };
-  const fuzzer = createFuzzer(wanted, wanted.seeds(), 1);
-  let finding: Finding | null = null;
+  const crashingTarget = { ...plantedCrash, run: crashAt(0x9f) };
+  const fuzzer = createFuzzer(crashingTarget, crashingTarget.seeds(), 1);
+  let finding: FuzzFinding | null = null;
   while (finding === null && fuzzer.executions() < 20_000) finding = fuzzer.batch(500);
   if (finding === null) throw new Error("not found");
   expect(finding.detail).toMatch("planted");
-  expect(shrink(wanted, finding, 1_000).input).toEqual(Uint8Array.of(0x9f));
+  expect(shrink(crashingTarget, finding, 1_000).input).toEqual(Uint8Array.of(0x9f));
 });
 
 function crashAt(byte: number): (input: Uint8Array) => string {
@@ -73,7 +74,7 @@ function crashAt(byte: number): (input: Uint8Array) => string {
 test("the command exits with status 1 on a finding, saves the input, and prints a working replay command", () => {
   const ended = spawnSync(
     process.execPath,
-    [...FUZZ, "planted-crash", "--seed", "3", "--seconds", "40", "--out", folder],
+    [...FUZZ, "planted-crash", "--seed", "3", "--seconds", "40", "--out", directory],
     { encoding: "utf8" },
   );
   expect(ended.stderr).toBe("");

@@ -1,13 +1,13 @@
 /** Helpers shared by the fuzz targets: invariant assertions, and seed inputs from the test vectors. */
 import { readFileSync } from "node:fs";
 
-export function hold(condition: boolean, law: string): asserts condition {
-  if (!condition) throw new Error(`does not hold: ${law}`);
+export function assertInvariant(condition: boolean, invariant: string): asserts condition {
+  if (!condition) throw new Error(`does not hold: ${invariant}`);
 }
 
 /** Asserts that an error code is one of the known codes, which callers may compare against, and returns it. */
-export function known(code: string, codes: ReadonlySet<string>): string {
-  hold(codes.has(code), `${code} is a code of the list`);
+export function assertKnownCode(code: string, codes: ReadonlySet<string>): string {
+  assertInvariant(codes.has(code), `${code} is a code of the list`);
   return code;
 }
 
@@ -16,11 +16,11 @@ export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 /** Buckets a count by its power of two, so that outcome labels distinguish sizes only roughly. */
-export function roughly(count: number): string {
+export function sizeBucket(count: number): string {
   return count === 0 ? "0" : `2^${Math.floor(Math.log2(count))}`;
 }
 
-export function vectors(file: string): unknown {
+export function readTestVectors(file: string): unknown {
   return JSON.parse(readFileSync(new URL(`../../vectors/${file}`, import.meta.url), "utf8"));
 }
 

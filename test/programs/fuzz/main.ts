@@ -7,16 +7,21 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { Worker } from "node:worker_threads";
-import { countOf, EXIT_USAGE, optionsOf, refuse } from "../../usage.ts";
-import { type Finding, judge } from "./engine.ts";
-import { corpusFolder, loadTarget, PLANTED_NAMES, TARGET_NAMES } from "./targets.ts";
-import { type Progress, type Report, SHARED_HEAD_BYTES, type WorkerData } from "./report.ts";
+import { parseCountOption, EXIT_USAGE, parseScriptOptions, throwUsageError } from "../../usage.ts";
+import { type FuzzFinding, checkInput } from "./engine.ts";
+import { corpusDirectory, loadTarget, BROKEN_TARGET_NAMES, TARGET_NAMES } from "./targets.ts";
+import {
+  type FuzzProgress,
+  type FuzzWorkerMessage,
+  SHARED_HEAD_BYTES,
+  type FuzzWorkerData,
+} from "./report.ts";
 
 const EXIT_FOUND = 1;
-const SECONDS = 60;
+const DEFAULT_SECONDS = 60;
 const SHARED_BYTES = 1024 * 1024;
-const STUCK_MS = 10_000; // Limit for one input. A legitimate input needs under 1% of this.
-const LOOK_MS = 500;
+const HANG_TIMEOUT_MS = 10_000; // Limit for one input. A legitimate input needs under 1% of this.
+const WATCHDOG_INTERVAL_MS = 500;
 
 const HELP = `Usage: npm run fuzz -- TARGET... [options]
 
@@ -24,7 +29,7 @@ Feeds changed inputs to a parser until the time is over. A throw (a law that doe
 the input is made smaller, written to a file, and the status is 1.
 
   TARGET                ${TARGET_NAMES.join(", ")}, or all
-  --seconds N           how long for each target (${SECONDS})
+  --seconds N           how long for each target (${DEFAULT_SECONDS})
   --executions N        end after so many inputs of each target
   --seed N              of the random numbers; printed, and another one each time
   --replay FILE         read this one input, and say what it does
@@ -34,7 +39,7 @@ the input is made smaller, written to a file, and the status is 1.
   --list                the targets and their laws
   --help                this
 
-${PLANTED_NAMES.join(", ")} are broken on purpose.
+${BROKEN_TARGET_NAMES.join(", ")} are broken on purpose.
 Status: 0 nothing was found, ${EXIT_FOUND} something was, ${EXIT_USAGE} wrong usage.
 `;
 
@@ -45,7 +50,7 @@ const BOOT = `import("tsx/esm/api").then(({ register }) => {
 });`;
 const entry = new URL("./worker.ts", import.meta.url).href;
 
-type Options = {
+type FuzzOptions = {
   readonly seconds: number;
   readonly executionsMax: number;
   readonly seed: number;
@@ -54,23 +59,23 @@ type Options = {
   readonly quiet: boolean;
 };
 
-type Asked =
+type FuzzCommand =
   | { readonly kind: "list" }
   | { readonly kind: "replay"; readonly name: string; readonly input: Uint8Array }
-  | { readonly kind: "fuzz"; readonly names: readonly string[]; readonly options: Options };
+  | { readonly kind: "fuzz"; readonly names: readonly string[]; readonly options: FuzzOptions };
 
 async function main(): Promise<number> {
-  const asked = optionsOf("fuzz", HELP, parseOptions);
-  if (asked.kind === "list") return list();
-  if (asked.kind === "replay") return replay(asked.name, asked.input);
-  for (const name of asked.names) {
-    const status = await fuzz(name, asked.options);
+  const command = parseScriptOptions("fuzz", HELP, parseOptions);
+  if (command.kind === "list") return list();
+  if (command.kind === "replay") return replay(command.name, command.input);
+  for (const name of command.names) {
+    const status = await fuzz(name, command.options);
     if (status !== 0) return status;
   }
   return 0;
 }
 
-function parseOptions(args: readonly string[]): Asked {
+function parseOptions(args: readonly string[]): FuzzCommand {
   const { values, positionals } = parseArgs({
     args: [...args],
     allowPositionals: true,
@@ -87,16 +92,20 @@ function parseOptions(args: readonly string[]): Asked {
   });
   if (values.list === true) return { kind: "list" };
   const names = positionals.includes("all") ? TARGET_NAMES : positionals;
-  const strange = names.find((name) => !TARGET_NAMES.includes(name) && !PLANTED_NAMES.includes(name));
-  if (strange !== undefined) refuse(`no target ${JSON.stringify(strange)}; see --list`);
+  const unknownName = names.find(
+    (name) => !TARGET_NAMES.includes(name) && !BROKEN_TARGET_NAMES.includes(name),
+  );
+  if (unknownName !== undefined) throwUsageError(`no target ${JSON.stringify(unknownName)}; see --list`);
   const [name] = names;
-  if (name === undefined) refuse("name a target; see --list");
+  if (name === undefined) throwUsageError("name a target; see --list");
   if (values.replay !== undefined)
     return { kind: "replay", name, input: Uint8Array.from(readFileSync(values.replay)) };
-  const options: Options = {
-    seconds: countOf("--seconds", values.seconds) ?? (values.executions === undefined ? SECONDS : 1e9),
-    executionsMax: countOf("--executions", values.executions) ?? Number.MAX_SAFE_INTEGER,
-    seed: countOf("--seed", values.seed) ?? randomInt(1, 2 ** 31),
+  const options: FuzzOptions = {
+    seconds:
+      parseCountOption("--seconds", values.seconds) ??
+      (values.executions === undefined ? DEFAULT_SECONDS : 1e9),
+    executionsMax: parseCountOption("--executions", values.executions) ?? Number.MAX_SAFE_INTEGER,
+    seed: parseCountOption("--seed", values.seed) ?? randomInt(1, 2 ** 31),
     out: values.out ?? "fuzz-found",
     grow: values.grow === true,
     quiet: values.quiet === true,
@@ -105,64 +114,64 @@ function parseOptions(args: readonly string[]): Asked {
 }
 
 async function list(): Promise<number> {
-  for (const name of [...TARGET_NAMES, ...PLANTED_NAMES]) {
+  for (const name of [...TARGET_NAMES, ...BROKEN_TARGET_NAMES]) {
     const target = await loadTarget(name);
-    say(`${name.padEnd(14)} ${target?.about}\n`);
+    print(`${name.padEnd(14)} ${target?.about}\n`);
   }
   return 0;
 }
 
 async function replay(name: string, input: Uint8Array): Promise<number> {
   const target = await loadTarget(name);
-  const finding = target === null ? null : judge(target, input);
-  say(
+  const finding = target === null ? null : checkInput(target, input);
+  print(
     finding === null ? `${name}: ${target?.run(input)}\n` : `${name}: ${finding.kind}: ${finding.detail}\n`,
   );
   return finding === null ? 0 : EXIT_FOUND;
 }
 
-async function fuzz(name: string, options: Options): Promise<number> {
-  say(`${name}: seed ${options.seed}\n`);
+async function fuzz(name: string, options: FuzzOptions): Promise<number> {
+  print(`${name}: seed ${options.seed}\n`);
   const shared = new SharedArrayBuffer(SHARED_HEAD_BYTES + SHARED_BYTES);
   const { seed, seconds, executionsMax } = options;
-  const workerData: WorkerData = { target: name, seed, seconds, executionsMax, shared };
+  const workerData: FuzzWorkerData = { target: name, seed, seconds, executionsMax, shared };
   const worker = new Worker(BOOT, { eval: true, workerData: { ...workerData, entry } });
   const start = performance.now();
-  const finding = await new Promise<Finding | null>((done, failed) => {
-    const look = lookForStuck(shared, (stuck) => done(stuck));
-    worker.on("message", (message: Report) => {
+  const finding = await new Promise<FuzzFinding | null>((done, failed) => {
+    const watchdog = startWatchdog(shared, (stuck) => done(stuck));
+    worker.on("message", (message: FuzzWorkerMessage) => {
       if ("input" in message) return done(message);
       if (message.kind === "end" || !options.quiet)
-        say(`${name}: ${lineOf(message, performance.now() - start)}\n`);
+        print(`${name}: ${formatProgress(message, performance.now() - start)}\n`);
       if (message.kind !== "end") return;
-      if (options.grow) grow(name, message.reached);
+      if (options.grow) saveToCorpus(name, message.reached);
       done(null);
     });
     worker.on("error", failed);
-    worker.on("exit", () => clearInterval(look));
+    worker.on("exit", () => clearInterval(watchdog));
   });
   await worker.terminate();
-  return finding === null ? 0 : tell(name, finding, options, performance.now() - start);
+  return finding === null ? 0 : reportFinding(name, finding, options, performance.now() - start);
 }
 
-/** Reports a hang when the worker has been running the same input for longer than `STUCK_MS`. */
-function lookForStuck(shared: SharedArrayBuffer, stuck: (finding: Finding) => void): NodeJS.Timeout {
+/** Reports a hang when the worker has been running the same input for longer than `HANG_TIMEOUT_MS`. */
+function startWatchdog(shared: SharedArrayBuffer, stuck: (finding: FuzzFinding) => void): NodeJS.Timeout {
   const head = new Int32Array(shared, 0, 2);
-  let begun = 0;
+  let startedInputs = 0;
   let since = performance.now();
   return setInterval(() => {
     const now = Atomics.load(head, 0);
-    if (now !== begun || now === 0) {
-      begun = now;
+    if (now !== startedInputs || now === 0) {
+      startedInputs = now;
       since = performance.now();
-    } else if (performance.now() - since > STUCK_MS) {
+    } else if (performance.now() - since > HANG_TIMEOUT_MS) {
       const input = new Uint8Array(shared, SHARED_HEAD_BYTES, head[1]).slice();
-      stuck({ kind: "hang", input, detail: `no answer in ${STUCK_MS} ms` });
+      stuck({ kind: "hang", input, detail: `no answer in ${HANG_TIMEOUT_MS} ms` });
     }
-  }, LOOK_MS);
+  }, WATCHDOG_INTERVAL_MS);
 }
 
-function lineOf(progress: Progress, ms: number): string {
+function formatProgress(progress: FuzzProgress, ms: number): string {
   const { executions, corpus, outcomes, covered, total, files, cpuSeconds } = progress;
   const number = (value: number) => Math.round(value).toLocaleString("en-US");
   const share = total === 0 ? 0 : (covered / total) * 100;
@@ -176,28 +185,28 @@ function lineOf(progress: Progress, ms: number): string {
   ].join(", ");
 }
 
-function tell(name: string, finding: Finding, options: Options, ms: number): number {
+function reportFinding(name: string, finding: FuzzFinding, options: FuzzOptions, ms: number): number {
   const file = join(options.out, `${name}-${hashOf(finding.input)}.bin`);
   mkdirSync(options.out, { recursive: true });
   writeFileSync(file, finding.input);
-  say(`${name}: ${finding.kind} after ${(ms / 1_000).toFixed(1)} s: ${finding.detail}\n`);
-  say(`${name}: ${finding.input.length} bytes in ${file}\n`);
-  say(`again:  npm run fuzz -- ${name} --replay ${file}\n`);
-  say(`keep it, when it is mended: mv ${file} ${corpusFolder(name)}/\n`);
+  print(`${name}: ${finding.kind} after ${(ms / 1_000).toFixed(1)} s: ${finding.detail}\n`);
+  print(`${name}: ${finding.input.length} bytes in ${file}\n`);
+  print(`again:  npm run fuzz -- ${name} --replay ${file}\n`);
+  print(`keep it, when it is mended: mv ${file} ${corpusDirectory(name)}/\n`);
   return EXIT_FOUND;
 }
 
-function grow(name: string, reached: readonly Uint8Array[]): void {
-  mkdirSync(corpusFolder(name), { recursive: true });
-  for (const input of reached) writeFileSync(join(corpusFolder(name), `${hashOf(input)}.bin`), input);
-  say(`${name}: ${reached.length} inputs added to ${corpusFolder(name)}\n`);
+function saveToCorpus(name: string, reached: readonly Uint8Array[]): void {
+  mkdirSync(corpusDirectory(name), { recursive: true });
+  for (const input of reached) writeFileSync(join(corpusDirectory(name), `${hashOf(input)}.bin`), input);
+  print(`${name}: ${reached.length} inputs added to ${corpusDirectory(name)}\n`);
 }
 
 function hashOf(input: Uint8Array): string {
   return createHash("sha256").update(input).digest("hex").slice(0, 12);
 }
 
-function say(text: string): void {
+function print(text: string): void {
   process.stdout.write(text);
 }
 

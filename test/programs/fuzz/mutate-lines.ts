@@ -1,16 +1,16 @@
 /** Mutations for line-based text: lines and words are moved, duplicated, deleted or replaced from a dictionary. */
-import type { Dice } from "./dice.ts";
-import { type Mutate, mutateBytes } from "./mutate-bytes.ts";
+import type { FuzzRandom } from "./dice.ts";
+import { type Mutator, mutateBytes } from "./mutate-bytes.ts";
 
 /**
  * Creates a mutator for a text format.
  * @param words dictionary of the format's tokens and punctuation
  */
-export function mutateLines(words: readonly string[]): Mutate {
-  return (dice, input, other) => {
-    if (dice.oneIn(5)) return mutateBytes(dice, input, other);
+export function mutateLines(words: readonly string[]): Mutator {
+  return (random, input, other) => {
+    if (random.oneIn(5)) return mutateBytes(random, input, other);
     const lines = split(input);
-    for (let more = 1 + dice.below(3); more > 0; more--) change(dice, lines, other, words);
+    for (let more = 1 + random.below(3); more > 0; more--) mutateOnce(random, lines, other, words);
     // Copy, because `slice` on a Buffer returns a view.
     return Uint8Array.from(Buffer.from(lines.join("\n"), "latin1"));
   };
@@ -20,39 +20,39 @@ function split(bytes: Uint8Array): string[] {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1").split("\n");
 }
 
-function change(dice: Dice, lines: string[], other: Uint8Array, words: readonly string[]): void {
-  const at = dice.below(lines.length);
+function mutateOnce(random: FuzzRandom, lines: string[], other: Uint8Array, words: readonly string[]): void {
+  const at = random.below(lines.length);
   const line = lines[at] ?? "";
-  switch (dice.below(8)) {
+  switch (random.below(8)) {
     case 0:
       lines.splice(at, 1);
       return;
     case 1:
-      lines.splice(dice.below(lines.length + 1), 0, line);
+      lines.splice(random.below(lines.length + 1), 0, line);
       return;
     case 2: {
-      const second = dice.below(lines.length);
+      const second = random.below(lines.length);
       lines[at] = lines[second] ?? "";
       lines[second] = line;
       return;
     }
     case 3:
-      lines.splice(at, 0, dice.pick(split(other)));
+      lines.splice(at, 0, random.pick(split(other)));
       return;
     case 4:
-      lines.splice(at, 0, dice.pick(words));
+      lines.splice(at, 0, random.pick(words));
       return;
     case 5: {
-      const column = dice.below(line.length + 1);
-      lines[at] = line.slice(0, column) + dice.pick(words) + line.slice(column);
+      const column = random.below(line.length + 1);
+      lines[at] = line.slice(0, column) + random.pick(words) + line.slice(column);
       return;
     }
     default: {
       // Replace or delete one word. A replacement keeps the separating space.
       const parts = line.split(/(?<= )/);
-      const word = dice.below(parts.length);
+      const word = random.below(parts.length);
       const space = (parts[word] ?? "").endsWith(" ") ? " " : "";
-      parts[word] = dice.oneIn(4) ? "" : dice.pick(words) + space;
+      parts[word] = random.oneIn(4) ? "" : random.pick(words) + space;
       lines[at] = parts.join("");
     }
   }

@@ -1,7 +1,7 @@
 /** Messages between the fuzzer's main thread and its worker thread. */
-import type { Finding } from "./engine.ts";
+import type { FuzzFinding } from "./engine.ts";
 
-export type WorkerData = {
+export type FuzzWorkerData = {
   readonly target: string;
   readonly seed: number;
   readonly seconds: number;
@@ -9,7 +9,7 @@ export type WorkerData = {
   /** Shared with the watchdog: the number of inputs started, the length of the current input, and then its bytes. */
   readonly shared: SharedArrayBuffer;
 };
-export type Progress = {
+export type FuzzProgress = {
   readonly kind: "progress" | "end";
   readonly executions: number;
   readonly corpus: number;
@@ -22,6 +22,6 @@ export type Progress = {
   /** The inputs that reached new code. Only the final message includes them. */
   readonly reached: readonly Uint8Array[];
 };
-export type Report = Progress | Finding;
+export type FuzzWorkerMessage = FuzzProgress | FuzzFinding;
 
 export const SHARED_HEAD_BYTES = 8;

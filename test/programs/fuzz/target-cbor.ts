@@ -4,52 +4,60 @@
  */
 import { decode as strictDecode } from "cborg";
 import { type Cbor, decodeCbor, encodeCbor } from "../../../kernel/wire/cbor.ts";
-import type { Target } from "./engine.ts";
-import { CBOR_CODES, hexBytes, hold, known, roughly, sameBytes, vectors } from "./laws.ts";
+import type { FuzzTarget } from "./engine.ts";
+import {
+  CBOR_CODES,
+  hexBytes,
+  assertInvariant,
+  assertKnownCode,
+  sizeBucket,
+  sameBytes,
+  readTestVectors,
+} from "./laws.ts";
 import { mutateCbor } from "./mutate-cbor.ts";
 
 const CODES = new Set(CBOR_CODES);
 
-export const cbor: Target = {
+export const cbor: FuzzTarget = {
   name: "cbor",
   about:
     "decodeCbor: a value or a code; what is read says the same to cborg; written and read again it is the same",
   files: ["kernel/wire/guard.ts", "kernel/wire/cbor.ts", "kernel/wire/open-strings.ts"],
   msPerMiB: 50,
   seeds() {
-    const { messages } = vectors("wire.json") as { messages: readonly { hex: string }[] };
-    const { packets } = vectors("gossip.json") as { packets: readonly { hex: string }[] };
+    const { messages } = readTestVectors("wire.json") as { messages: readonly { hex: string }[] };
+    const { packets } = readTestVectors("gossip.json") as { packets: readonly { hex: string }[] };
     return [...messages, ...packets].map(({ hex }) => hexBytes(hex));
   },
   mutate: mutateCbor(["path", "image", "signatures", "a"]),
   run(input) {
-    const lax = decodeCbor(input, "ignore");
+    const lenient = decodeCbor(input, "ignore");
     const decoded = decodeCbor(input, "refuse");
     if (!decoded.ok) {
-      hold(
-        decoded.code === "cbor_trailing" || !lax.ok,
+      assertInvariant(
+        decoded.code === "cbor_trailing" || !lenient.ok,
         "the strict and lenient modes differ only on trailing bytes",
       );
-      return known(decoded.code, CODES) + (lax.ok ? " lax" : "");
+      return assertKnownCode(decoded.code, CODES) + (lenient.ok ? " lax" : "");
     }
-    hold(lax.ok, "the lenient mode accepts every input that the strict mode accepts");
-    const value = narrowed(decoded.value);
+    assertInvariant(lenient.ok, "the lenient mode accepts every input that the strict mode accepts");
+    const value = toEncodable(decoded.value);
     if (value === undefined) return "read, and never written";
-    const printed = encodeCbor(value);
-    const again = decodeCbor(printed, "refuse");
-    hold(again.ok, "an encoded value can be decoded");
-    hold(sameBytes(written(again.value), printed), "encoding and decoding round-trip");
+    const encoded = encodeCbor(value);
+    const again = decodeCbor(encoded, "refuse");
+    assertInvariant(again.ok, "an encoded value can be decoded");
+    assertInvariant(sameBytes(reencode(again.value), encoded), "encoding and decoding round-trip");
     if (!input.includes(0x5f) && !input.includes(0x7f)) {
       // The cborg decoder does not support indefinite-length strings.
-      const strict: unknown = strictDecode(input, { useMaps: true, strict: false, allowBigInt: true });
-      hold(sameBytes(written(strict), printed), "cborg decodes the same value");
+      const reference: unknown = strictDecode(input, { useMaps: true, strict: false, allowBigInt: true });
+      assertInvariant(sameBytes(reencode(reference), encoded), "cborg decodes the same value");
     }
-    return `ok ${shapeOf(decoded.value)} ${roughly(input.length)}`;
+    return `ok ${shapeOf(decoded.value)} ${sizeBucket(input.length)}`;
   },
 };
 
-function written(value: unknown): Uint8Array {
-  const plain = narrowed(value);
+function reencode(value: unknown): Uint8Array {
+  const plain = toEncodable(value);
   return plain === undefined ? new Uint8Array() : encodeCbor(plain);
 }
 
@@ -57,17 +65,17 @@ function written(value: unknown): Uint8Array {
  * Converts a decoded value to the encoder's input type, turning bigints into numbers. Returns undefined for values that
  * the encoder never writes: unsafe integers, and map keys that are neither text nor bytes.
  */
-function narrowed(value: unknown): Cbor | undefined {
+function toEncodable(value: unknown): Cbor | undefined {
   if (typeof value === "bigint") return value <= Number.MAX_SAFE_INTEGER ? Number(value) : undefined;
   if (typeof value === "number") return Number.isSafeInteger(value) ? value : undefined;
   if (Array.isArray(value)) {
-    const items = value.map(narrowed);
+    const items = value.map(toEncodable);
     return items.every((item) => item !== undefined) ? items : undefined;
   }
   if (!(value instanceof Map)) return value as Cbor;
   const map = new Map<string | Uint8Array, Cbor>();
   for (const [key, each] of value) {
-    const [name, inner] = [narrowed(key), narrowed(each)];
+    const [name, inner] = [toEncodable(key), toEncodable(each)];
     if ((typeof name !== "string" && !(name instanceof Uint8Array)) || inner === undefined) return undefined;
     map.set(name, inner);
   }
@@ -75,6 +83,6 @@ function narrowed(value: unknown): Cbor | undefined {
 }
 
 function shapeOf(value: unknown): string {
-  if (Array.isArray(value)) return `array ${roughly(value.length)}`;
-  return value instanceof Map ? `map ${roughly(value.size)}` : typeof value;
+  if (Array.isArray(value)) return `array ${sizeBucket(value.length)}`;
+  return value instanceof Map ? `map ${sizeBucket(value.size)}` : typeof value;
 }

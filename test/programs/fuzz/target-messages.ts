@@ -2,8 +2,16 @@
 import { decodeFrame, encodeFrame } from "../../../kernel/wire/frame.ts";
 import { decodePacket, encodePacket } from "../../../kernel/wire/packet.ts";
 import type { Request } from "../../../kernel/wire/message.ts";
-import type { Target } from "./engine.ts";
-import { CBOR_CODES, hexBytes, hold, known, roughly, sameBytes, vectors } from "./laws.ts";
+import type { FuzzTarget } from "./engine.ts";
+import {
+  CBOR_CODES,
+  hexBytes,
+  assertInvariant,
+  assertKnownCode,
+  sizeBucket,
+  sameBytes,
+  readTestVectors,
+} from "./laws.ts";
 import { mutateCbor } from "./mutate-cbor.ts";
 
 const FRAME_CODES = new Set([
@@ -17,14 +25,14 @@ const FRAME_CODES = new Set([
 const PACKET_CODES = new Set([...CBOR_CODES, "packet_too_large", "bad_field", "unknown_message"]);
 const FILES = ["guard", "cbor", "open-strings", "shape"].map((name) => `kernel/wire/${name}.ts`);
 
-export const frames: Target = {
+export const frames: FuzzTarget = {
   name: "frames",
   about:
     "decodeFrame: a message or a code, with the id where it can be read; written and read again it is the same",
   files: [...FILES, "kernel/wire/frame.ts"],
   msPerMiB: 50,
   seeds() {
-    const { messages } = vectors("wire.json") as { messages: readonly { hex: string }[] };
+    const { messages } = readTestVectors("wire.json") as { messages: readonly { hex: string }[] };
     return messages.map(({ hex }) => hexBytes(hex));
   },
   mutate: mutateCbor(
@@ -66,22 +74,22 @@ export const frames: Target = {
   run(input) {
     const decoded = decodeFrame(input);
     if (!decoded.ok) {
-      hold(decoded.detail.length <= 256, "an error detail has at most 256 characters");
-      return `${known(decoded.code, FRAME_CODES)} ${decoded.about?.kind ?? ""}`;
+      assertInvariant(decoded.detail.length <= 256, "an error detail has at most 256 characters");
+      return `${assertKnownCode(decoded.code, FRAME_CODES)} ${decoded.about?.kind ?? ""}`;
     }
     const { message } = decoded;
-    if (message.kind === "request") judgeRequest(message.request);
-    const printed = encodeFrame(message);
-    const again = decodeFrame(printed);
-    hold(again.ok, "an encoded message can be decoded");
-    hold(sameBytes(encodeFrame(again.message), printed), "encoding and decoding round-trip");
+    if (message.kind === "request") checkRequestFields(message.request);
+    const encoded = encodeFrame(message);
+    const again = decodeFrame(encoded);
+    assertInvariant(again.ok, "an encoded message can be decoded");
+    assertInvariant(sameBytes(encodeFrame(again.message), encoded), "encoding and decoding round-trip");
     const type =
       message.kind === "request"
         ? message.request.type
         : message.kind === "response"
           ? message.response.type
           : message.notification.type;
-    return `ok ${message.kind} ${type} ${roughly(printed.length)}`;
+    return `ok ${message.kind} ${type} ${sizeBucket(encoded.length)}`;
   },
 };
 
@@ -92,22 +100,26 @@ const PATH = /^(\/[^/\0]+)+$/;
  * Validates the fields of a request independently, because a round trip cannot detect a parser that is consistently too
  * lenient.
  */
-function judgeRequest(request: Request): void {
+function checkRequestFields(request: Request): void {
   if (request.type !== "AppendDir" && request.type !== "ReplaceDir") return;
-  hold(PATH.test(request.path), "a path is normalised");
-  hold(ID.test(request.image), "an image id is 32 bytes");
-  hold(Number.isSafeInteger(request.timestamp) && request.timestamp >= 0, "a timestamp is a number");
-  hold(request.signatures.length <= 16, "a request has at most 16 signatures");
-  for (const signature of request.signatures) hold(signature.length === 64, "a signature is 64 bytes");
+  assertInvariant(PATH.test(request.path), "a path is normalised");
+  assertInvariant(ID.test(request.image), "an image id is 32 bytes");
+  assertInvariant(
+    Number.isSafeInteger(request.timestamp) && request.timestamp >= 0,
+    "a timestamp is a number",
+  );
+  assertInvariant(request.signatures.length <= 16, "a request has at most 16 signatures");
+  for (const signature of request.signatures)
+    assertInvariant(signature.length === 64, "a signature is 64 bytes");
 }
 
-export const gossip: Target = {
+export const gossip: FuzzTarget = {
   name: "gossip",
   about: "decodePacket: a packet or a code; written and read again it is the same",
   files: [...FILES, "kernel/wire/packet.ts"],
   msPerMiB: 50,
   seeds() {
-    const { packets } = vectors("gossip.json") as { packets: readonly { hex: string }[] };
+    const { packets } = readTestVectors("gossip.json") as { packets: readonly { hex: string }[] };
     return packets.map(({ hex }) => hexBytes(hex));
   },
   mutate: mutateCbor(
@@ -128,11 +140,11 @@ export const gossip: Target = {
   ),
   run(input) {
     const decoded = decodePacket(input);
-    if (!decoded.ok) return known(decoded.code, PACKET_CODES);
-    const printed = encodePacket(decoded.value);
-    const again = decodePacket(printed);
-    hold(again.ok, "an encoded message can be decoded");
-    hold(sameBytes(encodePacket(again.value), printed), "encoding and decoding round-trip");
-    return `ok ${decoded.value.message.type} ${roughly(printed.length)}`;
+    if (!decoded.ok) return assertKnownCode(decoded.code, PACKET_CODES);
+    const encoded = encodePacket(decoded.value);
+    const again = decodePacket(encoded);
+    assertInvariant(again.ok, "an encoded message can be decoded");
+    assertInvariant(sameBytes(encodePacket(again.value), encoded), "encoding and decoding round-trip");
+    return `ok ${decoded.value.message.type} ${sizeBucket(encoded.length)}`;
   },
 };

@@ -1,38 +1,40 @@
 /** Fuzz targets for the files that an operator writes: the YAML configuration of a base directory, and key files. */
 import { readFileSync } from "node:fs";
 import { parseDirectoryFile } from "../../../adapters/config/directory-file.ts";
-import { printProblem, type Problem } from "../../../adapters/config/problem.ts";
+import { formatConfigProblem, type ConfigProblem } from "../../../adapters/config/problem.ts";
 import { parsePrivateKeys } from "../../../adapters/keys/private-text.ts";
 import { parsePublicKeys, printPublicKey } from "../../../adapters/keys/public.ts";
-import type { Target } from "./engine.ts";
-import { hold, roughly } from "./laws.ts";
+import type { FuzzTarget } from "./engine.ts";
+import { assertInvariant, sizeBucket } from "./laws.ts";
 import { mutateLines } from "./mutate-lines.ts";
 
 /** Matches the quoted strings and numbers that vary between error messages of the same kind. */
-const QUOTED = /"(?:\\.|[^"\\])*"(\.\.\.)?|\d+/g;
+const VARIABLE_PARTS = /"(?:\\.|[^"\\])*"(\.\.\.)?|\d+/g;
 const KIND_LENGTH = 20;
-const GOOD = "directory: /srv/a\nappend-only: true\nnum-levels: 1\n";
+const VALID_YAML = "directory: /srv/a\nappend-only: true\nnum-levels: 1\n";
 
-function kindsOf(problems: readonly Problem[]): string {
-  const kinds = problems.slice(0, 1).map(({ what }) => what.replaceAll(QUOTED, "").slice(0, KIND_LENGTH));
+function errorKindOf(problems: readonly ConfigProblem[]): string {
+  const kinds = problems
+    .slice(0, 1)
+    .map(({ what }) => what.replaceAll(VARIABLE_PARTS, "").slice(0, KIND_LENGTH));
   return [...new Set(kinds)].join("; ");
 }
 
-function judgeProblems(problems: readonly Problem[]): void {
+function checkProblems(problems: readonly ConfigProblem[]): void {
   for (const problem of problems) {
-    hold(problem.line >= 1 && problem.col >= 1, "a problem has a line and a column");
-    const printed = printProblem(problem);
-    hold(/^f:\d+:\d+: .+: .+$/s.test(printed), "a problem states the error and its remedy");
+    assertInvariant(problem.line >= 1 && problem.col >= 1, "a problem has a line and a column");
+    const printed = formatConfigProblem(problem);
+    assertInvariant(/^f:\d+:\d+: .+: .+$/s.test(printed), "a problem states the error and its remedy");
     // oxlint-disable-next-line no-control-regex
-    hold(
+    assertInvariant(
       !/[\u0000-\u0009\u000b-\u001f\u007f-\u009f]/.test(printed),
       "a message contains no control characters",
     );
-    hold(printed.length < 600, "a message is short");
+    assertInvariant(printed.length < 600, "a message is short");
   }
 }
 
-export const yaml: Target = {
+export const yaml: FuzzTarget = {
   name: "yaml",
   about: "parseDirectoryFile: a directory within its bounds, or problems with a place and advice",
   files: ["adapters/config/directory-file.ts", "adapters/config/duration.ts", "adapters/config/size.ts"],
@@ -40,11 +42,11 @@ export const yaml: Target = {
   msPerMiB: 16_000,
   seeds: () =>
     [
-      GOOD,
-      `${GOOD}upload-keys: &who [one, "two"]\ndownload_keys: *who\n_note: {any: [thing]}\n`,
-      `# c\n${GOOD}auto-clean: true\nkeep-list-file: /k\nkeep-min-directories: 1\nkeep_max_directories: 1_k\nkeep-recent: 1day 12h\n`,
-      `${GOOD}upload-keys:\n- a\n- b\n`,
-      `---\n${GOOD}...\n---\na: b\n`,
+      VALID_YAML,
+      `${VALID_YAML}upload-keys: &who [one, "two"]\ndownload_keys: *who\n_note: {any: [thing]}\n`,
+      `# c\n${VALID_YAML}auto-clean: true\nkeep-list-file: /k\nkeep-min-directories: 1\nkeep_max_directories: 1_k\nkeep-recent: 1day 12h\n`,
+      `${VALID_YAML}upload-keys:\n- a\n- b\n`,
+      `---\n${VALID_YAML}...\n---\na: b\n`,
     ].map((text) => Buffer.from(text)),
   mutate: mutateLines(
     ["directory:", "append-only:", "num-levels:", "upload-keys:", "download-keys:", "auto-clean:"].concat(
@@ -91,34 +93,34 @@ export const yaml: Target = {
   run(input) {
     const parsed = parseDirectoryFile("f", "a", input);
     if (!parsed.ok) {
-      hold(
+      assertInvariant(
         parsed.problems.length > 0 && parsed.problems.length <= 100,
         "a rejected file has between 1 and 100 problems",
       );
-      judgeProblems(parsed.problems);
-      return kindsOf(parsed.problems);
+      checkProblems(parsed.problems);
+      return errorKindOf(parsed.problems);
     }
     const { directory } = parsed;
-    hold(directory.numLevels >= 1 && directory.numLevels <= 16, "num-levels is between 1 and 16");
-    hold(
+    assertInvariant(directory.numLevels >= 1 && directory.numLevels <= 16, "num-levels is between 1 and 16");
+    assertInvariant(
       directory.keepMin >= 1 && directory.keepMin <= directory.keepMax,
       "the retention minimum is at least 1 and at most the maximum",
     );
-    hold(
+    assertInvariant(
       directory.root.startsWith("/") && !directory.root.includes("\0"),
       "the directory is an absolute path without NUL bytes",
     );
-    hold(
+    assertInvariant(
       Number.isSafeInteger(directory.keepRecentMs) && directory.keepRecentMs >= 0,
       "keep-recent is a non-negative integer",
     );
-    return `ok ${roughly(directory.uploadKeys.length)} ${directory.autoClean} ${directory.keepListFile !== null}`;
+    return `ok ${sizeBucket(directory.uploadKeys.length)} ${directory.autoClean} ${directory.keepListFile !== null}`;
   },
 };
 
 const keyFile = (name: string) => readFileSync(new URL(`../../vectors/keys/${name}`, import.meta.url));
 
-export const keys: Target = {
+export const keys: FuzzTarget = {
   name: "keys",
   about:
     "parsePublicKeys: keys that print as they were read, and a place for each wrong line; parsePrivateKeys: keys or advice",
@@ -169,19 +171,28 @@ export const keys: Target = {
   ),
   run(input) {
     const found = parsePublicKeys("f", input);
-    judgeProblems([...found.problems, ...found.warnings]);
-    hold(new Set(found.keys).size === found.keys.length, "the parsed keys contain no duplicates");
+    checkProblems([...found.problems, ...found.warnings]);
+    assertInvariant(new Set(found.keys).size === found.keys.length, "the parsed keys contain no duplicates");
     for (const key of found.keys) {
       const again = parsePublicKeys("f", Buffer.from(printPublicKey(key)));
-      hold(again.keys.length === 1 && again.keys[0] === key, "printing and parsing a key round-trip");
+      assertInvariant(
+        again.keys.length === 1 && again.keys[0] === key,
+        "printing and parsing a key round-trip",
+      );
     }
-    const own = parsePrivateKeys(Buffer.from(input).toString("utf8"), "f");
-    const advice = typeof own === "string" ? own : "";
-    hold(typeof own !== "string" || (own.length > 0 && own.length < 600), "advice is short");
-    for (const key of typeof own === "string" ? [] : own)
-      hold(key.sign(new Uint8Array(1)).length === 64, "a private key produces a 64-byte signature");
-    const kind = advice.replace(QUOTED, "").slice(0, KIND_LENGTH);
-    const ok = found.keys.length > 0 || typeof own !== "string" ? "ok" : "";
-    return `${ok} ${roughly(found.keys.length)} ${kindsOf(found.problems)} ${kind}`;
+    const privateKeys = parsePrivateKeys(Buffer.from(input).toString("utf8"), "f");
+    const advice = typeof privateKeys === "string" ? privateKeys : "";
+    assertInvariant(
+      typeof privateKeys !== "string" || (privateKeys.length > 0 && privateKeys.length < 600),
+      "advice is short",
+    );
+    for (const key of typeof privateKeys === "string" ? [] : privateKeys)
+      assertInvariant(
+        key.sign(new Uint8Array(1)).length === 64,
+        "a private key produces a 64-byte signature",
+      );
+    const kind = advice.replace(VARIABLE_PARTS, "").slice(0, KIND_LENGTH);
+    const ok = found.keys.length > 0 || typeof privateKeys !== "string" ? "ok" : "";
+    return `${ok} ${sizeBucket(found.keys.length)} ${errorKindOf(found.problems)} ${kind}`;
   },
 };

@@ -1,16 +1,16 @@
 /** Deliberately broken decoders that test the fuzzer itself. It must find the bug in each one. */
-import type { Target } from "./engine.ts";
+import type { FuzzTarget } from "./engine.ts";
 import { hexBytes } from "./laws.ts";
 import { mutateCbor } from "./mutate-cbor.ts";
 
-const base: Omit<Target, "name" | "about" | "run"> = {
+const base: Omit<FuzzTarget, "name" | "about" | "run"> = {
   files: ["test/programs/fuzz/target-planted.ts"],
   msPerMiB: 50,
   seeds: () => [hexBytes("8301020344000102")],
   mutate: mutateCbor(["key"]),
 };
 
-export const plantedCrash: Target = {
+export const plantedCrash: FuzzTarget = {
   ...base,
   name: "planted-crash",
   about: "throws at two bytes in a row, which coverage leads to one by one",
@@ -20,7 +20,7 @@ export const plantedCrash: Target = {
   },
 };
 
-export const plantedSlow: Target = {
+export const plantedSlow: FuzzTarget = {
   ...base,
   name: "planted-slow",
   about: "takes the square of the length",
@@ -31,7 +31,7 @@ export const plantedSlow: Target = {
   },
 };
 
-export const plantedLoop: Target = {
+export const plantedLoop: FuzzTarget = {
   ...base,
   name: "planted-loop",
   about: "never ends when the second byte is 0x9f",

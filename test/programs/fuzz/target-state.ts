@@ -1,28 +1,36 @@
 /** Fuzz target for the decoders of state files and upload records. */
 import type { VPath } from "../../../kernel/ids.ts";
-import { decodePromise, encodePromise } from "../../../kernel/storage/promise.ts";
+import { decodeUploadRecord, encodeUploadRecord } from "../../../kernel/storage/promise.ts";
 import { decodeState, encodeState } from "../../../kernel/wire/state-file.ts";
-import type { Target } from "./engine.ts";
-import { CBOR_CODES, hexBytes, hold, known, roughly, sameBytes, vectors } from "./laws.ts";
+import type { FuzzTarget } from "./engine.ts";
+import {
+  CBOR_CODES,
+  hexBytes,
+  assertInvariant,
+  assertKnownCode,
+  sizeBucket,
+  sameBytes,
+  readTestVectors,
+} from "./laws.ts";
 import { mutateCbor } from "./mutate-cbor.ts";
 
 const PATH = "/site/app" as VPath;
 const DETAILS = new Set([...CBOR_CODES, "not an image with signatures", "damaged"]);
 
-export const state: Target = {
+export const state: FuzzTarget = {
   name: "state",
   about:
     "decodeState, decodePromise: a state or none; both agree on which; written and read again it is the same",
   files: ["kernel/wire/guard.ts", "kernel/wire/cbor.ts", "kernel/wire/shape.ts", "kernel/wire/state-file.ts"],
   msPerMiB: 50,
   seeds() {
-    const { valid, invalid } = vectors("state.json") as Record<
+    const { valid, invalid } = readTestVectors("state.json") as Record<
       "valid" | "invalid",
       readonly { hex: string }[]
     >;
-    const promised = decodeState(hexBytes(valid[0]?.hex ?? ""));
-    const ours = promised.ok
-      ? [encodePromise(PATH, promised.value, "ab12", "append"), encodeState(PATH, promised.value)]
+    const pending = decodeState(hexBytes(valid[0]?.hex ?? ""));
+    const ours = pending.ok
+      ? [encodeUploadRecord(PATH, pending.value, "ab12", "append"), encodeState(PATH, pending.value)]
       : [];
     return [...valid.map(({ hex }) => hexBytes(hex)), ...invalid.map(({ hex }) => hexBytes(hex)), ...ours];
   },
@@ -42,25 +50,31 @@ export const state: Target = {
   ]),
   run(input) {
     const decoded = decodeState(input);
-    const promised = decodePromise(input);
-    hold(decoded.ok === (promised !== null), "the state and upload record decoders accept the same inputs");
-    if (!decoded.ok || promised === null) return known(decoded.ok ? "" : decoded.detail, DETAILS);
-    const printed = encodeState(PATH, decoded.value);
-    const again = decodeState(printed);
-    hold(again.ok && sameBytes(encodeState(PATH, again.value), printed), "encoding and decoding round-trip");
-    const { stage, mode } = promised;
+    const pending = decodeUploadRecord(input);
+    assertInvariant(
+      decoded.ok === (pending !== null),
+      "the state and upload record decoders accept the same inputs",
+    );
+    if (!decoded.ok || pending === null) return assertKnownCode(decoded.ok ? "" : decoded.detail, DETAILS);
+    const encoded = encodeState(PATH, decoded.value);
+    const again = decodeState(encoded);
+    assertInvariant(
+      again.ok && sameBytes(encodeState(PATH, again.value), encoded),
+      "encoding and decoding round-trip",
+    );
+    const { stage, mode } = pending;
     if (stage !== null) {
-      const promise = encodePromise(PATH, promised.state, stage, mode);
-      const read = decodePromise(promise);
-      hold(
+      const record = encodeUploadRecord(PATH, pending.state, stage, mode);
+      const read = decodeUploadRecord(record);
+      assertInvariant(
         read !== null && read.stage === stage && read.mode === mode,
         "an upload record keeps its stage and mode",
       );
-      hold(
-        sameBytes(encodePromise(PATH, read.state, stage, mode), promise),
+      assertInvariant(
+        sameBytes(encodeUploadRecord(PATH, read.state, stage, mode), record),
         "encoding and decoding round-trip",
       );
     }
-    return `ok ${roughly(decoded.value.signatures.length)} ${stage === null ? "" : mode}`;
+    return `ok ${sizeBucket(decoded.value.signatures.length)} ${stage === null ? "" : mode}`;
   },
 };

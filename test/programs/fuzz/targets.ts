@@ -4,12 +4,12 @@
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import type { Target } from "./engine.ts";
+import type { FuzzTarget } from "./engine.ts";
 
-export const FOLDER = fileURLToPath(new URL(".//", import.meta.url));
+export const FUZZER_DIRECTORY = fileURLToPath(new URL(".//", import.meta.url));
 
 /** Targets are loaded lazily, so that coverage collection starts before the code under test is loaded. */
-const TARGETS: Readonly<Record<string, () => Promise<Target>>> = {
+const TARGETS: Readonly<Record<string, () => Promise<FuzzTarget>>> = {
   cbor: async () => (await import("./target-cbor.ts")).cbor,
   frames: async () => (await import("./target-messages.ts")).frames,
   gossip: async () => (await import("./target-messages.ts")).gossip,
@@ -20,34 +20,34 @@ const TARGETS: Readonly<Record<string, () => Promise<Target>>> = {
   keys: async () => (await import("./target-operator.ts")).keys,
 };
 /** Deliberately broken targets, which prove that the fuzzer finds crashes, slow inputs and infinite loops. */
-const PLANTED: typeof TARGETS = {
+const BROKEN_TARGETS: typeof TARGETS = {
   "planted-crash": async () => (await import("./target-planted.ts")).plantedCrash,
   "planted-slow": async () => (await import("./target-planted.ts")).plantedSlow,
   "planted-loop": async () => (await import("./target-planted.ts")).plantedLoop,
 };
 
 export const TARGET_NAMES = Object.keys(TARGETS);
-export const PLANTED_NAMES = Object.keys(PLANTED);
+export const BROKEN_TARGET_NAMES = Object.keys(BROKEN_TARGETS);
 
-export async function loadTarget(name: string): Promise<Target | null> {
-  const load = TARGETS[name] ?? PLANTED[name];
+export async function loadTarget(name: string): Promise<FuzzTarget | null> {
+  const load = TARGETS[name] ?? BROKEN_TARGETS[name];
   return load === undefined ? null : load();
 }
 
-export function corpusFolder(name: string): string {
-  return `${FOLDER}corpus/${name}`;
+export function corpusDirectory(name: string): string {
+  return `${FUZZER_DIRECTORY}corpus/${name}`;
 }
 
 /** Returns the stored corpus of a target, sorted by file name. */
 export function corpusOf(name: string): readonly { readonly file: string; readonly input: Uint8Array }[] {
   let files: readonly string[];
   try {
-    files = readdirSync(corpusFolder(name)).toSorted((a, b) => (a < b ? -1 : 1));
+    files = readdirSync(corpusDirectory(name)).toSorted((a, b) => (a < b ? -1 : 1));
   } catch {
     return []; // The target has no corpus directory.
   }
   return files.map((file) => ({
     file,
-    input: Uint8Array.from(readFileSync(`${corpusFolder(name)}/${file}`)),
+    input: Uint8Array.from(readFileSync(`${corpusDirectory(name)}/${file}`)),
   }));
 }

@@ -3,14 +3,14 @@
  */
 import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { createCoverage } from "./coverage.ts";
-import { createFuzzer, type Finding, shrink } from "./engine.ts";
-import { type Progress, SHARED_HEAD_BYTES, type WorkerData } from "./report.ts";
+import { createFuzzer, type FuzzFinding, shrink } from "./engine.ts";
+import { type FuzzProgress, SHARED_HEAD_BYTES, type FuzzWorkerData } from "./report.ts";
 import { corpusOf, loadTarget } from "./targets.ts";
 
 const BATCH_MS = 100; // Target interval between coverage queries.
 const SHRINK_MS = 3_000;
 
-async function main(data: WorkerData, port: MessagePort): Promise<void> {
+async function main(data: FuzzWorkerData, port: MessagePort): Promise<void> {
   const head = new Int32Array(data.shared, 0, 2);
   const bytes = new Uint8Array(data.shared, SHARED_HEAD_BYTES);
   let files: readonly string[] = [];
@@ -29,9 +29,9 @@ async function main(data: WorkerData, port: MessagePort): Promise<void> {
 
   const cpu = process.cpuUsage();
   const until = performance.now() + data.seconds * 1_000;
-  let told = performance.now();
+  let lastReportAt = performance.now();
   let count = 100;
-  const tell = (kind: Progress["kind"]): void => {
+  const postProgress = (kind: FuzzProgress["kind"]): void => {
     const { user, system } = process.cpuUsage(cpu);
     port.postMessage({
       kind,
@@ -41,24 +41,24 @@ async function main(data: WorkerData, port: MessagePort): Promise<void> {
       ...coverage.summary(),
       cpuSeconds: (user + system) / 1e6,
       reached: kind === "end" ? fuzzer.reached : [],
-    } satisfies Progress);
+    } satisfies FuzzProgress);
   };
   while (performance.now() < until && fuzzer.executions() < data.executionsMax) {
     const start = performance.now();
     const finding = fuzzer.batch(Math.min(count, data.executionsMax - fuzzer.executions()));
     if (finding !== null) {
-      tell("progress");
-      port.postMessage(shrink(target, finding, SHRINK_MS) satisfies Finding);
+      postProgress("progress");
+      port.postMessage(shrink(target, finding, SHRINK_MS) satisfies FuzzFinding);
       return;
     }
-    const took = performance.now() - start;
-    count = Math.max(20, Math.min(20_000, Math.round((count * BATCH_MS) / Math.max(took, 1))));
-    if (performance.now() - told < 1_000) continue;
-    told = performance.now();
-    tell("progress");
+    const elapsedMs = performance.now() - start;
+    count = Math.max(20, Math.min(20_000, Math.round((count * BATCH_MS) / Math.max(elapsedMs, 1))));
+    if (performance.now() - lastReportAt < 1_000) continue;
+    lastReportAt = performance.now();
+    postProgress("progress");
   }
-  tell("end");
+  postProgress("end");
 }
 
 if (parentPort === null) throw new Error("runs as a thread of main.ts");
-await main(workerData as WorkerData, parentPort);
+await main(workerData as FuzzWorkerData, parentPort);

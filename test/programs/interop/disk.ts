@@ -2,20 +2,20 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { asArray, asHex, asMap, decode, encode, map } from "../../rig/speaker/cbor.ts";
-import { imageOf, isSignedBy, type Key, payload, sign } from "./image.ts";
-import { differs, type Tree, writeTree } from "./tree.ts";
+import { imageOf, isSignedBy, type UploadKeyPair, signedPayloadOf, sign } from "./image.ts";
+import { findTreeDifference, type FixtureTree, writeTree } from "./tree.ts";
 
-export type State = {
+export type StoredState = {
   readonly image: string;
   readonly signatures: readonly { readonly timestamp: number; readonly bytes: Buffer }[];
 };
 
 export const stateFile = (db: string, path: string): string => `${db}/signatures${path}.state`;
-export const runningFile = (db: string, path: string): string => `${db}/signatures${path}.new.state`;
+export const uploadRecordFile = (db: string, path: string): string => `${db}/signatures${path}.new.state`;
 export const indexFile = (db: string, id: string): string => `${db}/indexes/${id.slice(0, 2)}/${id}.ds1`;
 
 /** Reads a state file. Returns null if the file does not exist, and throws if it is invalid. */
-export function readState(file: string): State | null {
+export function readState(file: string): StoredState | null {
   if (!existsSync(file)) return null;
   const fields = asMap(decode(readFileSync(file)));
   const signatures = asArray(fields.get("signatures")).map((each) => {
@@ -33,24 +33,24 @@ export function readState(file: string): State | null {
  * Checks that a server has a complete image at `path`: files, index, state and a valid signature. Returns the first
  * mismatch, or null.
  */
-export function lacks(
+export function findImageMismatch(
   db: string,
-  folder: string,
+  directory: string,
   path: string,
-  content: Tree,
-  keys: readonly Key[],
+  content: FixtureTree,
+  keys: readonly UploadKeyPair[],
 ): string | null {
-  const files = differs(folder, content);
+  const files = findTreeDifference(directory, content);
   if (files !== null) return files;
   const { id, index } = imageOf(content);
   const state = readState(stateFile(db, path));
   if (state === null) return `there is no state of ${path}`;
   if (state.image !== id) return `the state of ${path} names ${state.image}, not ${id}`;
   const good = state.signatures.some(({ timestamp, bytes }) =>
-    keys.some((key) => isSignedBy(key, payload(path, id, timestamp), bytes)),
+    keys.some((key) => isSignedBy(key, signedPayloadOf(path, id, timestamp), bytes)),
   );
   if (!good) return `no signature in the state of ${path} holds`;
-  if (existsSync(runningFile(db, path))) return `${path} is still being downloaded`;
+  if (existsSync(uploadRecordFile(db, path))) return `${path} is still being downloaded`;
   if (!existsSync(indexFile(db, id))) return `there is no index of ${id}`;
   return readFileSync(indexFile(db, id)).equals(index)
     ? null
@@ -61,9 +61,9 @@ export function lacks(
  * Writes an image and its database files directly to a server's disk, as if it had been uploaded. The server must be
  * stopped.
  */
-export function plantImage({
+export function writeStoredImage({
   db,
-  directory: folder,
+  directory,
   path,
   content,
   signedAt,
@@ -72,14 +72,14 @@ export function plantImage({
   readonly db: string;
   readonly directory: string;
   readonly path: string;
-  readonly content: Tree;
+  readonly content: FixtureTree;
   readonly signedAt: number;
-  readonly key: Key;
+  readonly key: UploadKeyPair;
 }): void {
   const { id, index } = imageOf(content);
-  const signature = ["ssh-ed25519", sign(key, payload(path, id, signedAt))];
+  const signature = ["ssh-ed25519", sign(key, signedPayloadOf(path, id, signedAt))];
   const state = map({ image: Buffer.from(id, "hex"), signatures: [[BigInt(signedAt), signature]] });
-  writeTree(folder, content);
+  writeTree(directory, content);
   for (const [file, bytes] of [
     [indexFile(db, id), index],
     [stateFile(db, path), encode(state)],
@@ -90,9 +90,9 @@ export function plantImage({
 }
 
 /** Lists the images in a directory, skipping temporary entries, whose names start with a dot. */
-export function imagesIn(folder: string): readonly string[] {
-  return existsSync(folder)
-    ? readdirSync(folder)
+export function imagesIn(directory: string): readonly string[] {
+  return existsSync(directory)
+    ? readdirSync(directory)
         .filter((name) => !name.startsWith("."))
         .sort((a, b) => (a < b ? -1 : 1))
     : [];

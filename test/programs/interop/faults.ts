@@ -9,17 +9,17 @@ import {
   writeFileSync,
 } from "node:fs";
 import { indexFile, readState, stateFile } from "./disk.ts";
-import type { Plant } from "./row.ts";
-import type { Scene } from "./scene.ts";
-import { wrong } from "./wrong.ts";
+import type { RowFault } from "./row.ts";
+import type { InteropHarness } from "./scene.ts";
+import { failRow } from "./wrong.ts";
 
 /** Flips one bit of a file on a server's disk, and preserves the file's mode and times. */
-export function flipped(at: string, node: number, path: string, file: string): Plant {
+export function flipFileBit(at: string, node: number, path: string, file: string): RowFault {
   return {
     at,
     what: `a byte of ${path}${file} changes on server ${node}`,
-    act(scene) {
-      const full = `${scene.imageDirectoryOf(node, path)}${file}`;
+    act(harness) {
+      const full = `${harness.imageDirectoryOf(node, path)}${file}`;
       const { atimeMs, mtimeMs, mode } = statSync(full);
       const bytes = readFileSync(full);
       bytes[0] = (bytes[0] ?? 0) ^ 1;
@@ -32,99 +32,103 @@ export function flipped(at: string, node: number, path: string, file: string): P
   };
 }
 
-export function modeLost(at: string, node: number, path: string, file: string): Plant {
+export function clearExecBit(at: string, node: number, path: string, file: string): RowFault {
   return {
     at,
     what: `${path}${file} loses its executable bit on server ${node}`,
-    act: (scene) => chmodSync(`${scene.imageDirectoryOf(node, path)}${file}`, 0o644),
+    act: (harness) => chmodSync(`${harness.imageDirectoryOf(node, path)}${file}`, 0o644),
     expectedError: /has mode 644/,
   };
 }
 
-export function touched(at: string, node: number, path: string, file: string): Plant {
+export function touchFile(at: string, node: number, path: string, file: string): RowFault {
   return {
     at,
     what: `${path}${file} gets the current time on server ${node}`,
-    act(scene) {
+    act(harness) {
       // Add a fraction of a millisecond, as the timestamp of a real write would have.
       const now = Date.now() / 1_000 + 0.000_5;
-      utimesSync(`${scene.imageDirectoryOf(node, path)}${file}`, now, now);
+      utimesSync(`${harness.imageDirectoryOf(node, path)}${file}`, now, now);
     },
     expectedError: /has the time/,
   };
 }
 
-export function added(at: string, node: number, path: string): Plant {
+export function addStrayFile(at: string, node: number, path: string): RowFault {
   return {
     at,
     what: `a stray file appears in ${path} on server ${node}`,
-    act: (scene) => writeFileSync(`${scene.imageDirectoryOf(node, path)}/stray`, "stray"),
+    act: (harness) => writeFileSync(`${harness.imageDirectoryOf(node, path)}/stray`, "stray"),
     expectedError: /is not in the tree/,
   };
 }
 
-export function removed(at: string, node: number, path: string, file: string): Plant {
+export function removeImageFile(at: string, node: number, path: string, file: string): RowFault {
   return {
     at,
     what: `${path}${file} is deleted on server ${node}`,
-    act: (scene) => rmSync(`${scene.imageDirectoryOf(node, path)}${file}`, { recursive: true }),
+    act: (harness) => rmSync(`${harness.imageDirectoryOf(node, path)}${file}`, { recursive: true }),
     expectedError: /is missing/,
   };
 }
 
 /** Appends a line to an image's stored index, and leaves the image's files intact. */
-export function indexCut(at: string, node: number, path: string): Plant {
+export function corruptIndex(at: string, node: number, path: string): RowFault {
   return {
     at,
     what: `the index of ${path} gets an extra line on server ${node}`,
-    act(scene) {
-      const state = readState(stateFile(scene.dbOf(node), path)) ?? wrong(`there is no state of ${path}`);
-      appendFileSync(indexFile(scene.dbOf(node), state.image), "x\n");
+    act(harness) {
+      const state = readState(stateFile(harness.dbOf(node), path)) ?? failRow(`there is no state of ${path}`);
+      appendFileSync(indexFile(harness.dbOf(node), state.image), "x\n");
     },
     expectedError: /the index of .* is not what the tree makes/,
   };
 }
 
-export function stateGone(at: string, node: number, path: string): Plant {
+export function deleteStateFile(at: string, node: number, path: string): RowFault {
   return {
     at,
     what: `the state of ${path} is deleted on server ${node}`,
-    act: (scene) => rmSync(stateFile(scene.dbOf(node), path)),
+    act: (harness) => rmSync(stateFile(harness.dbOf(node), path)),
     expectedError: /there is no state/,
   };
 }
 
-export function signatureBroken(at: string, node: number, path: string): Plant {
+export function corruptSignature(at: string, node: number, path: string): RowFault {
   return {
     at,
     what: `a bit of the signature of ${path} changes on server ${node}`,
-    act(scene) {
-      const file = stateFile(scene.dbOf(node), path);
+    act(harness) {
+      const file = stateFile(harness.dbOf(node), path);
       const bytes = readFileSync(file);
-      const signature = readState(file)?.signatures.at(-1)?.bytes ?? wrong(`there is no state of ${path}`);
-      const place = bytes.indexOf(signature);
-      bytes[place] = (bytes[place] ?? 0) ^ 1;
+      const signature = readState(file)?.signatures.at(-1)?.bytes ?? failRow(`there is no state of ${path}`);
+      const offset = bytes.indexOf(signature);
+      bytes[offset] = (bytes[offset] ?? 0) ^ 1;
       writeFileSync(file, bytes);
     },
     expectedError: /no signature .* holds/,
   };
 }
 
-export function killed(at: string, node: number): Plant {
+export function killServer(at: string, node: number): RowFault {
   return {
     at,
     what: `server ${node} is killed`,
-    act: (scene) => scene.stop(node),
+    act: (harness) => harness.stop(node),
     expectedError: new RegExp(`server \\d+ has|page .* of server ${node}|the client ended with`),
   };
 }
 
 /** Returns a fault that changes a server's configuration before any server starts. */
-export function configured(what: string, act: (scene: Scene) => void, says: RegExp): Plant {
-  return { at: "configured", what, act, expectedError: says };
+export function misconfigure(
+  what: string,
+  act: (harness: InteropHarness) => void,
+  expectedError: RegExp,
+): RowFault {
+  return { at: "configured", what, act, expectedError };
 }
 
 /** Returns a fault without an action. The row itself behaves differently once `scene.planted` is set. */
-export function otherwise(at: string, what: string, says: RegExp): Plant {
-  return { at, what, act: () => undefined, expectedError: says };
+export function faultHandledByRow(at: string, what: string, expectedError: RegExp): RowFault {
+  return { at, what, act: () => undefined, expectedError };
 }

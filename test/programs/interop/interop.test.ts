@@ -4,20 +4,20 @@
  */
 import { beforeAll, expect, test } from "vitest";
 import { build } from "../../adapters/built.ts";
-import { make } from "./first-release.ts";
-import { type Options, parseOptions } from "./options.ts";
-import { lineOf, summaryOf } from "./report.ts";
-import type { Row } from "./row.ts";
+import { buildCommit } from "./first-release.ts";
+import { type InteropOptions, parseOptions } from "./options.ts";
+import { formatRowResult, summaryOf } from "./report.ts";
+import type { InteropRow } from "./row.ts";
 import { ROWS } from "./rows.ts";
-import { type Result, runRows, skipReason } from "./run.ts";
-import { wrong } from "./wrong.ts";
+import { type RowResult, runRows, skipReason } from "./run.ts";
+import { failRow } from "./wrong.ts";
 
 beforeAll(build);
 
-const optionsOf = (...args: readonly string[]): Options => parseOptions(args);
+const optionsOf = (...args: readonly string[]): InteropOptions => parseOptions(args);
 
-function rowOf(id: string): Row {
-  return ROWS.find((row) => row.id === id) ?? wrong(`there is no row ${id}`);
+function rowOf(id: string): InteropRow {
+  return ROWS.find((row) => row.id === id) ?? failRow(`there is no row ${id}`);
 }
 
 test("gives every row a unique ID that is safe to use in scripts", () => {
@@ -27,8 +27,8 @@ test("gives every row a unique ID that is safe to use in scripts", () => {
 });
 
 /** Rows that query each server in isolation. Both server roles run our build here, so one server is enough. */
-const ALONE = /^(reject-|destination-wrong)/;
-const IN_SUITE = [
+const SINGLE_SERVER_ROWS = /^(reject-|destination-wrong)/;
+const SAMPLE_ROWS = [
   "append-odd-names",
   "replace-to-other",
   "sync-dead-cluster",
@@ -41,20 +41,20 @@ const IN_SUITE = [
   "killed-client-when-safe",
 ];
 
-async function isGreen(id: string): Promise<void> {
+async function expectRowPasses(id: string): Promise<void> {
   const row = rowOf(id);
   const [result] = await runRows(
-    [ALONE.test(id) ? { ...row, cluster: "s" } : row],
+    [SINGLE_SERVER_ROWS.test(id) ? { ...row, cluster: "s" } : row],
     optionsOf(),
     () => undefined,
   );
   expect(result?.outcome).toEqual({ kind: "green" });
 }
 
-test.each(IN_SUITE)("interop row %s passes with our build in every role", isGreen, 180_000);
+test.each(SAMPLE_ROWS)("interop row %s passes with our build in every role", expectRowPasses, 180_000);
 
 test("a server that is killed during a download resumes from the blocks it already has", () =>
-  isGreen("killed-in-download-other"));
+  expectRowPasses("killed-in-download-other"));
 
 test("--plant passes a row that detects its injected fault, and fails a row that does not", async () => {
   const options = optionsOf("--plant");
@@ -68,8 +68,8 @@ test("--plant passes a row that detects its injected fault, and fails a row that
 });
 
 test("fails a row and includes the server's output when the server exits at startup", async () => {
-  const places = "{config} {db} {ip} {port} {machine_id}";
-  const options = optionsOf("--server", `sh -c 'echo no >&2; exit 7' ${places}`);
+  const placeholders = "{config} {db} {ip} {port} {machine_id}";
+  const options = optionsOf("--server", `sh -c 'echo no >&2; exit 7' ${placeholders}`);
   const [result] = await runRows([rowOf("append-to-server")], options, () => undefined);
   expect(result?.outcome).toMatchObject({
     kind: "red",
@@ -83,21 +83,21 @@ test("skips and reports a row when an external command does not support a requir
     ...ROWS[0],
     id: "needy",
     needs: [{ role: "client", feature: "wings" }],
-  } as Row;
+  } as InteropRow;
   expect(skipReason(row, optionsOf().commands)).toBeNull();
   expect(skipReason(row, optionsOf("--client", "ciruela").commands)).toBe("the foreign client has no wings");
   expect(skipReason(row, optionsOf("--client", "x", "--ours", "client").commands)).toBeNull();
-  const result: Result = {
+  const result: RowResult = {
     row,
     outcome: { kind: "skipped", why: "the foreign client has no wings" },
     seconds: 0,
   };
-  expect(lineOf(result, false)).toMatch(/^needy +skipped +0\.0 {2}the foreign client has no wings$/);
+  expect(formatRowResult(result, false)).toMatch(/^needy +skipped +0\.0 {2}the foreign client has no wings$/);
   expect(summaryOf([result], 1, false)).toMatchObject({ rows: 1, green: 0, red: 0, skipped: 1 });
 });
 
 test("explains the missing commit when the checkout does not contain the first release", async () => {
-  expect(await make("0".repeat(40), process.cwd(), "/proc/none")).toEqual({
+  expect(await buildCommit("0".repeat(40), process.cwd(), "/proc/none")).toEqual({
     ok: false,
     why: expect.stringMatching(/is built from commit 0{40}, which this checkout does not have/),
   });
@@ -126,6 +126,6 @@ test.each([
   [["--client", " "], /empty/],
   [["--client", "ciruela {wings}"], /\{wings\} means nothing/],
   [["--server", "x {config} {db} {ip} {port}"], /\{machine_id\} is missing/],
-])("rejects the options %j", (args, says) => {
-  expect(() => parseOptions(args)).toThrow(says);
+])("rejects the options %j", (args, expectedError) => {
+  expect(() => parseOptions(args)).toThrow(expectedError);
 });

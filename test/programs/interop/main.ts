@@ -2,22 +2,29 @@
  * Entry point of `npm run interop`, which tests interoperability with other implementations. See `--help` for the
  * options and docs/compatibility.md for the purpose.
  */
-import { EXIT_OF, isInHub, runInHub } from "../../rig/place.ts";
-import { HELP, type Options, parseOptions } from "./options.ts";
-import { killAll } from "../../rig/process.ts";
-import { lineOf, listLine, objectOf, summaryLine, summaryOf, troubleOf } from "./report.ts";
-import type { Row } from "./row.ts";
-import { optionsOf, wrongUsage } from "../../usage.ts";
+import { SIGNAL_EXIT_STATUS, isInHub, runInHub } from "../../rig/place.ts";
+import { HELP, type InteropOptions, parseOptions } from "./options.ts";
+import { killProcessGroups } from "../../rig/process.ts";
+import {
+  formatRowResult,
+  listLine,
+  rowResultToJson,
+  summaryLine,
+  summaryOf,
+  formatRowFailure,
+} from "./report.ts";
+import type { InteropRow } from "./row.ts";
+import { parseScriptOptions, reportUsageError } from "../../usage.ts";
 import { ROWS } from "./rows.ts";
-import { runRows, stopAll } from "./run.ts";
+import { runRows, stopAllRows } from "./run.ts";
 
 process.exitCode = await main();
 
 async function main(): Promise<number> {
-  const options = optionsOf("interop", HELP, parseOptions);
-  const strange = options.only.find((pattern) => !ROWS.some((row) => matches(row, pattern)));
-  if (strange !== undefined)
-    return wrongUsage("interop", `--only ${strange}: there is no such row; --list shows them`);
+  const options = parseScriptOptions("interop", HELP, parseOptions);
+  const unmatched = options.only.find((pattern) => !ROWS.some((row) => matches(row, pattern)));
+  if (unmatched !== undefined)
+    return reportUsageError("interop", `--only ${unmatched}: there is no such row; --list shows them`);
   const { only } = options;
   const rows = ROWS.filter((row) => only.length === 0 || only.some((pattern) => matches(row, pattern)));
   if (options.list) {
@@ -26,29 +33,32 @@ async function main(): Promise<number> {
   }
   if (options.netns && !isInHub()) {
     const status = await runInHub("--netns");
-    return typeof status === "number" ? status : wrongUsage("interop", status);
+    return typeof status === "number" ? status : reportUsageError("interop", status);
   }
-  return judge(rows, options);
+  return runAndReport(rows, options);
 }
 
-async function judge(rows: readonly Row[], { plant, json, ...options }: Options): Promise<number> {
-  for (const [signal, status] of Object.entries(EXIT_OF))
-    process.once(signal, () => void stopAll().then(() => process.exit(status)));
-  process.once("exit", killAll);
-  const began = performance.now();
+async function runAndReport(
+  rows: readonly InteropRow[],
+  { plant, json, ...options }: InteropOptions,
+): Promise<number> {
+  for (const [signal, status] of Object.entries(SIGNAL_EXIT_STATUS))
+    process.once(signal, () => void stopAllRows().then(() => process.exit(status)));
+  process.once("exit", killProcessGroups);
+  const startedAt = performance.now();
   let done = 0;
   const results = await runRows(rows, { ...options, plant }, (result) => {
     done += 1;
-    const text = json ? JSON.stringify(objectOf(result, plant)) : lineOf(result, plant);
+    const text = json ? JSON.stringify(rowResultToJson(result, plant)) : formatRowResult(result, plant);
     process.stdout.write(`${text}\n`);
-    process.stderr.write(`${troubleOf(result)}${done} of ${rows.length}\r`);
+    process.stderr.write(`${formatRowFailure(result)}${done} of ${rows.length}\r`);
   });
   process.stderr.write("\n");
-  const summary = summaryOf(results, (performance.now() - began) / 1_000, plant);
+  const summary = summaryOf(results, (performance.now() - startedAt) / 1_000, plant);
   process.stdout.write(`${json ? JSON.stringify(summary) : summaryLine(summary)}\n`);
   return summary.red === 0 ? 0 : 1;
 }
 
-function matches({ id }: Row, pattern: string): boolean {
+function matches({ id }: InteropRow, pattern: string): boolean {
   return pattern.endsWith("*") ? id.startsWith(pattern.slice(0, -1)) : id === pattern;
 }

@@ -1,12 +1,12 @@
 /** Parses the command line of `npm run interop`. */
 import { parseArgs } from "node:util";
-import { PROGRAMS } from "../../adapters/built.ts";
-import { ROLES, type Role } from "./role.ts";
-import { type Commands, parseTemplate, type Template } from "./template.ts";
-import { refuse, wholeNumber } from "../../usage.ts";
+import { COMPILED_ADAPTERS } from "../../adapters/built.ts";
+import { ROLES, type InteropRole } from "./role.ts";
+import { type RoleCommands, parseTemplate, type CommandTemplate } from "./template.ts";
+import { throwUsageError, parseWholeNumber } from "../../usage.ts";
 
-export type Options = {
-  readonly commands: Commands;
+export type InteropOptions = {
+  readonly commands: RoleCommands;
   /** Row IDs to run; a trailing `*` matches a prefix. An empty list selects all rows. */
   readonly only: readonly string[];
   readonly list: boolean;
@@ -19,14 +19,14 @@ export type Options = {
 
 const SERVER_OPTIONS =
   "-c {config} --db-dir {db} --host {ip} --port {port} --override-machine-id {machine_id} --override-hostname {hostname}";
-const serverIn = (programs: string): string =>
+const serverTemplateIn = (programs: string): string =>
   `"${process.execPath}" "${programs}/daemon/main.js" ${SERVER_OPTIONS}`;
-const clientIn = (programs: string): string =>
+const clientTemplateIn = (programs: string): string =>
   `"${process.execPath}" "${programs}/cli/main.js" --port {port}`;
-const OURS: Readonly<Record<Role, string>> = {
-  server: serverIn(PROGRAMS),
-  "other-server": serverIn(PROGRAMS),
-  client: clientIn(PROGRAMS),
+const DEFAULT_COMMANDS: Readonly<Record<InteropRole, string>> = {
+  server: serverTemplateIn(COMPILED_ADAPTERS),
+  "other-server": serverTemplateIn(COMPILED_ADAPTERS),
+  client: clientTemplateIn(COMPILED_ADAPTERS),
 };
 const JOBS_MAX = 16;
 
@@ -63,20 +63,20 @@ wrong option.
  * Adds commands for the first release, whose executables are in the directory `programs`. Its servers log at debug
  * level, which includes dropped packets.
  */
-export function withFirst(commands: Commands, programs: string): Commands {
-  const templateOf = (role: Role, text: string): Template => {
+export function withFirstRelease(commands: RoleCommands, programs: string): RoleCommands {
+  const templateOf = (role: InteropRole, text: string): CommandTemplate => {
     const parsed = parseTemplate(role, text, false);
     if (typeof parsed === "string") throw new Error(parsed);
     return parsed;
   };
   return {
     ...commands,
-    "first-server": templateOf("server", `env CIRUELA_LOG=debug ${serverIn(programs)}`),
-    "first-client": templateOf("client", clientIn(programs)),
+    "first-server": templateOf("server", `env CIRUELA_LOG=debug ${serverTemplateIn(programs)}`),
+    "first-client": templateOf("client", clientTemplateIn(programs)),
   };
 }
 
-export function parseOptions(args: readonly string[]): Options {
+export function parseOptions(args: readonly string[]): InteropOptions {
   const { values } = parseArgs({
     args: [...args],
     options: {
@@ -93,17 +93,19 @@ export function parseOptions(args: readonly string[]): Options {
       jobs: { type: "string", default: "2" },
     },
   });
-  const jobs = wholeNumber(values.jobs, 1, JOBS_MAX) ?? refuse(`--jobs takes a number from 1 to ${JOBS_MAX}`);
-  const strange = values.ours.find((name) => !ROLES.some((role) => role === name));
-  if (strange !== undefined) refuse(`--ours ${strange}: there are ${ROLES.join(", ")}`);
-  const commands: Partial<Record<Role, Template>> = {};
+  const jobs =
+    parseWholeNumber(values.jobs, 1, JOBS_MAX) ??
+    throwUsageError(`--jobs takes a number from 1 to ${JOBS_MAX}`);
+  const unknownRole = values.ours.find((name) => !ROLES.some((role) => role === name));
+  if (unknownRole !== undefined) throwUsageError(`--ours ${unknownRole}: there are ${ROLES.join(", ")}`);
+  const commands: Partial<Record<InteropRole, CommandTemplate>> = {};
   for (const role of ROLES) {
     const given = values[role];
     const foreign = given !== undefined && !values.ours.includes(role);
-    const template = parseTemplate(role, given ?? OURS[role], foreign);
-    if (typeof template === "string") refuse(`--${role}: ${template}`);
+    const template = parseTemplate(role, given ?? DEFAULT_COMMANDS[role], foreign);
+    if (typeof template === "string") throwUsageError(`--${role}: ${template}`);
     commands[role] = template;
   }
   const { only, list, plant, json, netns, mixed } = values;
-  return { commands: commands as Commands, only, list, plant, json, netns, mixed, jobs };
+  return { commands: commands as RoleCommands, only, list, plant, json, netns, mixed, jobs };
 }

@@ -2,35 +2,35 @@
  * A minimal client that speaks the wire protocol directly: it signs uploads and serves their indexes and blocks. Rows
  * use it to control timing and to send invalid data.
  */
-import { asHex, type Fields, type Members } from "../../rig/speaker/cbor.ts";
+import { asHex, type DecodedFields, type OutgoingFields } from "../../rig/speaker/cbor.ts";
 import {
-  type Answer,
-  Link,
-  type Reply,
+  type RawResponse,
+  RawConnection,
+  type RawReply,
   socketTo,
   type UploadType,
   uploadOf,
 } from "../../rig/speaker/link.ts";
-import { type Image, imageOf, type Key, payload, sign } from "./image.ts";
-import type { Scene } from "./scene.ts";
-import type { Tree } from "./tree.ts";
-import { same, wrong } from "./wrong.ts";
+import { type ReferenceImage, imageOf, type UploadKeyPair, signedPayloadOf, sign } from "./image.ts";
+import type { InteropHarness } from "./scene.ts";
+import type { FixtureTree } from "./tree.ts";
+import { expectSameJson, failRow } from "./wrong.ts";
 
-const ANSWER_MS = 30_000;
-const PING_MS = 1_000; // A 0.6.12 server closes a connection after five seconds of silence.
+const RESPONSE_TIMEOUT_MS = 30_000;
+const PING_INTERVAL_MS = 1_000; // A 0.6.12 server closes a connection after five seconds of silence.
 
-export type Offer = {
+export type RawUpload = {
   readonly path: string;
-  readonly content: Tree;
+  readonly content: FixtureTree;
   /** The signing key, if it is not the harness's default key. */
-  readonly key?: Key;
+  readonly key?: UploadKeyPair;
   readonly timestamp?: number;
   /** The path to sign, if it should differ from `path`. */
   readonly signedPath?: string;
   readonly old?: string;
 };
 
-export class RawClient extends Link {
+export class RawClient extends RawConnection {
   /** The features that the server listed in its handshake response. */
   serverFeatures: unknown;
   /** Payloads of the pongs received so far. */
@@ -39,40 +39,44 @@ export class RawClient extends Link {
   falseIndex: Buffer | null = null;
   /** Returns corrupt bytes to serve instead of a block, or null to serve the real block. */
   corruptBlock: () => Buffer | null = () => null;
-  readonly #harness: Scene;
-  readonly #images = new Map<string, Image>();
+  readonly #harness: InteropHarness;
+  readonly #images = new Map<string, ReferenceImage>();
   #isHeld: (file: string) => boolean = () => false;
   readonly #held: (() => void)[] = [];
 
-  private constructor(scene: Scene, node: number, headers: Readonly<Record<string, string>>) {
-    super(socketTo(scene.addressOf(node), scene.port, { origin: "http://ciruela/", ...headers }));
-    this.#harness = scene;
+  private constructor(harness: InteropHarness, node: number, headers: Readonly<Record<string, string>>) {
+    super(socketTo(harness.addressOf(node), harness.port, { origin: "http://ciruela/", ...headers }));
+    this.#harness = harness;
     this.reply = (type, fields) => this.#reply(type, fields);
     const { socket } = this;
     const timer = setInterval(() => {
       // On a busy machine it may still be connecting.
       if (socket.readyState === socket.OPEN) socket.ping("tk-http-ping");
-    }, PING_MS);
+    }, PING_INTERVAL_MS);
     socket.on("close", () => clearInterval(timer));
     socket.on("pong", (bytes: Buffer) => this.pongs.push(bytes.toString()));
     socket.once("upgrade", ({ headers: found }) => (this.serverFeatures = found["ciruela-features"]));
-    scene.onClose(() => this.close());
+    harness.onClose(() => this.close());
   }
 
   static connect(
-    scene: Scene,
+    harness: InteropHarness,
     node: number,
     headers: Readonly<Record<string, string>> = {},
   ): Promise<RawClient> {
-    return new RawClient(scene, node, headers).opened();
+    return new RawClient(harness, node, headers).opened();
   }
 
   /** Starts an append and withholds its blocks until `releaseBlocks` is called. */
-  static async startStalledAppend(scene: Scene, node: number, offer: Offer): Promise<RawClient> {
-    const client = await RawClient.connect(scene, node);
+  static async startStalledAppend(
+    harness: InteropHarness,
+    node: number,
+    offer: RawUpload,
+  ): Promise<RawClient> {
+    const client = await RawClient.connect(harness, node);
     client.holdBlocks();
     await client.append(offer);
-    await scene.until(`server ${node} asks for blocks`, () =>
+    await harness.until(`server ${node} asks for blocks`, () =>
       client.count("GetBlock") > 0 ? null : "not yet",
     );
     return client;
@@ -89,40 +93,40 @@ export class RawClient extends Link {
   }
   releaseBlocks(): void {
     this.#isHeld = () => false;
-    for (const give of this.#held.splice(0)) give();
+    for (const release of this.#held.splice(0)) release();
   }
 
-  override async request(type: string, members: Members): Promise<Answer> {
-    return (await super.request(type, members, ANSWER_MS)) ?? wrong(`no answer to ${type}`);
+  override async request(type: string, requestFields: OutgoingFields): Promise<RawResponse> {
+    return (await super.request(type, requestFields, RESPONSE_TIMEOUT_MS)) ?? failRow(`no answer to ${type}`);
   }
 
   /** Sends a request and returns the fields of its response. An error response fails the row. */
-  async get(type: string, members: Members): Promise<Fields> {
-    const answer = await this.request(type, members);
-    return answer.kind === "response"
-      ? answer.fields
-      : wrong(`${type} was answered with an error: ${answer.text}`);
+  async get(type: string, requestFields: OutgoingFields): Promise<DecodedFields> {
+    const response = await this.request(type, requestFields);
+    return response.kind === "response"
+      ? response.fields
+      : failRow(`${type} was answered with an error: ${response.text}`);
   }
 
   /** Announces and uploads a tree. Returns null if the server accepts it, and otherwise the rejection reason. */
-  async upload(type: UploadType, offer: Offer): Promise<string | null> {
+  async upload(type: UploadType, offer: RawUpload): Promise<string | null> {
     const { path, signedPath = path, key = this.#harness.key, timestamp = Date.now() } = offer;
     const image = imageOf(offer.content);
     this.#images.set(image.id, image);
     this.announce(image.id);
-    const signatures = [sign(key, payload(signedPath, image.id, timestamp))];
+    const signatures = [sign(key, signedPayloadOf(signedPath, image.id, timestamp))];
     const fields = await this.get(type, uploadOf(type, { ...offer, image: image.id, timestamp, signatures }));
     if (fields.get("accepted") === true) return null;
     const reason = fields.get("reject_reason");
-    return typeof reason === "string" ? reason : wrong(`${type} was refused without a reason`);
+    return typeof reason === "string" ? reason : failRow(`${type} was refused without a reason`);
   }
 
   /** Uploads an append, and fails the row unless the server accepts it. */
-  async append(offer: Offer): Promise<void> {
-    same("upload", await this.upload("AppendDir", offer), null);
+  async append(offer: RawUpload): Promise<void> {
+    expectSameJson("upload", await this.upload("AppendDir", offer), null);
   }
 
-  async #reply(type: string, fields: Fields): Promise<Reply> {
+  async #reply(type: string, fields: DecodedFields): Promise<RawReply> {
     if (type === "GetIndex") {
       const data = this.falseIndex ?? this.#images.get(asHex(fields.get("id")))?.index;
       return data === undefined ? "IndexNotFound" : { data };
@@ -132,7 +136,7 @@ export class RawClient extends Link {
       ({ blocks }) => blocks.get(asHex(fields.get("hash"))) ?? [],
     );
     if (block === undefined) return "CantReadBlock";
-    if (this.#isHeld(block.file)) await new Promise<void>((give) => this.#held.push(give));
+    if (this.#isHeld(block.file)) await new Promise<void>((release) => this.#held.push(release));
     return { data: this.corruptBlock() ?? block.bytes };
   }
 }

@@ -1,11 +1,19 @@
 /** A scripted peer at an address that the servers list. It sends gossip and responds to their requests. */
 import { once } from "node:events";
 import { WebSocketServer } from "ws";
-import { asArray, asHex, asMap, decode, encode, type Fields, type Members } from "../../rig/speaker/cbor.ts";
-import { baseDirs, Datagrams, type Gossip, packetOf } from "../../rig/speaker/datagrams.ts";
-import { Link, type Replier } from "../../rig/speaker/link.ts";
+import {
+  asArray,
+  asHex,
+  asMap,
+  decode,
+  encode,
+  type DecodedFields,
+  type OutgoingFields,
+} from "../../rig/speaker/cbor.ts";
+import { baseDirs, RawGossipSocket, type RawGossipMessage, packetOf } from "../../rig/speaker/datagrams.ts";
+import { RawConnection, type RawRequestHandler } from "../../rig/speaker/link.ts";
 import { hash } from "./image.ts";
-import type { Scene } from "./scene.ts";
+import type { InteropHarness } from "./scene.ts";
 
 /** Computes the configuration hash that gossip uses for a list of base directories. */
 export function configHash(paths: readonly string[]): string {
@@ -14,28 +22,34 @@ export function configHash(paths: readonly string[]): string {
 
 export class RawPeer {
   readonly machine = "ab".repeat(16);
-  readonly #harness: Scene;
-  readonly #datagrams: Datagrams;
+  readonly #harness: InteropHarness;
+  readonly #datagrams: RawGossipSocket;
 
-  private constructor(scene: Scene, datagrams: Datagrams) {
-    this.#harness = scene;
+  private constructor(harness: InteropHarness, datagrams: RawGossipSocket) {
+    this.#harness = harness;
     this.#datagrams = datagrams;
-    scene.onClose(() => datagrams.close());
+    harness.onClose(() => datagrams.close());
   }
 
-  static async open(scene: Scene): Promise<RawPeer> {
-    return new RawPeer(scene, await Datagrams.from(scene.addressOf(scene.scriptedPeerNumber()), scene.port));
+  static async open(harness: InteropHarness): Promise<RawPeer> {
+    return new RawPeer(
+      harness,
+      await RawGossipSocket.from(harness.addressOf(harness.scriptedPeerNumber()), harness.port),
+    );
   }
 
-  sendGossip(node: number, yourConfig: string | null, gossip: Gossip): void {
+  sendGossip(node: number, yourConfig: string | null, gossip: RawGossipMessage): void {
     void this.#datagrams.send(this.#harness.addressOf(node), packetOf(this.machine, gossip, yourConfig));
   }
 
-  sendHeartbeat(node: number, yourConfig: string | null, more: Members = {}): void {
+  sendHeartbeat(node: number, yourConfig: string | null, more: OutgoingFields = {}): void {
     this.sendGossip(node, yourConfig, baseDirs(more));
   }
 
-  receivedFrom(node: number, variant: string): readonly { readonly machine: string; readonly body: Fields }[] {
+  receivedFrom(
+    node: number,
+    variant: string,
+  ): readonly { readonly machine: string; readonly body: DecodedFields }[] {
     return this.#datagrams.packets.flatMap(({ from, bytes }) => {
       const packet = asMap(decode(bytes));
       const [found, body] = asArray(packet.get("message"));
@@ -44,11 +58,14 @@ export class RawPeer {
     });
   }
 
-  async serve(reply: Replier): Promise<void> {
-    const scene = this.#harness;
-    const server = new WebSocketServer({ host: scene.addressOf(scene.scriptedPeerNumber()), port: scene.port });
-    server.on("connection", (socket) => new Link(socket, reply));
-    scene.onClose(() => {
+  async serve(reply: RawRequestHandler): Promise<void> {
+    const harness = this.#harness;
+    const server = new WebSocketServer({
+      host: harness.addressOf(harness.scriptedPeerNumber()),
+      port: harness.port,
+    });
+    server.on("connection", (socket) => new RawConnection(socket, reply));
+    harness.onClose(() => {
       for (const client of server.clients) client.terminate();
       server.close();
     });

@@ -3,11 +3,11 @@
  */
 
 export const ROLES = ["server", "other-server", "client"] as const;
-export type Role = (typeof ROLES)[number];
+export type InteropRole = (typeof ROLES)[number];
 /** A role, or one of the executables of the first release, which some rows build from the repository's history. */
-export type Program = Role | "first-server" | "first-client";
+export type InteropParticipant = InteropRole | "first-server" | "first-client";
 
 /** Maps a letter of a row's `cluster` string to its participant. */
-export function roleOf(letter: string): Program {
+export function roleOf(letter: string): InteropParticipant {
   return letter === "s" ? "server" : letter === "f" ? "first-server" : "other-server";
 }

@@ -6,239 +6,248 @@
  */
 import { readdirSync, writeFileSync } from "node:fs";
 import { pause } from "../../rig/process.ts";
-import { closeServer } from "../../rig/closed.ts";
-import { killed, otherwise, removed } from "./faults.ts";
-import { client, type Row } from "./row.ts";
-import type { Scene } from "./scene.ts";
-import { program, type Tree, tree } from "./tree.ts";
-import { site } from "./trees.ts";
-import { holds, wrong } from "./wrong.ts";
+import { configureClosedMode } from "../../rig/closed.ts";
+import { killServer, faultHandledByRow, removeImageFile } from "./faults.ts";
+import { requiresOfClient, type InteropRow } from "./row.ts";
+import type { InteropHarness } from "./scene.ts";
+import { executableFile, type FixtureTree, tree } from "./tree.ts";
+import { sampleSite } from "./trees.ts";
+import { expectTrue, failRow } from "./wrong.ts";
 
 const PATH = "/site/current";
-const BEFORE = site("one");
-const CRASHED = 101; // The exit status of a 0.6.12 client that panics.
-const SHORT = { options: ["-t", "15s"] };
-const LATIN = Buffer.from("J\xfcrgen.txt", "latin1");
+const BEFORE = sampleSite("one");
+const PANIC_STATUS = 101; // The exit status of a 0.6.12 client that panics.
+const SHORT_DEADLINE = { options: ["-t", "15s"] };
+const LATIN1_NAME = Buffer.from("J\xfcrgen.txt", "latin1");
 
-async function notText(scene: Scene, entry: number): Promise<void> {
-  await scene.startWithImage(PATH, BEFORE);
-  const folder = scene.source(tree({ "/plain": "1" }));
-  writeFileSync(Buffer.concat([Buffer.from(`${folder}/`), LATIN]), "hello");
-  const words = ["--replace", `${folder}:${PATH}`, "-t", "10s"];
-  const { status, stderr } = await scene.client("sync", words, scene.hosts(entry)).ended;
+async function uploadNonUtf8Name(harness: InteropHarness, entry: number): Promise<void> {
+  await harness.startWithImage(PATH, BEFORE);
+  const directory = harness.source(tree({ "/plain": "1" }));
+  writeFileSync(Buffer.concat([Buffer.from(`${directory}/`), LATIN1_NAME]), "hello");
+  const args = ["--replace", `${directory}:${PATH}`, "-t", "10s"];
+  const { status, stderr } = await harness.client("sync", args, harness.hosts(entry)).ended;
   const has = (node: number): boolean =>
-    readdirSync(scene.imageDirectoryOf(node, PATH), { encoding: "buffer" }).some((name) => name.equals(LATIN));
+    readdirSync(harness.imageDirectoryOf(node, PATH), { encoding: "buffer" }).some((name) =>
+      name.equals(LATIN1_NAME),
+    );
   if (status === 0)
-    for (const node of scene.all)
-      await scene.until(`server ${node} has the name`, () => (has(node) ? null : "not yet"));
-  else holds(`the refusal names the file: ${stderr}`, stderr.includes("J\\xfcrgen.txt"));
-  await scene.checkpoint("ended");
+    for (const node of harness.all)
+      await harness.until(`server ${node} has the name`, () => (has(node) ? null : "not yet"));
+  else expectTrue(`the refusal names the file: ${stderr}`, stderr.includes("J\\xfcrgen.txt"));
+  await harness.checkpoint("ended");
   // All servers must still be running and accept another upload.
-  const after = site("two");
-  await scene.upload("replace", after, PATH, scene.hosts(entry), SHORT);
-  await scene.waitForImage(PATH, after);
+  const after = sampleSite("two");
+  await harness.upload("replace", after, PATH, harness.hosts(entry), SHORT_DEADLINE);
+  await harness.waitForImage(PATH, after);
 }
 
-function patched(id: string, title: string, change: readonly string[], after: Tree, file: string): Row {
+function patchRow(
+  id: string,
+  title: string,
+  change: readonly string[],
+  after: FixtureTree,
+  file: string,
+): InteropRow {
   return {
     id,
     title,
     cluster: "oo",
-    needs: client("patch"),
-    async run(scene) {
-      await scene.startWithImage(PATH, BEFORE);
-      const words = ["-d", PATH, ...change, "-t", "20s"];
-      scene.expectStatus(await scene.client("patch", words, scene.hosts(1)).ended, 0);
-      await scene.checkpoint("ended");
-      await scene.waitForImage(PATH, after);
+    needs: requiresOfClient("patch"),
+    async run(harness) {
+      await harness.startWithImage(PATH, BEFORE);
+      const args = ["-d", PATH, ...change, "-t", "20s"];
+      harness.expectStatus(await harness.client("patch", args, harness.hosts(1)).ended, 0);
+      await harness.checkpoint("ended");
+      await harness.waitForImage(PATH, after);
     },
-    plant: removed("ended", 2, PATH, file),
+    plant: removeImageFile("ended", 2, PATH, file),
   };
 }
 
-const moved = (): Tree => {
-  const own = BEFORE.get("/data/own") ?? wrong("the site has this file");
+const treeAfterRename = (): FixtureTree => {
+  const own = BEFORE.get("/data/own") ?? failRow("the site has this file");
   return new Map([...BEFORE, ["/moved", own] as const].filter(([path]) => path !== "/data/own"));
 };
 
 /** Runs uploads back to back while a server is repeatedly stopped and restarted. */
-async function stopsUnderClients(scene: Scene): Promise<void> {
-  await scene.startAll();
-  const over = new AbortController();
+async function restartDuringUploads(harness: InteropHarness): Promise<void> {
+  await harness.startAll();
+  const abort = new AbortController();
   const uploading = (async () => {
-    for (let nth = 0; !over.signal.aborted; nth++) {
+    for (let nth = 0; !abort.signal.aborted; nth++) {
       const content = tree({ "/nth": `${nth}` });
-      const { status, stderr } = await scene.sync(
+      const { status, stderr } = await harness.sync(
         "append",
         content,
         `/site/v${nth}`,
-        scene.hosts(1, 2),
-        SHORT,
+        harness.hosts(1, 2),
+        SHORT_DEADLINE,
       );
-      holds(`a client has crashed: ${stderr.slice(-600)}`, status !== CRASHED);
+      expectTrue(`a client has crashed: ${stderr.slice(-600)}`, status !== PANIC_STATUS);
     }
   })();
   const stopping = (async () => {
     try {
-      for (let turn = 0; turn < 3; turn++) {
+      for (let round = 0; round < 3; round++) {
         await pause(500);
-        await scene.stop(1, "SIGTERM");
-        await scene.start(1);
+        await harness.stop(1, "SIGTERM");
+        await harness.start(1);
       }
     } finally {
-      over.abort();
+      abort.abort();
     }
   })();
   await Promise.all([stopping, uploading]);
-  await scene.checkpoint("ended");
-  await scene.upload("append", BEFORE, PATH, scene.hosts(1), SHORT);
-  await scene.waitForImage(PATH, BEFORE);
+  await harness.checkpoint("ended");
+  await harness.upload("append", BEFORE, PATH, harness.hosts(1), SHORT_DEADLINE);
+  await harness.waitForImage(PATH, BEFORE);
 }
 
 /** Downgrades a server that has proved the cluster key to one that cannot, and then reloads the other servers. */
-async function goesBack(scene: Scene): Promise<void> {
+async function downgradeFromClusterKey(harness: InteropHarness): Promise<void> {
   const ours = [1, 3];
-  const { role } = scene.setup(2);
-  scene.setup(2).role = "server";
-  const close = (node: number): void => closeServer(scene.configOf(node), undefined, "mixed");
-  for (const node of scene.all) {
-    scene.writeConfig(node);
+  const { role } = harness.setup(2);
+  harness.setup(2).role = "server";
+  const close = (node: number): void => configureClosedMode(harness.configOf(node), undefined, "mixed");
+  for (const node of harness.all) {
+    harness.writeConfig(node);
     close(node);
   }
-  await scene.startAll();
+  await harness.startAll();
   const isProved = async (node: number): Promise<string | null> => {
-    const { security } = (await scene.page(node)) as {
+    const { security } = (await harness.page(node)) as {
       readonly security: { readonly servers: readonly { readonly proved: boolean }[] };
     };
     return security.servers.every(({ proved }) => proved) ? null : "not yet";
   };
-  for (const node of ours) await scene.until(`server ${node} has all proofs`, () => isProved(node));
-  await scene.stop(2, "SIGTERM");
-  const setup = scene.setup(2);
+  for (const node of ours) await harness.until(`server ${node} has all proofs`, () => isProved(node));
+  await harness.stop(2, "SIGTERM");
+  const setup = harness.setup(2);
   setup.role = role;
   // If our build plays this role, open mode emulates a server without cluster key support.
-  if (!scene.isForeign(role)) setup.options = ["--mode", "open"];
-  await scene.start(2);
-  await scene.checkpoint("back");
-  if (!scene.faultInjected) for (const node of ours) process.kill(scene.pidOf(node), "SIGHUP");
-  await scene.upload("append", BEFORE, PATH, scene.hosts(2));
-  await scene.waitForImage(PATH, BEFORE);
+  if (!harness.isForeign(role)) setup.options = ["--mode", "open"];
+  await harness.start(2);
+  await harness.checkpoint("back");
+  if (!harness.faultInjected) for (const node of ours) process.kill(harness.pidOf(node), "SIGHUP");
+  await harness.upload("append", BEFORE, PATH, harness.hosts(2));
+  await harness.waitForImage(PATH, BEFORE);
 }
 
-async function historyCounts(scene: Scene): Promise<void> {
-  await scene.startWithImage(PATH, BEFORE);
-  await scene.checkpoint("there");
-  const { stdout } = await scene.client("history", ["-d", PATH], scene.hosts(2)).ended;
-  holds(`history counts three servers: ${stdout}`, stdout.includes("on 3 of 3 servers"));
+async function checkHistoryCount(harness: InteropHarness): Promise<void> {
+  await harness.startWithImage(PATH, BEFORE);
+  await harness.checkpoint("there");
+  const { stdout } = await harness.client("history", ["-d", PATH], harness.hosts(2)).ended;
+  expectTrue(`history counts three servers: ${stdout}`, stdout.includes("on 3 of 3 servers"));
 }
 
 /**
  * 0.6.12 servers ignore `server.yaml`, so the client may report that they ran no check hook. It must not report that
  * about our servers.
  */
-async function namesUnchecked(scene: Scene): Promise<void> {
-  for (const node of scene.all) {
-    scene.writeConfig(node);
-    writeFileSync(`${scene.configOf(node)}/server.yaml`, "check: [sh, -c, 'exit 0']\nkeep-versions: 2\n");
+async function checkMissingHookNote(harness: InteropHarness): Promise<void> {
+  for (const node of harness.all) {
+    harness.writeConfig(node);
+    writeFileSync(`${harness.configOf(node)}/server.yaml`, "check: [sh, -c, 'exit 0']\nkeep-versions: 2\n");
   }
-  await scene.startWithImage(PATH, BEFORE);
-  await scene.checkpoint("there");
-  const replaced = await scene.sync("replace", site("two"), PATH, scene.hosts(2), SHORT);
-  await scene.waitForImage(PATH, site("two"));
-  const back = await scene.client("rollback", ["-d", PATH, ...SHORT.options], scene.hosts(2)).ended;
-  for (const ended of [replaced, back]) {
-    scene.expectStatus(ended, 0);
+  await harness.startWithImage(PATH, BEFORE);
+  await harness.checkpoint("there");
+  const replaced = await harness.sync("replace", sampleSite("two"), PATH, harness.hosts(2), SHORT_DEADLINE);
+  await harness.waitForImage(PATH, sampleSite("two"));
+  const rollback = await harness.client("rollback", ["-d", PATH, ...SHORT_DEADLINE.options], harness.hosts(2))
+    .ended;
+  for (const ended of [replaced, rollback]) {
+    harness.expectStatus(ended, 0);
     const [, named = ""] = /^note: \S+ (.*) ran no check hook, /m.exec(ended.stderr) ?? [];
     for (const node of [1, 2])
-      holds(
+      expectTrue(
         `server ${node} has checked it: ${named}`,
-        !new RegExp(`\\bn${node}\\b|${scene.addressOf(node)}:`).test(named),
+        !new RegExp(`\\bn${node}\\b|${harness.addressOf(node)}:`).test(named),
       );
   }
-  await scene.waitForImage(PATH, BEFORE);
+  await harness.waitForImage(PATH, BEFORE);
 }
 
-async function withoutCheck(scene: Scene): Promise<void> {
-  await scene.stop(1, "SIGTERM");
-  writeFileSync(`${scene.configOf(1)}/server.yaml`, "keep-versions: 2\n");
-  await scene.start(1);
+async function removeCheckHook(harness: InteropHarness): Promise<void> {
+  await harness.stop(1, "SIGTERM");
+  writeFileSync(`${harness.configOf(1)}/server.yaml`, "keep-versions: 2\n");
+  await harness.start(1);
 }
 
 /** The client queries which key signed the version, but 0.6.12 has no such status page. */
-async function ofAnotherSigner(scene: Scene): Promise<void> {
-  const colleague = scene.newKey("colleague");
-  scene.setupAll((setup) => (setup.masterKeys = [scene.key, colleague]));
-  await scene.startWithImage(PATH, BEFORE);
-  writeFileSync(scene.path("local"), "new");
-  const words = ["-d", PATH, "-s", scene.path("local"), "-f", "/new", ...SHORT.options];
-  scene.expectStatus(await scene.client("put-file", words, scene.hosts(2), { key: colleague }).ended, 0);
-  await scene.checkpoint("ended");
-  await scene.waitForImage(PATH, new Map([...BEFORE, ...tree({ "/new": "new" })]));
+async function putFileWithAnotherKey(harness: InteropHarness): Promise<void> {
+  const colleague = harness.newKey("colleague");
+  harness.setupAll((setup) => (setup.masterKeys = [harness.key, colleague]));
+  await harness.startWithImage(PATH, BEFORE);
+  writeFileSync(harness.path("local"), "new");
+  const args = ["-d", PATH, "-s", harness.path("local"), "-f", "/new", ...SHORT_DEADLINE.options];
+  harness.expectStatus(await harness.client("put-file", args, harness.hosts(2), { key: colleague }).ended, 0);
+  await harness.checkpoint("ended");
+  await harness.waitForImage(PATH, new Map([...BEFORE, ...tree({ "/new": "new" })]));
 }
 
-export const BESIDE: readonly Row[] = [
+export const LEGACY_HAZARD_ROWS: readonly InteropRow[] = [
   {
     id: "not-text-through-server",
     title: "a non-UTF-8 name is replicated or refused, and crashes no server",
     cluster: "so",
-    needs: client("a refusal of names that end servers"),
-    run: (scene) => notText(scene, 1),
-    plant: killed("ended", 2),
+    needs: requiresOfClient("a refusal of names that end servers"),
+    run: (harness) => uploadNonUtf8Name(harness, 1),
+    plant: killServer("ended", 2),
   },
   {
     id: "not-text-through-other",
     title: "a non-UTF-8 name crashes no server in a cluster of --other-server only",
     cluster: "oo",
-    needs: client("a refusal of names that end servers"),
-    run: (scene) => notText(scene, 1),
-    plant: killed("ended", 2),
+    needs: requiresOfClient("a refusal of names that end servers"),
+    run: (harness) => uploadNonUtf8Name(harness, 1),
+    plant: killServer("ended", 2),
   },
-  patched(
+  patchRow(
     "patch-rename",
     "patch renames a file in a cluster of --other-server only",
     ["--rename", "/data/own:/moved"],
-    moved(),
+    treeAfterRename(),
     "/moved",
   ),
-  patched(
+  patchRow(
     "patch-copy",
     "patch copies a file in a cluster of --other-server only",
     ["--copy", "/data/same:/again"],
-    new Map([...BEFORE, ["/again", BEFORE.get("/data/same") ?? wrong("the site has this file")] as const]),
+    new Map([...BEFORE, ["/again", BEFORE.get("/data/same") ?? failRow("the site has this file")] as const]),
     "/again",
   ),
-  patched(
+  patchRow(
     "patch-set-exec",
     "patch sets the executable bit in a cluster of --other-server only",
     ["--set-exec", "/index.html"],
-    new Map([...BEFORE, ["/index.html", program("<p>one</p>\n")] as const]),
+    new Map([...BEFORE, ["/index.html", executableFile("<p>one</p>\n")] as const]),
     "/index.html",
   ),
   {
     id: "put-file-of-another-signer",
     title: "put-file changes a version that another key signed",
     cluster: "so",
-    run: ofAnotherSigner,
-    plant: removed("ended", 1, PATH, "/new"),
+    run: putFileWithAnotherKey,
+    plant: removeImageFile("ended", 1, PATH, "/new"),
   },
   {
     id: "history-counts-all",
     title: "history counts the servers of both implementations that have the current version",
     cluster: "soo",
-    needs: [...client("history"), { role: "server", feature: "history" }],
-    run: historyCounts,
-    plant: { ...killed("there", 3), expectedError: /history counts three/ },
+    needs: [...requiresOfClient("history"), { role: "server", feature: "history" }],
+    run: checkHistoryCount,
+    plant: { ...killServer("there", 3), expectedError: /history counts three/ },
   },
   {
     id: "checked-nothing",
     title: "sync and rollback do not report a missing check hook for servers that ran one",
     cluster: "sso",
-    needs: [...client("rollback"), { role: "server", feature: "hooks" }],
-    run: namesUnchecked,
+    needs: [...requiresOfClient("rollback"), { role: "server", feature: "hooks" }],
+    run: checkMissingHookNote,
     plant: {
       at: "there",
       what: "server 1 has no check hook",
-      act: withoutCheck,
+      act: removeCheckHook,
       expectedError: /server 1 has checked it/,
     },
   },
@@ -246,15 +255,15 @@ export const BESIDE: readonly Row[] = [
     id: "stop-under-clients",
     title: "a client does not crash when it connects to a server that is shutting down",
     cluster: "so",
-    run: stopsUnderClients,
-    plant: killed("ended", 2),
+    run: restartDuringUploads,
+    plant: killServer("ended", 2),
   },
   {
     id: "back-from-a-cluster-key",
     title: "peers accept a server that lost its cluster key once they are reloaded",
     cluster: "sos",
     needs: [{ role: "server", feature: "a cluster key" }],
-    run: goesBack,
-    plant: otherwise("back", "the others are not reloaded", /server \d has/),
+    run: downgradeFromClusterKey,
+    plant: faultHandledByRow("back", "the others are not reloaded", /server \d has/),
   },
 ];

@@ -3,41 +3,45 @@
  * peer.
  */
 import { asArray, asHex, asMap, bytesOf, encode } from "../../rig/speaker/cbor.ts";
-import { hash, imageOf, payload, sign } from "./image.ts";
+import { hash, imageOf, signedPayloadOf, sign } from "./image.ts";
 import { configHash, RawPeer } from "./raw-peer.ts";
-import type { Plant, Row } from "./row.ts";
+import type { RowFault, InteropRow } from "./row.ts";
 import { listingHash } from "./rows-page.ts";
 import { pause } from "../../rig/process.ts";
 import type { DirectoryOptions } from "../../rig/server.ts";
-import { POLL_MS, type Scene } from "./scene.ts";
-import { site } from "./trees.ts";
-import { same } from "./wrong.ts";
+import { POLL_MS, type InteropHarness } from "./scene.ts";
+import { sampleSite } from "./trees.ts";
+import { expectSameJson } from "./wrong.ts";
 
 const PATH = "/site/current";
-const [V1, V2] = [site("one"), site("two")];
+const [V1, V2] = [sampleSite("one"), sampleSite("two")];
 
-export const GOSSIPS: readonly Row[] = [
-  gossip(
+export const GOSSIP_ROWS: readonly InteropRow[] = [
+  gossipRow(
     "gossip-config-sync",
     "a server sends its sorted base directories to a peer until the peer echoes their hash",
-    async (scene, peer) => {
+    async (harness, peer) => {
       const list = ["/another", "/site"];
-      for (const node of scene.all) {
-        await scene.until(`server ${node} tells its list`, () => {
+      for (const node of harness.all) {
+        await harness.until(`server ${node} tells its list`, () => {
           peer.sendHeartbeat(node, null);
-          const told = peer.receivedFrom(node, "ConfigSync").map(({ body }) => body.get("paths"));
-          return told.some((paths) => JSON.stringify(paths) === JSON.stringify(list))
+          const received = peer.receivedFrom(node, "ConfigSync").map(({ body }) => body.get("paths"));
+          return received.some((paths) => JSON.stringify(paths) === JSON.stringify(list))
             ? null
-            : JSON.stringify(told);
+            : JSON.stringify(received);
         });
         await pause(POLL_MS);
         const before = peer.receivedFrom(node, "ConfigSync").length;
-        const right = scene.faultInjected ? null : configHash(list);
-        for (let look = 0; look < 40; look++) {
-          if (look % 10 === 0) peer.sendHeartbeat(node, right);
+        const knownHash = harness.faultInjected ? null : configHash(list);
+        for (let poll = 0; poll < 40; poll++) {
+          if (poll % 10 === 0) peer.sendHeartbeat(node, knownHash);
           await pause(POLL_MS);
         }
-        same(`lists of server ${node} after it was known`, peer.receivedFrom(node, "ConfigSync").length, before);
+        expectSameJson(
+          `lists of server ${node} after it was known`,
+          peer.receivedFrom(node, "ConfigSync").length,
+          before,
+        );
       }
     },
     {
@@ -47,57 +51,59 @@ export const GOSSIPS: readonly Row[] = [
     },
     { site: {}, another: {} },
   ),
-  gossip(
+  gossipRow(
     "gossip-base-dirs",
     "a server gossips its base directory digests every second from its listening port",
-    async (scene, peer) => {
-      for (const node of scene.all)
-        await scene.until(`server ${node} tells the hash of /site`, () => {
+    async (harness, peer) => {
+      for (const node of harness.all)
+        await harness.until(`server ${node} tells the hash of /site`, () => {
           peer.sendHeartbeat(node, null);
-          const told = peer
+          const received = peer
             .receivedFrom(node, "BaseDirs")
             .map(({ body }) => asHex(asMap(body.get("base_dirs")).get("/site")));
-          return told.includes(listingHash(scene, node, ["current"])) ? null : told.slice(-2).join();
+          return received.includes(listingHash(harness, node, ["current"]))
+            ? null
+            : received.slice(-2).join();
         });
       const [packet] = peer.receivedFrom(1, "BaseDirs");
-      same(
+      expectSameJson(
         "the order of the fields",
         [...(packet?.body.keys() ?? [])],
         ["in_progress", "watching", "deleted", "base_dirs", "complete"],
       );
-      same("its sender", packet?.machine, scene.setup(1).machine);
+      expectSameJson("its sender", packet?.machine, harness.setup(1).machine);
     },
     {
       what: "server 2 is killed",
-      act: (scene) => scene.stop(2),
+      act: (harness) => harness.stop(2),
       expectedError: /server 2 tells the hash/,
     },
   ),
-  gossip(
+  gossipRow(
     "gossip-complete-ack",
     "a server acknowledges a Complete message even if no client is waiting for it",
-    async (scene, peer) => {
-      for (const node of scene.all) {
-        const path = scene.faultInjected ? "/site/elsewhere" : PATH;
-        await scene.until(`server ${node} acknowledges`, () => {
+    async (harness, peer) => {
+      for (const node of harness.all) {
+        const path = harness.faultInjected ? "/site/elsewhere" : PATH;
+        await harness.until(`server ${node} acknowledges`, () => {
           peer.sendHeartbeat(node, null);
           peer.sendGossip(node, null, ["Complete", { path, image: bytesOf("ee".repeat(32)) }]);
-          const told = peer.receivedFrom(node, "CompleteAck").map(({ body }) => body.get("path"));
-          return told.includes(PATH) ? null : `it acknowledges ${told.length} others`;
+          const received = peer.receivedFrom(node, "CompleteAck").map(({ body }) => body.get("path"));
+          return received.includes(PATH) ? null : `it acknowledges ${received.length} others`;
         });
       }
     },
     { what: "the peer sends a different path", act: () => undefined, expectedError: /server 1 acknowledges/ },
   ),
-  gossip(
+  gossipRow(
     "gossip-pulls",
     "a server fetches an announced image from the announcing peer's address and port",
-    async (scene, peer) => {
+    async (harness, peer) => {
       const image = imageOf(V2);
       const timestamp = Date.now();
       const signature = sign(
-        scene.faultInjected ? scene.unknownKey : scene.key,
-        payload("/site/pulled", image.id, timestamp),
+        harness.faultInjected ? harness.unknownKey : harness.key,
+        signedPayloadOf("/site/pulled", image.id, timestamp),
       );
       const dirs = new Map([
         [
@@ -125,10 +131,10 @@ export const GOSSIPS: readonly Row[] = [
         return { data: block.bytes };
       });
       const listing = bytesOf(hash(encode(dirs)));
-      for (const node of scene.all)
-        await scene.until(`server ${node} has /site/pulled`, () => {
+      for (const node of harness.all)
+        await harness.until(`server ${node} has /site/pulled`, () => {
           peer.sendHeartbeat(node, null, { base_dirs: new Map([["/site", listing]]) });
-          return scene.findMismatch(node, "/site/pulled", V2);
+          return harness.findMismatch(node, "/site/pulled", V2);
         });
     },
     {
@@ -140,28 +146,28 @@ export const GOSSIPS: readonly Row[] = [
 ];
 
 /** Builds a row whose servers list a scripted peer. */
-function gossip(
+function gossipRow(
   id: string,
   title: string,
-  talk: (scene: Scene, peer: RawPeer) => Promise<void>,
-  plant: Omit<Plant, "at">,
+  exchange: (harness: InteropHarness, peer: RawPeer) => Promise<void>,
+  plant: Omit<RowFault, "at">,
   directories: Record<string, DirectoryOptions> = { site: {} },
-): Row {
+): InteropRow {
   return {
     id,
     title,
     cluster: "so",
-    async run(scene) {
-      scene.setupAll((setup) => {
-        setup.peers = [1, 2, scene.scriptedPeerNumber()];
+    async run(harness) {
+      harness.setupAll((setup) => {
+        setup.peers = [1, 2, harness.scriptedPeerNumber()];
         setup.directories = directories;
       });
-      await scene.startAll();
-      await scene.upload("append", V1, PATH, scene.hosts(1), { options: ["-t", "20s"] });
-      await scene.waitForImage(PATH, V1);
-      const peer = await RawPeer.open(scene);
-      await scene.checkpoint("there");
-      await talk(scene, peer);
+      await harness.startAll();
+      await harness.upload("append", V1, PATH, harness.hosts(1), { options: ["-t", "20s"] });
+      await harness.waitForImage(PATH, V1);
+      const peer = await RawPeer.open(harness);
+      await harness.checkpoint("there");
+      await exchange(harness, peer);
     },
     plant: { at: "there", ...plant },
   };

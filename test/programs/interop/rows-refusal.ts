@@ -3,92 +3,92 @@
  * with raw requests and through the client.
  */
 import { existsSync } from "node:fs";
-import { readTree } from "../../../adapters/demo/tree.ts";
-import type { Ended } from "../../rig/process.ts";
-import { rowsOf } from "../../rig/rig.ts";
-import { configured, otherwise } from "./faults.ts";
-import { imageOf, type Key } from "./image.ts";
-import { type Offer, RawClient } from "./raw-client.ts";
-import { type Need, type Plant, type Row, servers } from "./row.ts";
+import { digestTree } from "../../../adapters/demo/tree.ts";
+import type { ProcessResult } from "../../rig/process.ts";
+import { parseJsonRows } from "../../rig/rig.ts";
+import { misconfigure, faultHandledByRow } from "./faults.ts";
+import { imageOf, type UploadKeyPair } from "./image.ts";
+import { type RawUpload, RawClient } from "./raw-client.ts";
+import { type FeatureRequirement, type RowFault, type InteropRow, requiresOfServers } from "./row.ts";
 import type { DirectoryOptions } from "../../rig/server.ts";
-import type { Scene } from "./scene.ts";
-import { site } from "./trees.ts";
-import { holds, same } from "./wrong.ts";
+import type { InteropHarness } from "./scene.ts";
+import { sampleSite } from "./trees.ts";
+import { expectTrue, expectSameJson } from "./wrong.ts";
 
 const PATH = "/site/current";
-const [V1, V2, V3] = [site("one"), site("two"), site("three")];
+const [V1, V2, V3] = [sampleSite("one"), sampleSite("two"), sampleSite("three")];
 const FIVE_MINUTES_MS = 300_000;
 
-type Ask = {
+type UploadAttempt = {
   readonly type: "AppendDir" | "ReplaceDir";
-  readonly offer: Offer;
+  readonly offer: RawUpload;
 };
-type Refusal = {
+type RejectionSpec = {
   readonly id: string;
   readonly title: string;
   readonly reason: string;
   readonly directories?: Record<string, DirectoryOptions>;
   /** Images that are committed on each server beforehand. */
   readonly before?: readonly (readonly [string, typeof V1])[];
-  readonly attempts: (scene: Scene) => readonly Ask[];
+  readonly attempts: (harness: InteropHarness) => readonly UploadAttempt[];
   /** Returns the `sync` arguments that provoke the same rejection, or null if the client cannot provoke it. */
-  readonly syncArgs?: (scene: Scene) => readonly string[] | null;
+  readonly syncArgs?: (harness: InteropHarness) => readonly string[] | null;
   readonly useUnknownKey?: boolean;
-  readonly needs?: readonly Need[];
-  readonly plant: Plant;
+  readonly needs?: readonly FeatureRequirement[];
+  readonly plant: RowFault;
 };
 
-const append = (path: string, content = V1, more: Partial<Offer> = {}): Ask => ({
+const append = (path: string, content = V1, more: Partial<RawUpload> = {}): UploadAttempt => ({
   type: "AppendDir",
   offer: { path, content, ...more },
 });
-const replace = (path: string, content = V1, more: Partial<Offer> = {}): Ask => ({
+const replace = (path: string, content = V1, more: Partial<RawUpload> = {}): UploadAttempt => ({
   type: "ReplaceDir",
   offer: { path, content, ...more },
 });
 
 /** Builds a row with one isolated server of each implementation. A rejected upload must leave the disk unchanged. */
-function refused({
+function rejectionRow({
   id,
   title,
   reason,
   directories,
   before = [],
-  attempts: asks,
-  syncArgs: words,
-  useUnknownKey: strange = false,
+  attempts,
+  syncArgs,
+  useUnknownKey = false,
   needs = [],
   plant,
-}: Refusal): Row {
+}: RejectionSpec): InteropRow {
   return {
     id,
     title,
     cluster: "so",
     needs,
-    async run(scene) {
-      scene.isolateServers();
-      if (directories !== undefined) scene.setupAll((setup) => (setup.directories = { ...directories }));
-      await scene.startAll();
-      const key = strange ? scene.unknownKey : scene.key;
-      for (const node of scene.all) {
+    async run(harness) {
+      harness.isolateServers();
+      if (directories !== undefined) harness.setupAll((setup) => (setup.directories = { ...directories }));
+      await harness.startAll();
+      const key = useUnknownKey ? harness.unknownKey : harness.key;
+      for (const node of harness.all) {
         for (const [path, content] of before) {
-          await scene.upload("append", content, path, scene.hosts(node));
-          await scene.waitForImage(path, content, [node]);
+          await harness.upload("append", content, path, harness.hosts(node));
+          await harness.waitForImage(path, content, [node]);
         }
       }
-      await scene.checkpoint("there");
-      for (const node of scene.all) {
-        const stored = storedOn(scene, node);
-        const client = await RawClient.connect(scene, node);
-        for (const { type, offer } of asks(scene)) {
+      await harness.checkpoint("there");
+      for (const node of harness.all) {
+        const stored = diskDigestsOf(harness, node);
+        const client = await RawClient.connect(harness, node);
+        for (const { type, offer } of attempts(harness)) {
           const found = await client.upload(type, { key, ...offer });
-          same(`${type} of ${offer.path} to server ${node}`, found, reason);
+          expectSameJson(`${type} of ${offer.path} to server ${node}`, found, reason);
         }
-        const asked = words?.(scene) ?? null;
-        if (asked !== null) await throughClient(scene, node, asked, key, reason);
-        for (const [path, content] of before) await scene.waitForImage(path, content, [node]);
-        if (!scene.isForeign(scene.setup(node).role))
-          same(`the disk of server ${node}`, storedOn(scene, node), stored);
+        const clientArgs = syncArgs?.(harness) ?? null;
+        if (clientArgs !== null) await checkRejectionViaClient(harness, node, clientArgs, key, reason);
+        for (const [path, content] of before) await harness.waitForImage(path, content, [node]);
+        if (!harness.isForeign(harness.setup(node).role))
+          expectSameJson(`the disk of server ${node}`, diskDigestsOf(harness, node), stored);
       }
     },
     plant,
@@ -99,272 +99,284 @@ function refused({
  * Returns digests of a server's images, states and indexes. It skips the other database files, such as counters, which
  * the server rewrites periodically.
  */
-function storedOn(scene: Scene, node: number): readonly string[] {
-  const folders = [
-    scene.rootOf(node),
-    ...["signatures", "indexes"].map((name) => `${scene.dbOf(node)}/${name}`),
+function diskDigestsOf(harness: InteropHarness, node: number): readonly string[] {
+  const directories = [
+    harness.rootOf(node),
+    ...["signatures", "indexes"].map((name) => `${harness.dbOf(node)}/${name}`),
   ];
-  return folders.filter((folder) => existsSync(folder)).map((folder) => readTree(folder).digest);
+  return directories
+    .filter((directory) => existsSync(directory))
+    .map((directory) => digestTree(directory).digest);
 }
 
 /**
  * Checks a rejection through the client. Our client must also name the server and the keys that it tried, and keep
  * stdout empty without `--json`.
  */
-async function throughClient(
-  scene: Scene,
+async function checkRejectionViaClient(
+  harness: InteropHarness,
   node: number,
-  words: readonly string[],
-  key: Key,
+  syncArgs: readonly string[],
+  key: UploadKeyPair,
   reason: string,
 ): Promise<void> {
-  const sync = async (...more: readonly string[]): Promise<Ended> => {
-    const ended = await scene.client(
+  const sync = async (...more: readonly string[]): Promise<ProcessResult> => {
+    const ended = await harness.client(
       "sync",
-      [...words, "-t", scene.isForeign("client") ? "5s" : "20s", ...more],
-      scene.hosts(node),
+      [...syncArgs, "-t", harness.isForeign("client") ? "5s" : "20s", ...more],
+      harness.hosts(node),
       { key },
     ).ended;
-    scene.expectStatus(ended, 3);
+    harness.expectStatus(ended, 3);
     return ended;
   };
   const { stdout, stderr } = await sync();
-  holds(`the client says ${reason}`, `${stdout}${stderr}`.includes(reason));
-  if (scene.isForeign("client")) return;
-  same("its stdout", stdout, "");
+  expectTrue(`the client says ${reason}`, `${stdout}${stderr}`.includes(reason));
+  if (harness.isForeign("client")) return;
+  expectSameJson("its stdout", stdout, "");
   const isNamed = stderr
     .split("\n")
-    .some((line) => line.includes(reason) && line.includes(scene.addressOf(node)));
-  holds(`it names the server: ${stderr}`, isNamed);
-  if (key === scene.unknownKey)
-    holds("it names the key", stderr.includes(key.publicLine.split(" ", 2).join(" ")));
+    .some((line) => line.includes(reason) && line.includes(harness.addressOf(node)));
+  expectTrue(`it names the server: ${stderr}`, isNamed);
+  if (key === harness.unknownKey)
+    expectTrue("it names the key", stderr.includes(key.publicLine.split(" ", 2).join(" ")));
   if (reason !== "dir_is_append_only") return; // The JSON output has the same shape for every reason.
-  const rows = rowsOf(await sync("--json"));
+  const rows = parseJsonRows(await sync("--json"));
   const rejected = rows.find(({ type }) => type === "rejected");
-  same(
+  expectSameJson(
     "its objects",
     [rejected?.["path"], rejected?.["reason"], rows.at(-1)?.["type"]],
     [PATH, reason, "result"],
   );
 }
 
-const says = (reason: string) => new RegExp(`expected "${reason}", found (?!"${reason}")`);
-const unless = (change: (scene: Scene) => void, what: string, reason: string) =>
-  configured(what, change, says(reason));
+const unexpectedReason = (reason: string) => new RegExp(`expected "${reason}", found (?!"${reason}")`);
+const configurationFault = (change: (harness: InteropHarness) => void, what: string, reason: string) =>
+  misconfigure(what, change, unexpectedReason(reason));
 
-export const REFUSALS: readonly Row[] = [
-  refused({
+export const REJECTION_ROWS: readonly InteropRow[] = [
+  rejectionRow({
     id: "reject-no-config",
     title: "no_config: the base directory is not configured",
     reason: "no_config",
     attempts: () => [append("/nowhere/current"), replace("/nowhere/current"), append("/nowhere/too/deep")],
-    syncArgs: (scene) =>
-      scene.isForeign("client") ? null : ["--replace", `${scene.source(V1)}:/nowhere/current`],
-    plant: unless(
-      (scene) => (scene.setup(2).directories = { site: {}, nowhere: {} }),
+    syncArgs: (harness) =>
+      harness.isForeign("client") ? null : ["--replace", `${harness.source(V1)}:/nowhere/current`],
+    plant: configurationFault(
+      (harness) => (harness.setup(2).directories = { site: {}, nowhere: {} }),
       "the base directory is configured",
       "no_config",
     ),
   }),
-  refused({
+  rejectionRow({
     id: "reject-level",
     title: "config_level_mismatch: the path has the wrong depth",
     reason: "config_level_mismatch",
     attempts: () => [append("/site/too/deep"), replace("/site/too/deep")],
-    syncArgs: (scene) => ["--append", `${scene.source(V1)}:/site/too/deep`],
-    plant: unless(
-      (scene) => (scene.setup(1).directories = { site: { levels: 2 } }),
+    syncArgs: (harness) => ["--append", `${harness.source(V1)}:/site/too/deep`],
+    plant: configurationFault(
+      (harness) => (harness.setup(1).directories = { site: { levels: 2 } }),
       "the base directory has that depth",
       "config_level_mismatch",
     ),
   }),
-  refused({
+  rejectionRow({
     id: "reject-signature",
     title: "signature_mismatch: a key that the server does not have",
     reason: "signature_mismatch",
     attempts: () => [append(PATH), replace(PATH)],
-    syncArgs: (scene) => ["--replace", `${scene.source(V1)}:${PATH}`],
+    syncArgs: (harness) => ["--replace", `${harness.source(V1)}:${PATH}`],
     useUnknownKey: true,
     plant: {
       at: "there",
       what: "the key is in the file after all",
-      act(scene) {
-        scene.setup(1).masterKeys = [scene.key, scene.unknownKey];
-        scene.writeConfig(1);
+      act(harness) {
+        harness.setup(1).masterKeys = [harness.key, harness.unknownKey];
+        harness.writeConfig(1);
       },
       // Either message is possible, depending on when the server rereads the file.
       expectedError: /the client ended with 0|expected "signature_mismatch", found null/,
     },
   }),
-  refused({
+  rejectionRow({
     id: "reject-signature-of-other-path",
     title: "signature_mismatch: the signature is for a different path",
     reason: "signature_mismatch",
-    attempts: (scene) => [append(PATH, V1, { signedPath: scene.faultInjected ? PATH : "/site/other" })],
-    plant: otherwise("there", "the signature is for this path", says("signature_mismatch")),
+    attempts: (harness) => [append(PATH, V1, { signedPath: harness.faultInjected ? PATH : "/site/other" })],
+    plant: faultHandledByRow(
+      "there",
+      "the signature is for this path",
+      unexpectedReason("signature_mismatch"),
+    ),
   }),
-  refused({
+  rejectionRow({
     id: "reject-exists",
     title: "already_exists: an append over another image",
     reason: "already_exists",
     before: [[PATH, V1]],
     attempts: () => [append(PATH, V2)],
-    syncArgs: (scene) => ["--append", `${scene.source(V2)}:${PATH}`],
+    syncArgs: (harness) => ["--append", `${harness.source(V2)}:${PATH}`],
     plant: {
       at: "there",
       what: "it has become the same image meanwhile",
-      act: (scene) => scene.upload("replace", V2, PATH, scene.hosts(2)),
-      expectedError: says("already_exists"),
+      act: (harness) => harness.upload("replace", V2, PATH, harness.hosts(2)),
+      expectedError: unexpectedReason("already_exists"),
     },
   }),
-  refused({
+  rejectionRow({
     id: "reject-append-only",
     title: "dir_is_append_only: a replace in an append-only directory",
     reason: "dir_is_append_only",
     directories: { site: { appendOnly: true } },
     before: [[PATH, V1]],
     attempts: () => [replace(PATH, V2), replace("/site/new", V2)],
-    syncArgs: (scene) => ["--replace", `${scene.source(V2)}:${PATH}`],
-    plant: unless(
-      (scene) => (scene.setup(2).directories = { site: {} }),
+    syncArgs: (harness) => ["--replace", `${harness.source(V2)}:${PATH}`],
+    plant: configurationFault(
+      (harness) => (harness.setup(2).directories = { site: {} }),
       "one server's directory is not append-only",
       "dir_is_append_only",
     ),
   }),
-  refused({
+  rejectionRow({
     id: "reject-other-than-old",
     title: "replace_doesnt_match_index: the current image is not the expected one",
     reason: "replace_doesnt_match_index",
     before: [[PATH, V1]],
     attempts: () => [replace(PATH, V2, { old: imageOf(V3).id })],
-    syncArgs: (scene) => ["--replace", `${scene.source(V2)}:${PATH}:${imageOf(V3).id}`],
+    syncArgs: (harness) => ["--replace", `${harness.source(V2)}:${PATH}:${imageOf(V3).id}`],
     plant: {
       at: "there",
       what: "it has become that image meanwhile",
-      act: (scene) => scene.upload("replace", V3, PATH, scene.hosts(1)),
-      expectedError: says("replace_doesnt_match_index"),
+      act: (harness) => harness.upload("replace", V3, PATH, harness.hosts(1)),
+      expectedError: unexpectedReason("replace_doesnt_match_index"),
     },
   }),
-  refused({
+  rejectionRow({
     id: "reject-nothing-to-match",
     title: "replace_doesnt_match_index: the path has no image",
     reason: "replace_doesnt_match_index",
-    needs: servers("old_image as a condition where nothing is"),
+    needs: requiresOfServers("old_image as a condition where nothing is"),
     attempts: () => [replace(PATH, V2, { old: imageOf(V1).id })],
-    syncArgs: (scene) => ["--replace", `${scene.source(V2)}:${PATH}:${imageOf(V1).id}`],
+    syncArgs: (harness) => ["--replace", `${harness.source(V2)}:${PATH}:${imageOf(V1).id}`],
     plant: {
       at: "there",
       what: "that image is there",
-      act: (scene) => scene.upload("append", V1, PATH, scene.hosts(1)),
-      expectedError: says("replace_doesnt_match_index"),
+      act: (harness) => harness.upload("append", V1, PATH, harness.hosts(1)),
+      expectedError: unexpectedReason("replace_doesnt_match_index"),
     },
   }),
-  refused({
+  rejectionRow({
     id: "reject-older",
     title: "older_than_present: a replace signed earlier than the current version",
     reason: "older_than_present",
-    needs: servers("a comparison of timestamps"),
+    needs: requiresOfServers("a comparison of timestamps"),
     before: [[PATH, V1]],
-    attempts: (scene) => [replace(PATH, V2, { timestamp: scene.faultInjected ? Date.now() : 1_600_000_000_000 })],
-    plant: otherwise("there", "it was signed now", says("older_than_present")),
+    attempts: (harness) => [
+      replace(PATH, V2, { timestamp: harness.faultInjected ? Date.now() : 1_600_000_000_000 }),
+    ],
+    plant: faultHandledByRow("there", "it was signed now", unexpectedReason("older_than_present")),
   }),
-  refused({
+  rejectionRow({
     id: "reject-future",
     title: "timestamp_in_future: a signature dated 15 minutes ahead",
     reason: "timestamp_in_future",
-    needs: servers("a limit to the future"),
-    attempts: (scene) => [
-      append(PATH, V2, { timestamp: Date.now() + (scene.faultInjected ? 0 : 3 * FIVE_MINUTES_MS) }),
+    needs: requiresOfServers("a limit to the future"),
+    attempts: (harness) => [
+      append(PATH, V2, { timestamp: Date.now() + (harness.faultInjected ? 0 : 3 * FIVE_MINUTES_MS) }),
     ],
-    plant: otherwise("there", "the timestamp is current", says("timestamp_in_future")),
+    plant: faultHandledByRow("there", "the timestamp is current", unexpectedReason("timestamp_in_future")),
   }),
-  refused({
+  rejectionRow({
     id: "reject-reserved-name",
     title: "reserved_name: a name that 0.6.12 uses for its own files",
     reason: "reserved_name",
-    needs: servers("a check of names"),
-    attempts: (scene) =>
-      (scene.faultInjected ? ["/site/x-new"] : ["/site/.x", "/site/x.new"]).map((path) => append(path)),
-    plant: otherwise("there", "the name is not reserved", says("reserved_name")),
+    needs: requiresOfServers("a check of names"),
+    attempts: (harness) =>
+      (harness.faultInjected ? ["/site/x-new"] : ["/site/.x", "/site/x.new"]).map((path) => append(path)),
+    plant: faultHandledByRow("there", "the name is not reserved", unexpectedReason("reserved_name")),
   }),
-  refused({
+  rejectionRow({
     id: "reject-long-name",
     title: "name_too_long: a name too long to take the prefixes and suffixes of related files",
     reason: "name_too_long",
-    needs: servers("a check of names"),
-    attempts: (scene) => [append(`/site/${"n".repeat(scene.faultInjected ? 20 : 250)}`)],
-    plant: otherwise("there", "the name is short", says("name_too_long")),
+    needs: requiresOfServers("a check of names"),
+    attempts: (harness) => [append(`/site/${"n".repeat(harness.faultInjected ? 20 : 250)}`)],
+    plant: faultHandledByRow("there", "the name is short", unexpectedReason("name_too_long")),
   }),
   {
     id: "reject-during-upload",
     title: "already_uploading_different_version: a different image is being downloaded",
     cluster: "so",
-    async run(scene) {
-      scene.isolateServers();
-      await scene.startAll();
-      for (const node of scene.all) {
-        const first = await RawClient.startStalledAppend(scene, node, { path: PATH, content: V1 });
-        const second = await RawClient.connect(scene, node);
-        await scene.checkpoint("downloading");
-        if (scene.faultInjected) await finish(scene, first, node);
-        same(
+    async run(harness) {
+      harness.isolateServers();
+      await harness.startAll();
+      for (const node of harness.all) {
+        const first = await RawClient.startStalledAppend(harness, node, { path: PATH, content: V1 });
+        const second = await RawClient.connect(harness, node);
+        await harness.checkpoint("downloading");
+        if (harness.faultInjected) await finish(harness, first, node);
+        expectSameJson(
           `append to server ${node}`,
           await second.upload("AppendDir", { path: PATH, content: V2 }),
           "already_uploading_different_version",
         );
-        await finish(scene, first, node);
+        await finish(harness, first, node);
       }
     },
-    plant: otherwise(
+    plant: faultHandledByRow(
       "downloading",
       "the first download has finished",
-      says("already_uploading_different_version"),
+      unexpectedReason("already_uploading_different_version"),
     ),
   },
   {
     id: "reject-other-old-during-upload",
     title: "replace_doesnt_match_index: a different image is being downloaded",
     cluster: "so",
-    async run(scene) {
-      scene.isolateServers();
-      await scene.startAll();
-      for (const node of scene.all) {
-        const first = await RawClient.startStalledAppend(scene, node, { path: PATH, content: V1 });
-        const second = await RawClient.connect(scene, node);
-        await scene.checkpoint("downloading");
-        const old = imageOf(scene.faultInjected ? V1 : V3).id;
-        same(
+    async run(harness) {
+      harness.isolateServers();
+      await harness.startAll();
+      for (const node of harness.all) {
+        const first = await RawClient.startStalledAppend(harness, node, { path: PATH, content: V1 });
+        const second = await RawClient.connect(harness, node);
+        await harness.checkpoint("downloading");
+        const old = imageOf(harness.faultInjected ? V1 : V3).id;
+        expectSameJson(
           `replace at server ${node}`,
           await second.upload("ReplaceDir", { path: PATH, content: V2, old }),
           "replace_doesnt_match_index",
         );
-        await finish(scene, first, node);
+        await finish(harness, first, node);
       }
     },
-    plant: otherwise("downloading", "the condition names that image", says("replace_doesnt_match_index")),
+    plant: faultHandledByRow(
+      "downloading",
+      "the condition names that image",
+      unexpectedReason("replace_doesnt_match_index"),
+    ),
   },
   {
     id: "replace-during-upload",
     title: "a newer replace supersedes a download in progress",
     cluster: "so",
-    needs: servers("replaces that supersede a download"),
-    async run(scene) {
-      scene.isolateServers();
-      await scene.startAll();
-      for (const node of scene.all) {
-        await RawClient.startStalledAppend(scene, node, { path: PATH, content: V1 });
-        const second = await RawClient.connect(scene, node);
-        await scene.checkpoint("downloading");
-        if (scene.faultInjected) second.holdBlocks();
-        same("replace", await second.upload("ReplaceDir", { path: PATH, content: V2 }), null);
-        await scene.waitForImage(PATH, V2, [node]);
+    needs: requiresOfServers("replaces that supersede a download"),
+    async run(harness) {
+      harness.isolateServers();
+      await harness.startAll();
+      for (const node of harness.all) {
+        await RawClient.startStalledAppend(harness, node, { path: PATH, content: V1 });
+        const second = await RawClient.connect(harness, node);
+        await harness.checkpoint("downloading");
+        if (harness.faultInjected) second.holdBlocks();
+        expectSameJson("replace", await second.upload("ReplaceDir", { path: PATH, content: V2 }), null);
+        await harness.waitForImage(PATH, V2, [node]);
       }
     },
-    plant: otherwise("downloading", "the newer upload withholds its blocks", /server 1 has .*ENOENT/),
+    plant: faultHandledByRow("downloading", "the newer upload withholds its blocks", /server 1 has .*ENOENT/),
   },
 ];
 
-async function finish(scene: Scene, client: RawClient, node: number): Promise<void> {
+async function finish(harness: InteropHarness, client: RawClient, node: number): Promise<void> {
   client.releaseBlocks();
-  await scene.waitForImage(PATH, V1, [node]);
+  await harness.waitForImage(PATH, V1, [node]);
 }

@@ -4,221 +4,238 @@
 import { statSync } from "node:fs";
 import { readState, stateFile } from "./disk.ts";
 import {
-  added,
-  flipped,
-  indexCut,
-  modeLost,
-  removed,
-  signatureBroken,
-  stateGone,
-  touched,
+  addStrayFile,
+  flipFileBit,
+  corruptIndex,
+  clearExecBit,
+  removeImageFile,
+  corruptSignature,
+  deleteStateFile,
+  touchFile,
 } from "./faults.ts";
 import { imageOf } from "./image.ts";
-import type { Row } from "./row.ts";
-import type { Scene } from "./scene.ts";
-import { LARGE, MANY, ODD, site, SIZES } from "./trees.ts";
-import type { Tree } from "./tree.ts";
-import { holds, same } from "./wrong.ts";
+import type { InteropRow } from "./row.ts";
+import type { InteropHarness } from "./scene.ts";
+import { LARGE_TREE, MANY_FILES_TREE, UNUSUAL_NAMES_TREE, sampleSite, BOUNDARY_SIZES_TREE } from "./trees.ts";
+import type { FixtureTree } from "./tree.ts";
+import { expectTrue, expectSameJson } from "./wrong.ts";
 
-const V1 = site("one");
-const V2 = site("two");
+const V1 = sampleSite("one");
+const V2 = sampleSite("two");
 const PATH = "/site/current";
 
 /** Builds a row that uploads to one server and expects the image to be replicated to the others. */
-function spread(
+function replicationRow(
   id: string,
   title: string,
   cluster: string,
   entry: number,
-  content: Tree,
-  plant: Row["plant"],
-): Row {
+  content: FixtureTree,
+  plant: InteropRow["plant"],
+): InteropRow {
   return {
     id,
     title,
     cluster,
-    async run(scene) {
-      await scene.startWithImage(PATH, content, entry);
-      await scene.checkpoint("spread");
-      await scene.waitForImage(PATH, content);
+    async run(harness) {
+      await harness.startWithImage(PATH, content, entry);
+      await harness.checkpoint("spread");
+      await harness.waitForImage(PATH, content);
     },
     plant,
   };
 }
 
-function replaced(id: string, title: string, first: number, second: number, plant: Row["plant"]): Row {
+function replaceRow(
+  id: string,
+  title: string,
+  first: number,
+  second: number,
+  plant: InteropRow["plant"],
+): InteropRow {
   return {
     id,
     title,
     cluster: "so",
-    async run(scene) {
-      await scene.startWithImage(PATH, V1, first);
-      await scene.upload("replace", V2, PATH, scene.hosts(second));
-      await scene.waitForImage(PATH, V2);
-      await scene.checkpoint("replaced");
-      await scene.waitForImage(PATH, V2);
+    async run(harness) {
+      await harness.startWithImage(PATH, V1, first);
+      await harness.upload("replace", V2, PATH, harness.hosts(second));
+      await harness.waitForImage(PATH, V2);
+      await harness.checkpoint("replaced");
+      await harness.waitForImage(PATH, V2);
     },
     plant,
   };
 }
 
-const conditional = (id: string, title: string, entry: number, plant: Row["plant"], good: boolean): Row => ({
+const conditionalReplaceRow = (
+  id: string,
+  title: string,
+  entry: number,
+  plant: InteropRow["plant"],
+  conditionHolds: boolean,
+): InteropRow => ({
   id,
   title,
   cluster: "so",
-  async run(scene) {
-    await scene.startWithImage(PATH, V1);
-    const old = good ? imageOf(V1).id : imageOf(V2).id;
-    const ended = await scene.sync("replace", V2, `${PATH}:${old}`, scene.hosts(entry), {
+  async run(harness) {
+    await harness.startWithImage(PATH, V1);
+    const old = conditionHolds ? imageOf(V1).id : imageOf(V2).id;
+    const ended = await harness.sync("replace", V2, `${PATH}:${old}`, harness.hosts(entry), {
       options: ["-t", "6s"],
     });
-    scene.expectStatus(ended, good ? 0 : 3);
-    await scene.checkpoint("ended");
-    await scene.waitForImage(PATH, good ? V2 : V1);
+    harness.expectStatus(ended, conditionHolds ? 0 : 3);
+    await harness.checkpoint("ended");
+    await harness.waitForImage(PATH, conditionHolds ? V2 : V1);
   },
   plant,
 });
 
-export const UPLOADS: readonly Row[] = [
-  spread(
+export const UPLOAD_MODE_ROWS: readonly InteropRow[] = [
+  replicationRow(
     "append-to-server",
     "an append to --server is replicated to --other-server",
     "so",
     1,
     V1,
-    flipped("spread", 2, PATH, "/data/own"),
+    flipFileBit("spread", 2, PATH, "/data/own"),
   ),
-  spread(
+  replicationRow(
     "append-to-other",
     "an append to --other-server is replicated to --server",
     "so",
     2,
     V1,
-    touched("spread", 1, PATH, "/data/own"),
+    touchFile("spread", 1, PATH, "/data/own"),
   ),
-  spread(
+  replicationRow(
     "append-odd-names",
     "unusual names, symlinks, empty directories and executables survive an append to --server",
     "so",
     1,
-    ODD,
-    modeLost("spread", 2, PATH, "/bin/tool"),
+    UNUSUAL_NAMES_TREE,
+    clearExecBit("spread", 2, PATH, "/bin/tool"),
   ),
-  spread(
+  replicationRow(
     "append-odd-names-to-other",
     "unusual names, symlinks, empty directories and executables survive an append to --other-server",
     "so",
     2,
-    ODD,
-    removed("spread", 1, PATH, "/empty-too/inside"),
+    UNUSUAL_NAMES_TREE,
+    removeImageFile("spread", 1, PATH, "/empty-too/inside"),
   ),
-  spread(
+  replicationRow(
     "append-sizes",
     "empty files and file sizes around block boundaries are replicated",
     "so",
     1,
-    SIZES,
-    removed("spread", 2, PATH, "/of-0"),
+    BOUNDARY_SIZES_TREE,
+    removeImageFile("spread", 2, PATH, "/of-0"),
   ),
-  spread(
+  replicationRow(
     "append-many-files",
     "an image with two thousand files is replicated",
     "os",
     1,
-    MANY,
-    indexCut("spread", 2, PATH),
+    MANY_FILES_TREE,
+    corruptIndex("spread", 2, PATH),
   ),
-  spread(
+  replicationRow(
     "append-large",
     "an image that fills every slice of the progress mask is replicated from --server",
     "so",
     1,
-    LARGE,
-    flipped("spread", 2, PATH, "/two"),
+    LARGE_TREE,
+    flipFileBit("spread", 2, PATH, "/two"),
   ),
-  spread(
+  replicationRow(
     "append-large-to-other",
     "an image that fills every slice of the progress mask is replicated from --other-server",
     "so",
     2,
-    LARGE,
-    flipped("spread", 1, PATH, "/one"),
+    LARGE_TREE,
+    flipFileBit("spread", 1, PATH, "/one"),
   ),
-  spread(
+  replicationRow(
     "spread-to-five",
     "an upload to one entry point reaches five servers of both implementations",
     "sosos",
     2,
     V1,
-    stateGone("spread", 5, PATH),
+    deleteStateFile("spread", 5, PATH),
   ),
-  replaced(
+  replaceRow(
     "replace-to-server",
     "a replace through --server reaches both servers",
     2,
     1,
-    signatureBroken("replaced", 2, PATH),
+    corruptSignature("replaced", 2, PATH),
   ),
-  replaced(
+  replaceRow(
     "replace-to-other",
     "a replace through --other-server reaches both servers",
     1,
     2,
-    added("replaced", 1, PATH),
+    addStrayFile("replaced", 1, PATH),
   ),
-  conditional(
+  conditionalReplaceRow(
     "replace-if-server",
     "a conditional replace through --server succeeds when its condition holds",
     1,
-    flipped("ended", 2, PATH, "/run"),
+    flipFileBit("ended", 2, PATH, "/run"),
     true,
   ),
-  conditional(
+  conditionalReplaceRow(
     "replace-if-other",
     "a conditional replace through --other-server succeeds when its condition holds",
     2,
-    flipped("ended", 1, PATH, "/run"),
+    flipFileBit("ended", 1, PATH, "/run"),
     true,
   ),
-  conditional(
+  conditionalReplaceRow(
     "replace-unless-server",
     "a conditional replace through --server changes nothing when its condition fails",
     1,
-    flipped("ended", 1, PATH, "/index.html"),
+    flipFileBit("ended", 1, PATH, "/index.html"),
     false,
   ),
-  conditional(
+  conditionalReplaceRow(
     "replace-unless-other",
     "a conditional replace through --other-server changes nothing when its condition fails",
     2,
-    flipped("ended", 2, PATH, "/index.html"),
+    flipFileBit("ended", 2, PATH, "/index.html"),
     false,
   ),
   {
     id: "append-again",
     title: "appending the same image again adds the newer signature to its state",
     cluster: "so",
-    async run(scene) {
-      await scene.startWithImage(PATH, V1);
+    async run(harness) {
+      await harness.startWithImage(PATH, V1);
       const newest = () =>
         Math.max(
           0,
-          ...(readState(stateFile(scene.dbOf(2), PATH))?.signatures ?? []).map(({ timestamp }) => timestamp),
+          ...(readState(stateFile(harness.dbOf(2), PATH))?.signatures ?? []).map(
+            ({ timestamp }) => timestamp,
+          ),
         );
       const before = newest();
-      await scene.checkpoint("there");
-      scene.expectStatus(await scene.sync("append", V1, PATH, scene.hosts(2), { options: ["-t", "10s"] }), 0);
-      await scene.until("server 2 has the newer signature", () =>
+      await harness.checkpoint("there");
+      harness.expectStatus(
+        await harness.sync("append", V1, PATH, harness.hosts(2), { options: ["-t", "10s"] }),
+        0,
+      );
+      await harness.until("server 2 has the newer signature", () =>
         newest() > before ? null : `its newest is still of ${before}`,
       );
-      await scene.waitForImage(PATH, V1);
+      await harness.waitForImage(PATH, V1);
     },
     plant: {
       at: "there",
       what: "the server no longer accepts the key",
-      act(scene) {
-        scene.setup(2).masterKeys = [scene.unknownKey];
-        scene.writeConfig(2);
+      act(harness) {
+        harness.setup(2).masterKeys = [harness.unknownKey];
+        harness.writeConfig(2);
       },
       expectedError: /the client ended with 3/,
     },
@@ -227,28 +244,28 @@ export const UPLOADS: readonly Row[] = [
     id: "append-weak-new",
     title: "a weak append creates a path that does not exist",
     cluster: "os",
-    async run(scene) {
-      await scene.startAll();
-      await scene.upload("append-weak", V1, PATH, scene.hosts(1));
-      await scene.checkpoint("sent");
-      await scene.waitForImage(PATH, V1);
+    async run(harness) {
+      await harness.startAll();
+      await harness.upload("append-weak", V1, PATH, harness.hosts(1));
+      await harness.checkpoint("sent");
+      await harness.waitForImage(PATH, V1);
     },
-    plant: removed("sent", 1, PATH, "/data/own"),
+    plant: removeImageFile("sent", 1, PATH, "/data/own"),
   },
   {
     id: "append-weak-conflict",
     title: "a weak append over a different image succeeds and changes nothing",
     cluster: "so",
-    async run(scene) {
-      await scene.startWithImage(PATH, V1);
-      await scene.checkpoint("there");
-      for (const node of scene.all) await scene.upload("append-weak", V2, PATH, scene.hosts(node));
-      await scene.waitForImage(PATH, V1);
+    async run(harness) {
+      await harness.startWithImage(PATH, V1);
+      await harness.checkpoint("there");
+      for (const node of harness.all) await harness.upload("append-weak", V2, PATH, harness.hosts(node));
+      await harness.waitForImage(PATH, V1);
     },
     plant: {
       at: "there",
       what: "another client replaces it meanwhile",
-      act: (scene) => scene.upload("replace", V2, PATH, scene.hosts(1)),
+      act: (harness) => harness.upload("replace", V2, PATH, harness.hosts(1)),
       expectedError: /has other bytes|is not in the tree/,
     },
   },
@@ -256,39 +273,44 @@ export const UPLOADS: readonly Row[] = [
     id: "hard-links-replace",
     title: "unchanged files keep their inodes across a replace on both implementations",
     cluster: "so",
-    async run(scene) {
-      await scene.startWithImage(PATH, V1);
-      await scene.checkpoint("there");
-      await keepsInode(scene, "replace", PATH);
+    async run(harness) {
+      await harness.startWithImage(PATH, V1);
+      await harness.checkpoint("there");
+      await checkInodeReuse(harness, "replace", PATH);
     },
-    plant: { ...flipped("there", 2, PATH, "/data/same"), expectedError: /inodes of unchanged files/ },
+    plant: { ...flipFileBit("there", 2, PATH, "/data/same"), expectedError: /inodes of unchanged files/ },
   },
   {
     id: "hard-links-append",
     title: "an append hard-links files shared with a sibling image on both implementations",
     cluster: "so",
-    async run(scene) {
-      await scene.startWithImage(PATH, V1);
-      await scene.checkpoint("there");
-      await keepsInode(scene, "append", "/site/next");
+    async run(harness) {
+      await harness.startWithImage(PATH, V1);
+      await harness.checkpoint("there");
+      await checkInodeReuse(harness, "append", "/site/next");
     },
-    plant: { ...flipped("there", 1, PATH, "/data/same"), expectedError: /inodes of unchanged files/ },
+    plant: { ...flipFileBit("there", 1, PATH, "/data/same"), expectedError: /inodes of unchanged files/ },
   },
 ];
 
-async function keepsInode(scene: Scene, mode: "append" | "replace", path: string): Promise<void> {
-  const inode = (node: number, where: string) => statSync(`${scene.imageDirectoryOf(node, where)}/data/same`).ino;
-  const before = scene.all.map((node) => inode(node, PATH));
-  await scene.upload(mode, V2, path, scene.hosts(1));
-  await scene.waitForImage(path, V2);
-  same(
+async function checkInodeReuse(
+  harness: InteropHarness,
+  mode: "append" | "replace",
+  path: string,
+): Promise<void> {
+  const inode = (node: number, where: string) =>
+    statSync(`${harness.imageDirectoryOf(node, where)}/data/same`).ino;
+  const before = harness.all.map((node) => inode(node, PATH));
+  await harness.upload(mode, V2, path, harness.hosts(1));
+  await harness.waitForImage(path, V2);
+  expectSameJson(
     "inodes of unchanged files",
-    scene.all.map((node) => inode(node, path)),
+    harness.all.map((node) => inode(node, path)),
     before,
   );
-  for (const node of scene.all)
-    holds(
+  for (const node of harness.all)
+    expectTrue(
       `/index.html of server ${node} is new`,
-      statSync(`${scene.imageDirectoryOf(node, path)}/index.html`).size > 0,
+      statSync(`${harness.imageDirectoryOf(node, path)}/index.html`).size > 0,
     );
 }

@@ -8,147 +8,154 @@ import { asHex, asMap, bytesOf, encode, map } from "../../rig/speaker/cbor.ts";
 import { indexFile } from "./disk.ts";
 import { hash, imageOf } from "./image.ts";
 import { RawClient } from "./raw-client.ts";
-import { type Need, type Plant, type Row, servers } from "./row.ts";
+import { type FeatureRequirement, type RowFault, type InteropRow, requiresOfServers } from "./row.ts";
 import { pause } from "../../rig/process.ts";
-import type { Scene } from "./scene.ts";
+import type { InteropHarness } from "./scene.ts";
 import { listingHash } from "./rows-page.ts";
-import { site } from "./trees.ts";
-import { holds, same, wrong } from "./wrong.ts";
-import { otherwise } from "./faults.ts";
+import { sampleSite } from "./trees.ts";
+import { expectTrue, expectSameJson, failRow } from "./wrong.ts";
+import { faultHandledByRow } from "./faults.ts";
 
 const PATH = "/site/current";
-const [V1, V2] = [site("one"), site("two")];
+const [V1, V2] = [sampleSite("one"), sampleSite("two")];
 const FILE = "/data/own";
 
 /** Builds a row in which each isolated server has one image, and a raw client sends it requests. */
-function asks(
+function requestRow(
   id: string,
   title: string,
-  ask: (scene: Scene, client: RawClient, node: number) => Promise<void>,
-  plant: Plant,
-  needs: readonly Need[] = [],
-): Row {
+  sendRequests: (harness: InteropHarness, client: RawClient, node: number) => Promise<void>,
+  plant: RowFault,
+  needs: readonly FeatureRequirement[] = [],
+): InteropRow {
   return {
     id,
     title,
     cluster: "so",
     needs,
-    async run(scene) {
-      scene.isolateServers();
-      await scene.startAll();
-      for (const node of scene.all) {
-        await scene.upload("append", V1, PATH, scene.hosts(node));
-        await scene.waitForImage(PATH, V1, [node]);
+    async run(harness) {
+      harness.isolateServers();
+      await harness.startAll();
+      for (const node of harness.all) {
+        await harness.upload("append", V1, PATH, harness.hosts(node));
+        await harness.waitForImage(PATH, V1, [node]);
       }
-      await scene.checkpoint("there");
-      for (const node of scene.all) await ask(scene, await RawClient.connect(scene, node), node);
+      await harness.checkpoint("there");
+      for (const node of harness.all)
+        await sendRequests(harness, await RawClient.connect(harness, node), node);
     },
     plant,
   };
 }
 
-const replaced = (node: number, says: RegExp): Plant => ({
+const replaceImageFault = (node: number, expectedError: RegExp): RowFault => ({
   at: "there",
   what: `server ${node} gets another image`,
-  act: (scene) => scene.upload("replace", V2, PATH, scene.hosts(node)),
-  expectedError: says,
+  act: (harness) => harness.upload("replace", V2, PATH, harness.hosts(node)),
+  expectedError,
 });
 
 function upgrade(
-  scene: Scene,
+  harness: InteropHarness,
   node: number,
   headers: Readonly<Record<string, string>>,
 ): Promise<{ readonly status: number; readonly headers: Readonly<Record<string, unknown>> }> {
-  const asked = request({
-    host: scene.addressOf(node),
-    port: scene.port,
+  const httpRequest = request({
+    host: harness.addressOf(node),
+    port: harness.port,
     path: "/",
     headers: { Host: "ciruela", Connection: "upgrade", Upgrade: "websocket", ...headers },
   });
   return new Promise((done, fail) => {
-    asked.on("upgrade", ({ headers: found }, socket) => {
+    httpRequest.on("upgrade", ({ headers: found }, socket) => {
       socket.destroy();
       done({ status: 101, headers: found });
     });
-    asked.on("response", ({ statusCode = 0, headers: found }) => {
-      asked.destroy();
+    httpRequest.on("response", ({ statusCode = 0, headers: found }) => {
+      httpRequest.destroy();
       done({ status: statusCode, headers: found });
     });
-    asked.on("error", fail);
-    asked.end();
+    httpRequest.on("error", fail);
+    httpRequest.end();
   });
 }
 
 const KEY = { "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ==" };
 const VERSION = { "Sec-WebSocket-Version": "13" };
 const blockOf = (file: string) =>
-  [...imageOf(V1).blocks].find(([, block]) => block.file === file) ?? wrong("no such block");
+  [...imageOf(V1).blocks].find(([, block]) => block.file === file) ?? failRow("no such block");
 
-export const WIRES: readonly Row[] = [
-  asks(
+export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
+  requestRow(
     "wire-handshake",
     "the handshake returns 101 with the RFC 6455 accept key, and no subprotocol or extension",
-    async (scene, _, node) => {
-      const key = scene.faultInjected ? { "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA==" } : KEY;
-      const good = await upgrade(scene, node, {
+    async (harness, _, node) => {
+      const key = harness.faultInjected ? { "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA==" } : KEY;
+      const good = await upgrade(harness, node, {
         ...key,
         ...VERSION,
         "Sec-WebSocket-Extensions": "permessage-deflate",
       });
-      same("status", good.status, 101);
-      same("the accepted key", good.headers["sec-websocket-accept"], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
-      same(
+      expectSameJson("status", good.status, 101);
+      expectSameJson(
+        "the accepted key",
+        good.headers["sec-websocket-accept"],
+        "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=",
+      );
+      expectSameJson(
         "subprotocol and extension",
         [good.headers["sec-websocket-protocol"], good.headers["sec-websocket-extensions"]],
         [undefined, undefined],
       );
-      same("status without a key", (await upgrade(scene, node, VERSION)).status, 400);
-      same(
+      expectSameJson("status without a key", (await upgrade(harness, node, VERSION)).status, 400);
+      expectSameJson(
         "status of version 8",
-        (await upgrade(scene, node, { ...KEY, "Sec-WebSocket-Version": "8" })).status,
+        (await upgrade(harness, node, { ...KEY, "Sec-WebSocket-Version": "8" })).status,
         400,
       );
     },
-    otherwise("there", "another key is sent", /the accepted key/),
+    faultHandledByRow("there", "another key is sent", /the accepted key/),
   ),
-  asks(
+  requestRow(
     "wire-ping",
     "a pong echoes the payload of the ping",
-    async (scene, client) => {
+    async (harness, client) => {
       client.socket.ping("are you there");
-      await scene.until("the pong comes", () =>
-        client.pongs.includes(scene.faultInjected ? "nobody" : "are you there") ? null : client.pongs.join(),
+      await harness.until("the pong comes", () =>
+        client.pongs.includes(harness.faultInjected ? "nobody" : "are you there")
+          ? null
+          : client.pongs.join(),
       );
     },
-    otherwise("there", "the row expects a different payload", /the pong comes/),
+    faultHandledByRow("there", "the row expects a different payload", /the pong comes/),
   ),
-  asks(
+  requestRow(
     "wire-noise",
     "text frames, unknown messages and invalid CBOR are ignored without closing the connection",
-    async (scene, client, node) => {
+    async (harness, client, node) => {
       client.socket.send("a text frame");
       client.socket.send(Buffer.from("ff00ff", "hex"));
       client.socket.send(encode([1, "NoSuchRequest", 77, map({})]));
       client.socket.send(encode([7, "GetBaseDir", 78, map({})]));
-      if (scene.faultInjected) client.close();
+      if (harness.faultInjected) client.close();
       const listing = await client.get("GetBaseDir", { path: "/site" });
-      same(`names at server ${node}`, [...asMap(listing.get("dirs")).keys()], ["current"]);
+      expectSameJson(`names at server ${node}`, [...asMap(listing.get("dirs")).keys()], ["current"]);
     },
-    otherwise("there", "the connection ends", /no answer to GetBaseDir/),
+    faultHandledByRow("there", "the connection ends", /no answer to GetBaseDir/),
   ),
-  asks(
+  requestRow(
     "wire-get-index",
     "GetIndex returns the index, or an error for an unknown image",
     async (_, client) => {
       const { id, index } = imageOf(V1);
       const found = await client.get("GetIndex", { id: bytesOf(id), hint: PATH });
-      same("the hash of the index", hash(found.get("data") as Buffer), hash(index));
-      same(
+      expectSameJson("the hash of the index", hash(found.get("data") as Buffer), hash(index));
+      expectSameJson(
         "without a hint",
         hash((await client.get("GetIndex", { id: bytesOf(id), hint: null })).get("data") as Buffer),
         hash(index),
       );
-      same(
+      expectSameJson(
         "of no image",
         (await client.request("GetIndex", { id: bytesOf("ee".repeat(32)), hint: PATH })).kind,
         "error",
@@ -157,98 +164,109 @@ export const WIRES: readonly Row[] = [
     {
       at: "there",
       what: "the index on the disk of server 2 is another one",
-      act: (scene) => writeFileSync(indexFile(scene.dbOf(2), imageOf(V1).id), imageOf(V2).index),
+      act: (harness) => writeFileSync(indexFile(harness.dbOf(2), imageOf(V1).id), imageOf(V2).index),
       expectedError: /GetIndex was answered with an error|the hash of the index/,
     },
   ),
-  asks(
+  requestRow(
     "wire-get-index-at",
     "GetIndexAt returns the committed index, or null for an empty path",
     async (_, client) => {
       const found = await client.get("GetIndexAt", { path: PATH });
-      same("the hash of the index", hash(found.get("data") as Buffer), hash(imageOf(V1).index));
-      same(
+      expectSameJson("the hash of the index", hash(found.get("data") as Buffer), hash(imageOf(V1).index));
+      expectSameJson(
         "of an absent image",
         (await client.get("GetIndexAt", { path: "/site/absent" })).get("data"),
         null,
       );
-      same(
+      expectSameJson(
         "of a directory that is not configured",
         (await client.get("GetIndexAt", { path: "/nowhere/x" })).get("data"),
         null,
       );
     },
-    replaced(2, /the hash of the index/),
+    replaceImageFault(2, /the hash of the index/),
   ),
-  asks(
+  requestRow(
     "wire-get-block",
     "GetBlock returns the block at its hint, or an error without a hint",
     async (_, client) => {
       const [digest, { file, offset, bytes }] = blockOf(FILE);
       const found = await client.get("GetBlock", { hash: bytesOf(digest), hint: [PATH, file, offset] });
-      same("the hash of the block", hash(found.get("data") as Buffer), hash(bytes));
-      const answer = await client.request("GetBlock", { hash: bytesOf(digest), hint: null });
-      same("without a hint", answer, {
+      expectSameJson("the hash of the block", hash(found.get("data") as Buffer), hash(bytes));
+      const response = await client.request("GetBlock", { hash: bytesOf(digest), hint: null });
+      expectSameJson("without a hint", response, {
         kind: "error",
         text: "Hint is required for fetching blocks from server",
       });
     },
-    replaced(1, /the hash of the block|GetBlock was answered with an error/),
+    replaceImageFault(1, /the hash of the block|GetBlock was answered with an error/),
   ),
-  asks(
+  requestRow(
     "wire-get-block-elsewhere",
     "GetBlock rejects a hint that points outside the image",
-    async (scene, client) => {
+    async (harness, client) => {
       const [digest] = blockOf(FILE);
-      const file = scene.faultInjected ? FILE : "/../../../config/master.key";
-      same(
+      const file = harness.faultInjected ? FILE : "/../../../config/master.key";
+      expectSameJson(
         "an escape",
         (await client.request("GetBlock", { hash: bytesOf(digest), hint: [PATH, file, 0] })).kind,
         "error",
       );
     },
-    otherwise("there", "the hint stays inside the image", /an escape: expected "error", found "response"/),
-    servers("hints that are held against the index"),
+    faultHandledByRow(
+      "there",
+      "the hint stays inside the image",
+      /an escape: expected "error", found "response"/,
+    ),
+    requiresOfServers("hints that are held against the index"),
   ),
-  asks(
+  requestRow(
     "wire-get-base-dir",
     "GetBaseDir returns a listing whose digest matches the state files",
-    async (scene, client, node) => {
+    async (harness, client, node) => {
       const found = await client.get("GetBaseDir", { path: "/site" });
-      same("the response fields", [...found.keys()], ["config_hash", "keep_list_hash", "dirs"]);
-      same(
+      expectSameJson("the response fields", [...found.keys()], ["config_hash", "keep_list_hash", "dirs"]);
+      expectSameJson(
         "lengths of its hashes",
         [asHex(found.get("config_hash")).length, asHex(found.get("keep_list_hash")).length],
         [64, 64],
       );
-      same("the hash of the listing", hash(encode(found.get("dirs"))), listingHash(scene, node, ["current"]));
+      expectSameJson(
+        "the hash of the listing",
+        hash(encode(found.get("dirs"))),
+        listingHash(harness, node, ["current"]),
+      );
       const none = await client.request("GetBaseDir", { path: "/nowhere" });
-      same("of a directory that is not configured", none, { kind: "error", text: "No such config" });
+      expectSameJson("of a directory that is not configured", none, {
+        kind: "error",
+        text: "No such config",
+      });
     },
     {
       at: "there",
       what: "server 1 has one image more",
-      act: (scene) => scene.upload("append", V2, "/site/more", scene.hosts(1)),
+      act: (harness) => harness.upload("append", V2, "/site/more", harness.hosts(1)),
       expectedError: /the hash of the listing/,
     },
   ),
-  asks(
+  requestRow(
     "wire-received-present",
     "uploading an image that the server already has triggers ReceivedImage, before or after the response",
-    async (scene, client, node) => {
+    async (harness, client, node) => {
       await client.append({ path: PATH, content: V1 });
-      await scene.until("a notice comes", () => (client.notifications.length > 0 ? null : "there is none"));
+      await harness.until("a notice comes", () => (client.notifications.length > 0 ? null : "there is none"));
       const [first] = client.notifications;
-      same("the first notice", first?.type, "ReceivedImage");
-      const { fields } = first ?? wrong("there is no notice");
-      const told = [
+      expectSameJson("the first notice", first?.type, "ReceivedImage");
+      const { fields } = first ?? failRow("there is no notice");
+      const received = [
         asHex(fields.get("id")),
         fields.get("path"),
         asHex(fields.get("machine_id")),
         fields.get("hostname"),
         fields.get("forwarded"),
       ];
-      same("the notification fields", told, [
+      expectSameJson("the notification fields", received, [
         imageOf(V1).id,
         PATH,
         String(node).padStart(32, "0"),
@@ -256,33 +274,33 @@ export const WIRES: readonly Row[] = [
         false,
       ]);
     },
-    replaced(2, /upload: expected null, found "already_exists"/),
+    replaceImageFault(2, /upload: expected null, found "already_exists"/),
   ),
   {
     id: "wire-received-forwarded",
     title: "a server forwards a peer's receipt with that peer's machine ID and name from peers.txt",
     cluster: "so",
-    async run(scene) {
-      await scene.startAll();
-      await scene.checkpoint("started");
-      const client = await RawClient.connect(scene, 1);
+    async run(harness) {
+      await harness.startAll();
+      await harness.checkpoint("started");
+      const client = await RawClient.connect(harness, 1);
       await client.append({ path: PATH, content: V1 });
-      await scene.until("server 2 is forwarded", () => {
-        const told = client.notifications
+      await harness.until("server 2 is forwarded", () => {
+        const received = client.notifications
           .filter(({ fields }) => fields.get("forwarded") === true)
           .map(({ fields }) => [
             asHex(fields.get("machine_id")),
             fields.get("hostname"),
             asHex(fields.get("id")),
           ]);
-        const expected = JSON.stringify([scene.setup(2).machine, scene.addressOf(2), imageOf(V1).id]);
-        return told.some((each) => JSON.stringify(each) === expected) ? null : JSON.stringify(told);
+        const expected = JSON.stringify([harness.setup(2).machine, harness.addressOf(2), imageOf(V1).id]);
+        return received.some((each) => JSON.stringify(each) === expected) ? null : JSON.stringify(received);
       });
     },
     plant: {
       at: "started",
       what: "server 2 is killed",
-      act: (scene) => scene.stop(2),
+      act: (harness) => harness.stop(2),
       expectedError: /server 2 is forwarded/,
     },
   },
@@ -290,40 +308,40 @@ export const WIRES: readonly Row[] = [
     id: "wire-block-poisoned",
     title: "a corrupt block is requested again and never written",
     cluster: "so",
-    async run(scene) {
-      scene.isolateServers();
-      await scene.startAll();
-      for (const node of scene.all) {
-        const client = await RawClient.connect(scene, node);
-        let left = 1; // Corrupt only one block, because three at once would make our server back off for 30 s.
-        await scene.checkpoint("started");
-        client.corruptBlock = () => (left-- > 0 || scene.faultInjected ? Buffer.from("poison") : null);
+    async run(harness) {
+      harness.isolateServers();
+      await harness.startAll();
+      for (const node of harness.all) {
+        const client = await RawClient.connect(harness, node);
+        let remaining = 1; // Corrupt only one block, because three at once would make our server back off for 30 s.
+        await harness.checkpoint("started");
+        client.corruptBlock = () => (remaining-- > 0 || harness.faultInjected ? Buffer.from("poison") : null);
         await client.append({ path: PATH, content: V1 });
-        await scene.waitForImage(PATH, V1, [node]);
+        await harness.waitForImage(PATH, V1, [node]);
       }
     },
-    plant: otherwise("started", "every block is corrupt", /server 1 has .*ENOENT/),
+    plant: faultHandledByRow("started", "every block is corrupt", /server 1 has .*ENOENT/),
   },
   {
     id: "wire-index-poisoned",
     title: "an index that does not match the signed image ID is rejected",
     cluster: "so",
-    needs: servers("a check of indexes against the image id"),
-    async run(scene) {
-      scene.isolateServers();
-      await scene.startAll();
-      await scene.checkpoint("started");
-      for (const node of scene.all) {
-        const client = await RawClient.connect(scene, node);
-        if (!scene.faultInjected) client.falseIndex = imageOf(V2).index;
+    needs: requiresOfServers("a check of indexes against the image id"),
+    async run(harness) {
+      harness.isolateServers();
+      await harness.startAll();
+      await harness.checkpoint("started");
+      for (const node of harness.all) {
+        const client = await RawClient.connect(harness, node);
+        if (!harness.faultInjected) client.falseIndex = imageOf(V2).index;
         await client.append({ path: PATH, content: V1 });
-        await scene.until("it asks for the index", () =>
-          client.count("GetIndex") > 1 || scene.faultInjected ? null : "not yet",
+        await harness.until("it asks for the index", () =>
+          client.count("GetIndex") > 1 || harness.faultInjected ? null : "not yet",
         );
         await pause(1_000);
-        holds(`server ${node} has taken nothing`, scene.findMismatch(node, PATH, V1) !== null);
+        expectTrue(`server ${node} has taken nothing`, harness.findMismatch(node, PATH, V1) !== null);
       }
     },
-    plant: otherwise("started", "the index is correct", /server 1 has taken nothing/),
+    plant: faultHandledByRow("started", "the index is correct", /server 1 has taken nothing/),
   },
 ];

@@ -6,28 +6,28 @@
  * works with any implementation.
  */
 import { join } from "node:path";
-import { HAND, type Place } from "../../rig/place.ts";
-import { type Ended, pause, type Running, start } from "../../rig/process.ts";
-import { resultOf } from "../../rig/rig.ts";
-import { closeServer } from "../../rig/closed.ts";
+import { FIRST_TEST_HOST, type TestNetwork } from "../../rig/place.ts";
+import { type ProcessResult, pause, type RunningProcess, spawnProcess } from "../../rig/process.ts";
+import { parseJsonResult } from "../../rig/rig.ts";
+import { configureClosedMode } from "../../rig/closed.ts";
 import { type DirectoryOptions, machineOf } from "../../rig/server.ts";
-import { type Key, Servers } from "../../rig/servers.ts";
-import { lacks } from "./disk.ts";
-import { type Program, roleOf } from "./role.ts";
-import { type Commands, clientCommand, fill, type Template } from "./template.ts";
-import { type Tree, writeTree } from "./tree.ts";
-import { wrong } from "./wrong.ts";
+import { type UploadKeyPair, ServerProcesses } from "../../rig/servers.ts";
+import { findImageMismatch } from "./disk.ts";
+import { type InteropParticipant, roleOf } from "./role.ts";
+import { type RoleCommands, clientCommand, expandTemplate, type CommandTemplate } from "./template.ts";
+import { type FixtureTree, writeTree } from "./tree.ts";
+import { failRow } from "./wrong.ts";
 
 /** A server's configuration. A row or its injected fault may change it before the server starts. */
-export type Setup = {
-  role: Program;
+export type InteropServerSetup = {
+  role: InteropParticipant;
   hostname: string;
   machine: string;
   /** The numbers of the servers in this server's peer list. */
   peers: readonly number[];
   directories: Record<string, DirectoryOptions>;
-  masterKeys: readonly Key[];
-  namedKeys: Record<string, readonly Key[]>;
+  masterKeys: readonly UploadKeyPair[];
+  namedKeys: Record<string, readonly UploadKeyPair[]>;
   /** Extra arguments, appended to the server's command. */
   options: readonly string[];
 };
@@ -36,35 +36,38 @@ export const POLL_MS = 40;
 /** 0.6.12 retries after one and two seconds, and requests a listing again only after the next packet. */
 export const WAIT_MS = 25_000;
 /** Shorter timeout once a fault is injected. Our build never needs this long unless a row sets its own timeout. */
-const PLANTED_WAIT_MS = 6_000;
+const FAULT_WAIT_MS = 6_000;
 
 /** A fault that is injected when a row reaches the checkpoint named `at`. */
-export type Fault = { readonly at: string; readonly act: (scene: Scene) => void | Promise<unknown> };
+export type CheckpointFault = {
+  readonly at: string;
+  readonly act: (harness: InteropHarness) => void | Promise<unknown>;
+};
 
-export type SceneOptions = {
-  readonly commands: Commands;
-  readonly place: Place;
+export type InteropHarnessOptions = {
+  readonly commands: RoleCommands;
+  readonly place: TestNetwork;
   readonly cluster: string;
   /** If true, the servers run in mixed mode: they have a cluster key but also accept plaintext. */
   readonly mixed: boolean;
   /** The fault to inject, or null for a normal run. */
-  readonly plant: Fault | null;
+  readonly plant: CheckpointFault | null;
 };
 
-export class Scene extends Servers {
+export class InteropHarness extends ServerProcesses {
   /** A key that no server accepts. */
-  readonly unknownKey: Key;
+  readonly unknownKey: UploadKeyPair;
   /** True once the fault has been injected. */
   faultInjected = false;
-  readonly #options: SceneOptions;
-  readonly #setups: Setup[];
-  readonly #clients = new Map<Running, string>();
+  readonly #options: InteropHarnessOptions;
+  readonly #setups: InteropServerSetup[];
+  readonly #clients = new Map<RunningProcess, string>();
   readonly #closing: (() => void)[] = [];
   #trees = 0;
   #dead = false;
   #closed: Promise<void> | undefined;
 
-  constructor(options: SceneOptions) {
+  constructor(options: InteropHarnessOptions) {
     super(options.place);
     this.#options = options;
     this.unknownKey = this.newKey("stranger");
@@ -86,15 +89,15 @@ export class Scene extends Servers {
   }
   /** Returns the host number of a scripted peer, which a row can add to the servers' peer lists. */
   scriptedPeerNumber(at = 0): number {
-    return HAND + at;
+    return FIRST_TEST_HOST + at;
   }
   hosts(...nodes: readonly number[]): readonly string[] {
     return nodes.map((node) => this.addressOf(node));
   }
-  setup(node: number): Setup {
-    return this.#setups[node - 1] ?? wrong(`there is no server ${node}`);
+  setup(node: number): InteropServerSetup {
+    return this.#setups[node - 1] ?? failRow(`there is no server ${node}`);
   }
-  setupAll(change: (setup: Setup, node: number) => void): void {
+  setupAll(change: (setup: InteropServerSetup, node: number) => void): void {
     this.#setups.forEach((setup, at) => change(setup, at + 1));
   }
   /** Empties every peer list, so that the servers are isolated from each other. */
@@ -111,7 +114,7 @@ export class Scene extends Servers {
   }
 
   /** Writes a tree to a new source directory and returns its path. */
-  source(content: Tree): string {
+  source(content: FixtureTree): string {
     this.#trees += 1;
     return writeTree(this.path(`source-${this.#trees}`), content);
   }
@@ -127,18 +130,19 @@ export class Scene extends Servers {
   /** Writes a server's configuration files. */
   writeConfig(node: number): void {
     const { directories, masterKeys, namedKeys, peers } = this.setup(node);
-    const linesOf = (keys: readonly Key[]): readonly string[] => keys.map(({ publicLine }) => publicLine);
+    const linesOf = (keys: readonly UploadKeyPair[]): readonly string[] =>
+      keys.map(({ publicLine }) => publicLine);
     const named = Object.entries(namedKeys).map(([name, keys]) => [name, linesOf(keys)] as const);
     const keys = { masterKeys: linesOf(masterKeys), namedKeys: Object.fromEntries(named) };
     this.writeFiles(node, peers, directories, keys);
-    if (this.#options.mixed) closeServer(this.configOf(node), undefined, "mixed");
+    if (this.#options.mixed) configureClosedMode(this.configOf(node), undefined, "mixed");
   }
 
   /** Starts a server with the command of its role, and waits until it responds. */
   async start(node: number): Promise<void> {
     const { role, hostname, machine, options } = this.setup(node);
     this.writeConfig(node);
-    const words = fill(this.#commandOf(role).words, {
+    const argv = expandTemplate(this.#commandOf(role).words, {
       config: this.configOf(node),
       db: this.dbOf(node),
       dir: this.path(`server-${node}`, "images"),
@@ -147,8 +151,8 @@ export class Scene extends Servers {
       machine_id: machine,
       hostname,
     });
-    if (this.#dead) wrong("the row has ended");
-    await this.run(node, [...words, ...options], { cwd: this.directory, group: true });
+    if (this.#dead) failRow("the row has ended");
+    await this.run(node, [...argv, ...options], { cwd: this.directory, group: true });
   }
 
   /** Starts the given servers, or all servers by default. */
@@ -158,7 +162,7 @@ export class Scene extends Servers {
   }
 
   /** Starts all servers, appends an image through `entry`, and waits until every server has it. */
-  async startWithImage(path: string, content: Tree, entry = 1): Promise<void> {
+  async startWithImage(path: string, content: FixtureTree, entry = 1): Promise<void> {
     await this.startAll();
     await this.upload("append", content, path, this.hosts(entry));
     await this.waitForImage(path, content);
@@ -174,13 +178,13 @@ export class Scene extends Servers {
     options: readonly string[],
     hosts: readonly string[],
     more: {
-      readonly key?: Key | null;
+      readonly key?: UploadKeyPair | null;
       readonly env?: Readonly<Record<string, string>>;
       readonly program?: "first-client";
     } = {},
-  ): Running {
+  ): RunningProcess {
     const key = more.key === undefined ? this.key : more.key;
-    const words = clientCommand(this.#commandOf(more.program ?? "client"), {
+    const argv = clientCommand(this.#commandOf(more.program ?? "client"), {
       command,
       options,
       hosts,
@@ -189,15 +193,15 @@ export class Scene extends Servers {
       dir: this.directory,
     });
     // Hide the developer's own key and editor settings from the client.
-    const nothing = {
+    const unsetVariables = {
       CIRUELA_KEY: undefined,
       CIRUELA_EDITOR: undefined,
       VISUAL: undefined,
       EDITOR: undefined,
     };
-    if (this.#dead) wrong("the row has ended");
-    const env = { ...process.env, ...nothing, HOME: this.directory, ...more.env };
-    const running = start(words, { env, cwd: this.directory, group: true });
+    if (this.#dead) failRow("the row has ended");
+    const env = { ...process.env, ...unsetVariables, HOME: this.directory, ...more.env };
+    const running = spawnProcess(argv, { env, cwd: this.directory, group: true });
     this.#clients.set(running, `client ${command} ${options.join(" ")}`);
     return running;
   }
@@ -205,45 +209,45 @@ export class Scene extends Servers {
   /** Runs `sync` for one source, and returns its exit status and output. */
   sync(
     mode: "append" | "append-weak" | "replace",
-    content: Tree,
+    content: FixtureTree,
     destination: string,
     hosts: readonly string[],
     more: {
       readonly options?: readonly string[];
-      readonly key?: Key | null;
+      readonly key?: UploadKeyPair | null;
       readonly program?: "first-client";
     } = {},
-  ): Promise<Ended> {
+  ): Promise<ProcessResult> {
     const upload = [`--${mode}`, `${this.source(content)}:${destination}`];
     const several = hosts.length > 1 ? ["-m"] : [];
     return this.client("sync", [...several, ...upload, ...(more.options ?? [])], hosts, more).ended;
   }
 
   /** Like `sync`, but fails the row unless the client exits with status 0. */
-  async upload(...args: Parameters<Scene["sync"]>): Promise<void> {
+  async upload(...args: Parameters<InteropHarness["sync"]>): Promise<void> {
     this.expectStatus(await this.sync(...args), 0);
   }
 
-  expectStatus({ status, stderr }: Ended, expected: number): void {
+  expectStatus({ status, stderr }: ProcessResult, expected: number): void {
     if (status !== expected)
-      wrong(`the client ended with ${status}, not with ${expected}: ${stderr.trim().slice(-600)}`);
+      failRow(`the client ended with ${status}, not with ${expected}: ${stderr.trim().slice(-600)}`);
   }
 
   /**
-   * Polls until `matter` returns null. Any other result describes the unmet condition, and is reported on a timeout.
+   * Polls until `check` returns null. Any other result describes the unmet condition, and is reported on a timeout.
    */
   async until(
     what: string,
-    matter: () => string | null | Promise<string | null>,
+    check: () => string | null | Promise<string | null>,
     waitMs?: number,
   ): Promise<void> {
-    const patience = waitMs ?? (this.faultInjected ? PLANTED_WAIT_MS : WAIT_MS);
-    const deadline = performance.now() + patience;
+    const timeoutMs = waitMs ?? (this.faultInjected ? FAULT_WAIT_MS : WAIT_MS);
+    const deadline = performance.now() + timeoutMs;
     for (;;) {
-      const left = await matter();
-      if (left === null) return;
+      const unmet = await check();
+      if (unmet === null) return;
       this.assertAlive();
-      if (performance.now() > deadline) wrong(`not in ${patience} ms: ${what}: ${left}`);
+      if (performance.now() > deadline) failRow(`not in ${timeoutMs} ms: ${what}: ${unmet}`);
       await pause(POLL_MS);
     }
   }
@@ -251,7 +255,7 @@ export class Scene extends Servers {
   /** Waits until these servers have the tree at `path`, with its state file and index. */
   async waitForImage(
     path: string,
-    content: Tree,
+    content: FixtureTree,
     nodes: readonly number[] = this.all,
     waitMs?: number,
   ): Promise<void> {
@@ -259,10 +263,10 @@ export class Scene extends Servers {
       await this.until(`server ${node} has ${path}`, () => this.findMismatch(node, path, content), waitMs);
   }
 
-  findMismatch(node: number, path: string, content: Tree): string | null {
+  findMismatch(node: number, path: string, content: FixtureTree): string | null {
     const { masterKeys, namedKeys } = this.setup(node);
     const keys = [...masterKeys, ...Object.values(namedKeys).flat()];
-    return lacks(this.dbOf(node), this.imageDirectoryOf(node, path), path, content, keys);
+    return findImageMismatch(this.dbOf(node), this.imageDirectoryOf(node, path), path, content, keys);
   }
 
   /** Reads from the status page how many payload bytes a server has fetched or served. Only our build reports this. */
@@ -277,12 +281,12 @@ export class Scene extends Servers {
   }
 
   /** Returns true if an external command, not our build, plays this role. */
-  isForeign(program: Program): boolean {
+  isForeign(program: InteropParticipant): boolean {
     return this.#commandOf(program).foreign;
   }
 
-  #commandOf(program: Program): Template {
-    return this.#options.commands[program] ?? wrong(`there is no command of ${program}`);
+  #commandOf(program: InteropParticipant): CommandTemplate {
+    return this.#options.commands[program] ?? failRow(`there is no command of ${program}`);
   }
 
   /** Returns the last lines of every client and server log, for diagnosing a failure. */
@@ -292,11 +296,11 @@ export class Scene extends Servers {
     );
     const started = this.all.filter((node) => this.logOf(node) !== "");
     const servers = started.map((node) => `${this.nameOf(node)}:\n${this.logOf(node)}`);
-    const cut = (text: string): string => {
+    const tail = (text: string): string => {
       const [head = "", ...rest] = text.trimEnd().split("\n");
       return [head, ...rest.slice(-lines).map((line) => `    ${line.slice(0, 400)}`)].join("\n");
     };
-    return [...clients, ...servers].map(cut).join("\n");
+    return [...clients, ...servers].map(tail).join("\n");
   }
 
   override close(): Promise<void> {
@@ -316,12 +320,12 @@ export class Scene extends Servers {
   }
 
   protected override fail(what: string): never {
-    return wrong(what);
+    return failRow(what);
   }
 }
 
 /** Returns the uploads from the `--json` result of our client. */
-export function uploadsOf(ended: Ended) {
+export function uploadsOf(ended: ProcessResult) {
   type Texts = Record<"cluster" | "path" | "reason", string> & Record<"accepted" | "received", string[]>;
-  return resultOf(ended)["uploads"] as readonly (Texts & { ok: boolean })[];
+  return parseJsonResult(ended)["uploads"] as readonly (Texts & { ok: boolean })[];
 }

@@ -2,31 +2,33 @@
  * Parses and expands the command templates of `--server` and `--client`: shell-like words with `{placeholders}` that
  * are filled in for each run.
  */
-import type { Program, Role } from "./role.ts";
+import type { InteropParticipant, InteropRole } from "./role.ts";
 
-export type Template = {
+export type CommandTemplate = {
   readonly words: readonly string[];
   /** True for an external command, which is not expected to have features beyond those of 0.6.12. */
   readonly foreign: boolean;
 };
-export type Commands = Readonly<Record<Role, Template> & Partial<Record<Program, Template>>>;
+export type RoleCommands = Readonly<
+  Record<InteropRole, CommandTemplate> & Partial<Record<InteropParticipant, CommandTemplate>>
+>;
 
-const SERVER_PLACES = ["config", "db", "dir", "ip", "port", "machine_id", "hostname"];
-const CLIENT_PLACES = ["port", "args", "hosts", "key", "dir"];
+const SERVER_PLACEHOLDERS = ["config", "db", "dir", "ip", "port", "machine_id", "hostname"];
+const CLIENT_PLACEHOLDERS = ["port", "args", "hosts", "key", "dir"];
 
 /** Parses a command template. Returns an error message if the text is invalid. */
-export function parseTemplate(role: Role, text: string, foreign = true): Template | string {
-  const words = wordsOf(text);
+export function parseTemplate(role: InteropRole, text: string, foreign = true): CommandTemplate | string {
+  const words = splitShellWords(text);
   if (words === null) return `a quote is not closed in ${text}`;
   if (words.length === 0) return "the command is empty";
-  const places = role === "client" ? CLIENT_PLACES : SERVER_PLACES;
-  for (const [, place = ""] of text.matchAll(/\{(\w*)\}/g))
-    if (!places.includes(place))
-      return `{${place}} means nothing here; there are ${places.map((each) => `{${each}}`).join(" ")}`;
+  const placeholders = role === "client" ? CLIENT_PLACEHOLDERS : SERVER_PLACEHOLDERS;
+  for (const [, placeholder = ""] of text.matchAll(/\{(\w*)\}/g))
+    if (!placeholders.includes(placeholder))
+      return `{${placeholder}} means nothing here; there are ${placeholders.map((each) => `{${each}}`).join(" ")}`;
   if (role !== "client")
-    for (const place of ["config", "db", "ip", "port", "machine_id"])
-      if (!text.includes(`{${place}}`))
-        return `{${place}} is missing: every server of a cluster needs its own`;
+    for (const placeholder of ["config", "db", "ip", "port", "machine_id"])
+      if (!text.includes(`{${placeholder}}`))
+        return `{${placeholder}} is missing: every server of a cluster needs its own`;
   return { words, foreign };
 }
 
@@ -34,7 +36,7 @@ const WORD = /(?:"(?:[^"\\]|\\.)*"|'[^']*'|\\.|[^\s"'\\])+/g;
 const PIECE = /"((?:[^"\\]|\\.)*)"|'([^']*)'|\\(.)|([^\s"'\\]+)/g;
 
 /** Splits text into words like a shell, but without any expansion. Returns null if a quote is not closed. */
-function wordsOf(text: string): readonly string[] | null {
+function splitShellWords(text: string): readonly string[] | null {
   if (text.replace(WORD, "").trim() !== "") return null;
   return Array.from(text.matchAll(WORD), ([word]) =>
     Array.from(
@@ -45,7 +47,7 @@ function wordsOf(text: string): readonly string[] | null {
 }
 
 /** Substitutes the placeholders. A word that consists only of a list placeholder expands to one word per value. */
-export function fill(
+export function expandTemplate(
   words: readonly string[],
   values: Readonly<Record<string, string | readonly string[]>>,
 ): string[] {
@@ -54,8 +56,8 @@ export function fill(
     const many = only === undefined ? undefined : values[only];
     if (many !== undefined && typeof many !== "string") return many;
     return [
-      word.replace(/\{(\w+)\}/g, (whole, place: string) => {
-        const value = values[place];
+      word.replace(/\{(\w+)\}/g, (whole, placeholder: string) => {
+        const value = values[placeholder];
         return value === undefined ? whole : typeof value === "string" ? value : value.join(" ");
       }),
     ];
@@ -63,7 +65,7 @@ export function fill(
 }
 
 /** The values for one client invocation. `{args}` and `{hosts}` are appended if the template omits them. */
-export type ClientWords = {
+export type ClientInvocation = {
   /** The subcommand, such as `sync`. */
   readonly command: string;
   readonly options: readonly string[];
@@ -74,16 +76,22 @@ export type ClientWords = {
   readonly dir: string;
 };
 
-export function clientCommand({ words }: Template, asked: ClientWords): string[] {
+export function clientCommand({ words }: CommandTemplate, invocation: ClientInvocation): string[] {
   const text = words.join(" ");
-  const identity = asked.key === null || text.includes("{key}") ? [] : ["-i", asked.key];
-  const args = [asked.command, ...identity, ...asked.options];
-  return fill(
+  const identity = invocation.key === null || text.includes("{key}") ? [] : ["-i", invocation.key];
+  const args = [invocation.command, ...identity, ...invocation.options];
+  return expandTemplate(
     [
       ...words,
       ...(text.includes("{args}") ? [] : ["{args}"]),
       ...(text.includes("{hosts}") ? [] : ["{hosts}"]),
     ],
-    { args, hosts: asked.hosts, key: asked.key ?? "", port: String(asked.port), dir: asked.dir },
+    {
+      args,
+      hosts: invocation.hosts,
+      key: invocation.key ?? "",
+      port: String(invocation.port),
+      dir: invocation.dir,
+    },
   );
 }

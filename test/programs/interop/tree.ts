@@ -13,38 +13,42 @@ import {
 } from "node:fs";
 import { dirname } from "node:path";
 
-export type Entry =
+export type FixtureEntry =
   | { readonly kind: "file"; readonly bytes: Buffer; readonly exec: boolean }
   | { readonly kind: "directory" }
   | { readonly kind: "link"; readonly target: string };
 /** Maps absolute paths such as `/a/b` to entries. Intermediate directories may be omitted. */
-export type Tree = ReadonlyMap<string, Entry>;
+export type FixtureTree = ReadonlyMap<string, FixtureEntry>;
 
-export type Leaf = string | Buffer | Entry;
+export type FixtureLeaf = string | Buffer | FixtureEntry;
 
-export const EMPTY: Entry = { kind: "directory" };
-export const link = (target: string): Entry => ({ kind: "link", target });
-export const program = (text: string): Entry => ({ kind: "file", bytes: Buffer.from(text), exec: true });
+export const EMPTY_DIRECTORY: FixtureEntry = { kind: "directory" };
+export const link = (target: string): FixtureEntry => ({ kind: "link", target });
+export const executableFile = (text: string): FixtureEntry => ({
+  kind: "file",
+  bytes: Buffer.from(text),
+  exec: true,
+});
 
-export function tree(entries: Readonly<Record<string, Leaf>>): Tree {
-  const out = new Map<string, Entry>();
+export function tree(entries: Readonly<Record<string, FixtureLeaf>>): FixtureTree {
+  const out = new Map<string, FixtureEntry>();
   for (const [path, leaf] of Object.entries(entries)) {
-    for (let up = dirname(path); up !== "/"; up = dirname(up)) out.set(up, EMPTY);
+    for (let up = dirname(path); up !== "/"; up = dirname(up)) out.set(up, EMPTY_DIRECTORY);
     const bytes = typeof leaf === "string" ? Buffer.from(leaf) : leaf;
     out.set(path, Buffer.isBuffer(bytes) ? { kind: "file", bytes, exec: false } : bytes);
   }
   return out;
 }
 
-/** Returns deterministic pseudo-random bytes, seeded by the string `about`. */
-export function noise(about: string, length: number): Buffer {
-  return createHash("shake256", { outputLength: length }).update(about).digest();
+/** Returns deterministic pseudo-random bytes, seeded by the string `seed`. */
+export function seededBytes(seed: string, length: number): Buffer {
+  return createHash("shake256", { outputLength: length }).update(seed).digest();
 }
 
-export function writeTree(folder: string, content: Tree): string {
-  mkdirSync(folder, { recursive: true });
+export function writeTree(directory: string, content: FixtureTree): string {
+  mkdirSync(directory, { recursive: true });
   for (const [path, entry] of content) {
-    const full = `${folder}${path}`;
+    const full = `${directory}${path}`;
     if (entry.kind === "directory") {
       mkdirSync(full, { recursive: true });
       continue;
@@ -56,7 +60,7 @@ export function writeTree(folder: string, content: Tree): string {
       chmodSync(full, entry.exec ? 0o755 : 0o644);
     }
   }
-  return folder;
+  return directory;
 }
 
 /**
@@ -64,29 +68,29 @@ export function writeTree(folder: string, content: Tree): string {
  * signature time; neither leaves the time of writing.
  */
 const hasSetTime = ({ mtimeMs }: Stats): boolean =>
-  mtimeMs >= 1_000 && Math.abs(mtimeMs - Math.round(mtimeMs)) < ROUNDED_MS;
-const ROUNDED_MS = 0.001; // Tolerance for a time that an injected fault restored.
+  mtimeMs >= 1_000 && Math.abs(mtimeMs - Math.round(mtimeMs)) < TIME_TOLERANCE_MS;
+const TIME_TOLERANCE_MS = 0.001; // Tolerance for a time that an injected fault restored.
 
 /**
  * Compares a server's directory with a tree by content, modes, links and times. Returns the first difference, or null.
  */
-export function differs(folder: string, content: Tree): string | null {
+export function findTreeDifference(directory: string, content: FixtureTree): string | null {
   const seen = new Set<string>();
   const walk = (path: string): string | null => {
-    for (const { name } of readdirSync(`${folder}${path}`, { withFileTypes: true })) {
-      const below = `${path}/${name}`;
-      const entry = content.get(below);
-      if (entry === undefined) return `${below} is not in the tree that was uploaded`;
-      seen.add(below);
-      const wrongHere = entryDiffers(`${folder}${below}`, entry);
-      if (wrongHere !== null) return `${below} ${wrongHere}`;
-      const deeper = entry.kind === "directory" ? walk(below) : null;
+    for (const { name } of readdirSync(`${directory}${path}`, { withFileTypes: true })) {
+      const child = `${path}/${name}`;
+      const entry = content.get(child);
+      if (entry === undefined) return `${child} is not in the tree that was uploaded`;
+      seen.add(child);
+      const difference = findEntryDifference(`${directory}${child}`, entry);
+      if (difference !== null) return `${child} ${difference}`;
+      const deeper = entry.kind === "directory" ? walk(child) : null;
       if (deeper !== null) return deeper;
     }
     return null;
   };
   try {
-    if (!lstatSync(folder).isDirectory()) return `${folder} is no directory`;
+    if (!lstatSync(directory).isDirectory()) return `${directory} is no directory`;
     const found = walk("");
     if (found !== null) return found;
   } catch (error) {
@@ -96,7 +100,7 @@ export function differs(folder: string, content: Tree): string | null {
   return missing === undefined ? null : `${missing} is missing`;
 }
 
-function entryDiffers(full: string, entry: Entry): string | null {
+function findEntryDifference(full: string, entry: FixtureEntry): string | null {
   const stat = lstatSync(full);
   if (entry.kind === "directory") return stat.isDirectory() ? null : "is no directory";
   if (entry.kind === "link") {

@@ -3,18 +3,18 @@
 /**
  * Thrown when a server, client or disk does not match a row's expectation. Any other exception is a bug in the suite.
  */
-export class Wrong extends Error {}
+export class RowFailure extends Error {}
 
-export function wrong(what: string): never {
-  throw new Wrong(what);
+export function failRow(description: string): never {
+  throw new RowFailure(description);
 }
 
 /** Fails the row, showing both values, unless they are equal as JSON. */
-export function same(what: string, found: unknown, expected: unknown): void {
+export function expectSameJson(description: string, found: unknown, expected: unknown): void {
   const [left, right] = [JSON.stringify(found), JSON.stringify(expected)];
-  if (left !== right) wrong(`${what}: expected ${right}, found ${left}`);
+  if (left !== right) failRow(`${description}: expected ${right}, found ${left}`);
 }
 
-export function holds(what: string, found: boolean): void {
-  if (!found) wrong(what);
+export function expectTrue(description: string, found: boolean): void {
+  if (!found) failRow(description);
 }

@@ -4,7 +4,7 @@
  */
 import { readdirSync, readFileSync } from "node:fs";
 
-export type Limit = {
+export type SourceLimit = {
   readonly name: string;
   /** The value as written in the source code. */
   readonly value: string;
@@ -13,9 +13,9 @@ export type Limit = {
   readonly file: string;
 };
 
-const ROOMS = ["kernel", "adapters"];
+const SOURCE_DIRECTORIES = ["kernel", "adapters"];
 const CONSTANT = /^(?:export )?const ([A-Z][A-Z0-9_]*MAX) = ([^;]+);(?: \/\/ (.*))?$/;
-const MEMBER = /^ {2}([a-z]\w+): ([0-9_ *]+),(?: \/\/ (.*))?$/;
+const FIELD = /^ {2}([a-z]\w+): ([0-9_ *]+),(?: \/\/ (.*))?$/;
 const DEFAULTS = { file: "kernel/config.ts", start: "export const DEFAULT_LIMITS = {", end: "} as const;" };
 const UNITS: readonly (readonly [pattern: RegExp, unit: string])[] = [
   [/_MS(_MAX)?$|Ms(Max)?$/, "ms"],
@@ -24,26 +24,32 @@ const UNITS: readonly (readonly [pattern: RegExp, unit: string])[] = [
   [/PerSecond$/, "a second"],
 ];
 
-export function readLimits(): readonly Limit[] {
-  const files = ROOMS.flatMap((room) =>
-    readdirSync(room, { recursive: true, encoding: "utf8" })
+export function readLimits(): readonly SourceLimit[] {
+  const files = SOURCE_DIRECTORIES.flatMap((directory) =>
+    readdirSync(directory, { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(".ts"))
-      .map((name) => `${room}/${name}`),
+      .map((name) => `${directory}/${name}`),
   ).toSorted((a, b) => (a < b ? -1 : 1));
   return files.flatMap((file) => limitsOf(file, readFileSync(file, "utf8")));
 }
 
-export function limitsOf(file: string, text: string): readonly Limit[] {
+export function limitsOf(file: string, text: string): readonly SourceLimit[] {
   const lines = text.split("\n");
-  const limits: Limit[] = [];
+  const limits: SourceLimit[] = [];
   let inside = false;
   for (const [at, line] of lines.entries()) {
     if (line === DEFAULTS.start && file === DEFAULTS.file) inside = true;
     else if (line === DEFAULTS.end) inside = false;
-    const [, name, value, behind] = (inside ? MEMBER.exec(line) : CONSTANT.exec(line)) ?? [];
+    const [, name, value, trailingComment] = (inside ? FIELD.exec(line) : CONSTANT.exec(line)) ?? [];
     if (name === undefined || value === undefined) continue;
     const unit = UNITS.find(([pattern]) => pattern.test(name))?.[1] ?? "";
-    limits.push({ name, value, unit, reason: sentenceOf(behind ?? commentAbove(lines, at)), file });
+    limits.push({
+      name,
+      value,
+      unit,
+      reason: firstSentenceOf(trailingComment ?? commentAbove(lines, at)),
+      file,
+    });
   }
   return limits;
 }
@@ -61,14 +67,14 @@ function commentAbove(lines: readonly string[], at: number): string {
     .join(" ");
 }
 
-function sentenceOf(comment: string): string {
+function firstSentenceOf(comment: string): string {
   return comment
     .replace(/\. .*$/, "")
     .replace(/\.$/, "")
     .replaceAll("|", "\\|");
 }
 
-export function printLimits(limits: readonly Limit[]): string {
+export function printLimits(limits: readonly SourceLimit[]): string {
   const rows = limits.map(
     ({ name, value, unit, reason, file }) => `| \`${name}\` | ${value} | ${unit} | ${reason} | ${file} |`,
   );

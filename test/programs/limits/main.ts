@@ -1,8 +1,8 @@
 /** `npm run limits`: prints every limit in the source code as a Markdown table. */
-import { withoutArguments } from "../../usage.ts";
+import { expectNoArguments } from "../../usage.ts";
 import { printLimits, readLimits } from "./limits.ts";
 
-const status = withoutArguments(
+const status = expectNoArguments(
   "limits",
   "Prints every limit in the source code, with its value, reason and file.",
 );

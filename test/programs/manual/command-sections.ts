@@ -4,10 +4,14 @@
  */
 import { loadCommand } from "../../../adapters/cli/command-list.ts";
 import { statusRows } from "../../../adapters/cli/exit.ts";
-import { loadClient } from "../../../adapters/cli/words/command-line.ts";
-import type { Help } from "../../../adapters/cli/words/help.ts";
-import { type OptionRow, type Table, tableOf } from "../../../adapters/cli/words/option-table.ts";
-import { describeServer } from "../../../adapters/config/server-options.ts";
+import { loadAllCommands } from "../../../adapters/cli/words/command-line.ts";
+import type { CommandHelp } from "../../../adapters/cli/words/help.ts";
+import {
+  type OptionModel,
+  type CommandModel,
+  buildHelpModel,
+} from "../../../adapters/cli/words/option-table.ts";
+import { defineServerCommand } from "../../../adapters/config/server-options.ts";
 import { readVersion } from "../../../adapters/version.ts";
 import { blocks, code, paragraph, sentence, table } from "./markdown.ts";
 import { statusOverview } from "./statuses.ts";
@@ -19,9 +23,9 @@ import { statusOverview } from "./statuses.ts";
 const SHARED_COMMANDS_MIN = 3;
 
 export async function commandSections(): Promise<Readonly<Record<string, string>>> {
-  const describeClient = await loadClient();
-  const client = tableOf((write) => describeClient(readVersion(), write));
-  const server = tableOf((write) => describeServer(readVersion(), write));
+  const describeClient = await loadAllCommands();
+  const client = buildHelpModel((write) => describeClient(readVersion(), write));
+  const server = buildHelpModel((write) => defineServerCommand(readVersion(), write));
   const commands = await Promise.all(
     client.commands.map(async (command) => ({ command, help: await loadCommand(command.name) })),
   );
@@ -45,8 +49,8 @@ export async function commandSections(): Promise<Readonly<Record<string, string>
   };
 }
 
-function commandSection(command: Table, help: Help, shared: readonly OptionRow[]): string {
-  const isShared = ({ long }: OptionRow): boolean => shared.some((option) => option.long === long);
+function commandSection(command: CommandModel, help: CommandHelp, shared: readonly OptionModel[]): string {
+  const isShared = ({ long }: OptionModel): boolean => shared.some((option) => option.long === long);
   const options = ownOptions(command);
   const inherited = options.filter(isShared).map(({ long }) => code(long));
   return blocks([
@@ -64,7 +68,7 @@ function commandSection(command: Table, help: Help, shared: readonly OptionRow[]
   ]);
 }
 
-function introduction(program: string, { name, usage, about }: Table): readonly string[] {
+function introduction(program: string, { name, usage, about }: CommandModel): readonly string[] {
   return [
     `### ${code(`${program} ${name}`)}`,
     paragraph(sentence(about)),
@@ -72,28 +76,28 @@ function introduction(program: string, { name, usage, about }: Table): readonly 
   ];
 }
 
-function ownOptions({ options }: Table): readonly OptionRow[] {
+function ownOptions({ options }: CommandModel): readonly OptionModel[] {
   return options.filter(({ long }) => long !== "--help");
 }
 
-function sharedOptions(commands: readonly Table[]): readonly OptionRow[] {
+function sharedOptions(commands: readonly CommandModel[]): readonly OptionModel[] {
   const all = commands.flatMap(ownOptions);
   return all.filter((option) => {
-    const namesakes = all.filter(({ long }) => long === option.long);
-    const isUniform = new Set(namesakes.map((each) => optionRow(each).join())).size === 1;
-    return option === namesakes[0] && namesakes.length >= SHARED_COMMANDS_MIN && isUniform;
+    const sameName = all.filter(({ long }) => long === option.long);
+    const isUniform = new Set(sameName.map((each) => optionRow(each).join())).size === 1;
+    return option === sameName[0] && sameName.length >= SHARED_COMMANDS_MIN && isUniform;
   });
 }
 
-function optionalTable(options: readonly OptionRow[]): readonly string[] {
+function optionalTable(options: readonly OptionModel[]): readonly string[] {
   return options.length === 0 ? [] : [optionTable(options)];
 }
 
-function optionTable(options: readonly OptionRow[]): string {
+function optionTable(options: readonly OptionModel[]): string {
   return table(["Option", "Description"], options.map(optionRow));
 }
 
-function optionRow({ short, long, form, about, defaultText }: OptionRow): readonly string[] {
+function optionRow({ short, long, form, about, defaultText }: OptionModel): readonly string[] {
   const flags = [...(short === null ? [] : [short]), form === null ? long : `${long} ${form}`];
   const fallback =
     defaultText === null || defaultText === "none" ? "" : ` ${sentence(`default: ${defaultText}`)}`;

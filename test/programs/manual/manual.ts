@@ -3,55 +3,73 @@
  *
  * No man page text is written by hand, so the pages cannot disagree with `--help`.
  */
-import { loadClient } from "../../../adapters/cli/words/command-line.ts";
-import { type OptionRow, type Table, tableOf } from "../../../adapters/cli/words/option-table.ts";
-import { describeServer } from "../../../adapters/config/server-options.ts";
+import { loadAllCommands } from "../../../adapters/cli/words/command-line.ts";
+import {
+  type OptionModel,
+  type CommandModel,
+  buildHelpModel,
+} from "../../../adapters/cli/words/option-table.ts";
+import { defineServerCommand } from "../../../adapters/config/server-options.ts";
 
-const describeClient = await loadClient();
+const describeClient = await loadAllCommands();
 
-export type Page = { readonly file: string; readonly text: string };
+export type ManPage = { readonly file: string; readonly text: string };
 
 const SECTIONS = { ciruela: 1, "ciruela-server": 8 } as const;
 
-export function manualPages(version: string): readonly Page[] {
-  const client = tableOf((write) => describeClient(version, write));
-  const server = tableOf((write) => describeServer(version, write));
+export function manualPages(version: string): readonly ManPage[] {
+  const client = buildHelpModel((write) => describeClient(version, write));
+  const server = buildHelpModel((write) => defineServerCommand(version, write));
   const names = client.commands.map(({ name }) => `ciruela-${name}`);
   return [
-    page("ciruela", SECTIONS.ciruela, client, [...names, "ciruela-server"], version),
+    renderManPage("ciruela", SECTIONS.ciruela, client, [...names, "ciruela-server"], version),
     ...client.commands.map((command) =>
-      page(`ciruela-${command.name}`, SECTIONS.ciruela, command, ["ciruela", "ciruela-server"], version),
+      renderManPage(
+        `ciruela-${command.name}`,
+        SECTIONS.ciruela,
+        command,
+        ["ciruela", "ciruela-server"],
+        version,
+      ),
     ),
-    page("ciruela-server", SECTIONS["ciruela-server"], server, ["ciruela"], version),
+    renderManPage("ciruela-server", SECTIONS["ciruela-server"], server, ["ciruela"], version),
   ];
 }
 
-function page(name: string, section: number, table: Table, others: readonly string[], version: string): Page {
-  const called = section === SECTIONS.ciruela ? name.replace("-", " ") : name;
-  const { remarks, examples, files, status } = partsOf(table.after);
+function renderManPage(
+  name: string,
+  section: number,
+  table: CommandModel,
+  others: readonly string[],
+  version: string,
+): ManPage {
+  const invocation = section === SECTIONS.ciruela ? name.replace("-", " ") : name;
+  const { remarks, examples, files, status } = parseHelpFooter(table.after);
   const lines = [
     '.\\" From the tables of --help, written by npm run manual.',
     `.TH ${name.toUpperCase()} ${section} "" "ciruela ${version}" ""`,
     ".SH NAME",
-    `${escape(name)} \\- ${escape(lowered(table.about))}`,
+    `${escapeRoff(name)} \\- ${escapeRoff(toNamePhrase(table.about))}`,
     ".SH SYNOPSIS",
-    `.B ${escape(called)}`,
-    escape(table.usage),
-    ...(remarks.length === 0 ? [] : [".SH DESCRIPTION", ...remarks.flatMap((text) => [".PP", escape(text)])]),
+    `.B ${escapeRoff(invocation)}`,
+    escapeRoff(table.usage),
+    ...(remarks.length === 0
+      ? []
+      : [".SH DESCRIPTION", ...remarks.flatMap((text) => [".PP", escapeRoff(text)])]),
     ...(table.commands.length === 0
       ? []
       : [
           ".SH COMMANDS",
-          ...table.commands.flatMap(section === SECTIONS.ciruela ? commandLines : wholeCommandLines),
+          ...table.commands.flatMap(section === SECTIONS.ciruela ? commandLines : inlineCommandLines),
         ]),
-    ...(table.words === null ? [] : [".SH ARGUMENTS", escape(`${capital(table.words.about)}.`)]),
+    ...(table.words === null ? [] : [".SH ARGUMENTS", escapeRoff(`${capitalise(table.words.about)}.`)]),
     ".SH OPTIONS",
     ...table.options.flatMap(optionLines),
     ...(files.length === 0 ? [] : [".SH FILES", ...files]),
     ...(status.length === 0 ? [] : [".SH EXIT STATUS", ...status]),
-    ...(examples.length === 0 ? [] : [".SH EXAMPLES", ".nf", ...examples.map(escape), ".fi"]),
+    ...(examples.length === 0 ? [] : [".SH EXAMPLES", ".nf", ...examples.map(escapeRoff), ".fi"]),
     ".SH SEE ALSO",
-    others.map((other) => `\\fB${escape(other)}\\fR(${sectionOf(other)})`).join(", "),
+    others.map((other) => `\\fB${escapeRoff(other)}\\fR(${sectionOf(other)})`).join(", "),
   ];
   return { file: `${name}.${section}`, text: `${lines.join("\n")}\n` };
 }
@@ -64,7 +82,7 @@ function sectionOf(name: string): number {
  * Splits the text below the options in `--help` into remarks, examples, files and exit statuses, by the heading of each
  * paragraph.
  */
-function partsOf(after: string): {
+function parseHelpFooter(after: string): {
   readonly remarks: readonly string[];
   readonly examples: readonly string[];
   readonly files: readonly string[];
@@ -79,60 +97,64 @@ function partsOf(after: string): {
     const [first = "", ...rest] = paragraph.split("\n");
     const whole = [first, ...rest].map((line) => line.trim()).join(" ");
     if (/^Examples?:$/.test(first)) examples.push(...rest.map((line) => line.trim()));
-    else if (first === "Files:") files = rows(rest, /^ {2}(\S+) {2,}(.*)$/);
-    else if (first === "Exit status:") status = rows(rest, /^ {2}([0-9, ]*[0-9]) {2,}(.*)$/);
+    else if (first === "Files:") files = tableToRoff(rest, /^ {2}(\S+) {2,}(.*)$/);
+    else if (first === "Exit status:") status = tableToRoff(rest, /^ {2}([0-9, ]*[0-9]) {2,}(.*)$/);
     else if (whole.startsWith("Exit status: "))
-      status = [escape(capital(whole.slice("Exit status: ".length)))];
+      status = [escapeRoff(capitalise(whole.slice("Exit status: ".length)))];
     else remarks.push(whole);
   }
   return { remarks, examples, files, status };
 }
 
 /** Converts a two-column table to roff. The second column may continue on the following lines. */
-function rows(lines: readonly string[], pattern: RegExp): readonly string[] {
+function tableToRoff(lines: readonly string[], pattern: RegExp): readonly string[] {
   const found: { readonly name: string; meaning: string }[] = [];
   for (const line of lines) {
-    const [, name, means] = pattern.exec(line) ?? [];
+    const [, name, meaning] = pattern.exec(line) ?? [];
     const last = found.at(-1);
-    if (name !== undefined && means !== undefined) found.push({ name, meaning: means });
+    if (name !== undefined && meaning !== undefined) found.push({ name, meaning });
     else if (last !== undefined) last.meaning += ` ${line.trim()}`;
   }
-  return found.flatMap(({ name, meaning: means }) => [".TP", `\\fB${escape(name)}\\fR`, escape(`${capital(means)}.`)]);
+  return found.flatMap(({ name, meaning }) => [
+    ".TP",
+    `\\fB${escapeRoff(name)}\\fR`,
+    escapeRoff(`${capitalise(meaning)}.`),
+  ]);
 }
 
-function commandLines({ name, about }: Table): readonly string[] {
-  return [".TP", `\\fB${escape(name)}\\fR`, escape(about)];
+function commandLines({ name, about }: CommandModel): readonly string[] {
+  return [".TP", `\\fB${escapeRoff(name)}\\fR`, escapeRoff(about)];
 }
 
 /** Formats a command that has no man page of its own, including its usage and options. */
-function wholeCommandLines({ name, usage, about, options }: Table): readonly string[] {
+function inlineCommandLines({ name, usage, about, options }: CommandModel): readonly string[] {
   const own = options.filter(({ long }) => long !== "--help");
   return [
     ".TP",
-    `\\fB${escape(name)}\\fR ${escape(usage)}`,
-    escape(about),
+    `\\fB${escapeRoff(name)}\\fR ${escapeRoff(usage)}`,
+    escapeRoff(about),
     ".RS",
     ...own.flatMap(optionLines),
     ".RE",
   ];
 }
 
-function optionLines({ short, long, form, about, defaultText }: OptionRow): readonly string[] {
-  const flags = [short, long].flatMap((flag) => (flag === null ? [] : [`\\fB${escape(flag)}\\fR`]));
-  const value = form === null ? "" : ` \\fI${escape(form)}\\fR`;
-  const otherwise = defaultText === null ? "" : ` (default: ${defaultText})`;
-  return [".TP", `${flags.join(", ")}${value}`, escape(`${capital(about)}${otherwise}.`)];
+function optionLines({ short, long, form, about, defaultText }: OptionModel): readonly string[] {
+  const flags = [short, long].flatMap((flag) => (flag === null ? [] : [`\\fB${escapeRoff(flag)}\\fR`]));
+  const value = form === null ? "" : ` \\fI${escapeRoff(form)}\\fR`;
+  const defaultNote = defaultText === null ? "" : ` (default: ${defaultText})`;
+  return [".TP", `${flags.join(", ")}${value}`, escapeRoff(`${capitalise(about)}${defaultNote}.`)];
 }
 
-function capital(text: string): string {
+function capitalise(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-function lowered(text: string): string {
+function toNamePhrase(text: string): string {
   return (text.charAt(0).toLowerCase() + text.slice(1)).replace(/\.$/, "");
 }
 
 /** Escapes a line for roff, so that it is not read as a request and its hyphens can be copied as ASCII. */
-function escape(line: string): string {
+function escapeRoff(line: string): string {
   return line.replaceAll("\\", "\\e").replaceAll("-", "\\-").replace(/^[.']/, "\\&$&");
 }

@@ -7,7 +7,7 @@ const COLUMNS = 140;
  */
 const CELL_WORDS_MAX = 30;
 
-export type Row = readonly string[];
+export type MarkdownRow = readonly string[];
 
 export function code(text: string): string {
   return `\`${text}\``;
@@ -48,9 +48,9 @@ export function paragraph(text: string): string {
   return lines.join("\n");
 }
 
-export function table(head: Row, rows: readonly Row[]): string {
+export function table(head: MarkdownRow, rows: readonly MarkdownRow[]): string {
   const isLong = (cell: string): boolean => cell.split(" ").length > CELL_WORDS_MAX;
-  const line = (row: Row): string =>
+  const line = (row: MarkdownRow): string =>
     `| ${row.map((cell) => (isLong(cell) ? "See below." : cell.replaceAll("|", "\\|"))).join(" | ")} |`;
   const notes = rows.flatMap(([name, ...cells]) =>
     cells.filter(isLong).map((cell) => paragraph(`${head[0]} ${name}: ${cell}`)),

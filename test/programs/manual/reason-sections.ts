@@ -2,18 +2,18 @@
 import {
   CHANGE_REASONS,
   COMMAND_REASONS,
-  READING_REASONS,
+  READ_REASONS,
   SOURCE_REASONS,
   UPLOAD_REASONS,
   WARNING_REASONS,
-  WHY_AGAIN,
-  type WHY_WORDS,
-  type Words,
+  UPLOAD_OUTCOME_RETRY_ADVICE,
+  type UPLOAD_OUTCOME_TEXTS,
+  type ReasonText,
 } from "../../../adapters/cli/output/reasons.ts";
-import { code, type Row, sentence, table } from "./markdown.ts";
+import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
 
-type Reasons = Readonly<Record<string, Words>>;
-type Outcome = keyof typeof WHY_WORDS | "unfinished";
+type Reasons = Readonly<Record<string, ReasonText>>;
+type Outcome = keyof typeof UPLOAD_OUTCOME_TEXTS | "unfinished";
 
 /**
  * Descriptions of the upload outcomes. The client's own texts are frozen phrases from 0.6.12, which are too terse for
@@ -35,16 +35,19 @@ export function reasonSections(): Readonly<Record<string, string>> {
   return {
     "server rejections": errorTable(UPLOAD_REASONS),
     "source errors": errorTable(SOURCE_REASONS),
-    "read errors": errorTable(READING_REASONS),
+    "read errors": errorTable(READ_REASONS),
     "patch errors": errorTable(CHANGE_REASONS),
     "command errors": errorTable(COMMAND_REASONS),
-    warnings: table(["Code", "Meaning", "What to do"], Object.entries<Words>(WARNING_REASONS).map(explained)),
+    warnings: table(
+      ["Code", "Meaning", "What to do"],
+      Object.entries<ReasonText>(WARNING_REASONS).map(explanationRow),
+    ),
     "upload outcomes": table(
       ["Code", "Meaning", "Retry?"],
       Object.entries(OUTCOMES).map(([name, meaning]) => [
         code(name),
         meaning,
-        name === "received" ? "" : retry(WHY_AGAIN[name as Outcome]),
+        name === "received" ? "" : retry(UPLOAD_OUTCOME_RETRY_ADVICE[name as Outcome]),
       ]),
     ),
   };
@@ -53,15 +56,15 @@ export function reasonSections(): Readonly<Record<string, string>> {
 function errorTable(reasons: Reasons): string {
   return table(
     ["Code", "Meaning", "What to do", "Retry?"],
-    Object.entries(reasons).map((entry) => [...explained(entry), retry(entry[1][2])]),
+    Object.entries(reasons).map((entry) => [...explanationRow(entry), retry(entry[1][2])]),
   );
 }
 
-function explained([name, [meaning, remedy]]: readonly [string, Words]): Row {
+function explanationRow([name, [meaning, remedy]]: readonly [string, ReasonText]): MarkdownRow {
   return [code(name), sentence(meaning), sentence(remedy)];
 }
 
-function retry(advice: Words[2]): string {
+function retry(advice: ReasonText[2]): string {
   if (advice === undefined) return "No";
   return advice === "yes" ? "Yes" : advice.replace(/^by /, "Depends on ");
 }

@@ -1,21 +1,21 @@
 /** The generated sections of `docs/reference/server.md`: metrics, problems, disk codes and log events. */
 import { processMetrics } from "../../../adapters/daemon/process-metrics.ts";
 import { securityMetrics } from "../../../adapters/daemon/security-metrics.ts";
-import { certificateOf } from "../../../adapters/trust/certificate.ts";
+import { generateCertificate } from "../../../adapters/trust/certificate.ts";
 import { PROBLEMS } from "../../../kernel/about.ts";
-import { rowOf } from "../../../kernel/log-events.ts";
+import { logEventSpecOf } from "../../../kernel/log-events.ts";
 import { metricsOf } from "../../../kernel/status.ts";
-import { DISK_WORDS } from "../../../kernel/storage/words.ts";
+import { DISK_ERROR_EXPLANATIONS } from "../../../kernel/storage/words.ts";
 import { createRig } from "../../kernel/rig.ts";
-import { CLUSTER } from "../../rig/closed.ts";
+import { TEST_CLUSTER_KEY } from "../../rig/closed.ts";
 import { LOG_EVENT_MEANINGS } from "./log-event-meanings.ts";
-import { code, type Row, sentence, table } from "./markdown.ts";
+import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
 
 export async function serverSections(): Promise<Readonly<Record<string, string>>> {
   return {
     metrics: table(["Metric", "Type", "Labels", "Meaning"], await metricRows()),
     problems: table(["Problem", "Cause", "What to do"], remedyRows(PROBLEMS)),
-    "disk codes": table(["Code", "Cause", "What to do"], remedyRows(DISK_WORDS)),
+    "disk codes": table(["Code", "Cause", "What to do"], remedyRows(DISK_ERROR_EXPLANATIONS)),
     "log events": table(
       ["Event", "Level", "Fields", "Meaning"],
       Object.entries(LOG_EVENT_MEANINGS).map(logEventRow),
@@ -27,10 +27,13 @@ export async function serverSections(): Promise<Readonly<Record<string, string>>
  * Metrics have no static table, so this function reads them from a server in a closed cluster, which exports all of
  * them.
  */
-async function metricRows(): Promise<readonly Row[]> {
+async function metricRows(): Promise<readonly MarkdownRow[]> {
   const metrics = [
     ...metricsOf(createRig().node),
-    ...securityMetrics({ mode: "closed", keys: [CLUSTER], certificate: await certificateOf(CLUSTER) }, null),
+    ...securityMetrics(
+      { mode: "closed", keys: [TEST_CLUSTER_KEY], certificate: await generateCertificate(TEST_CLUSTER_KEY) },
+      null,
+    ),
     ...processMetrics("1"),
   ];
   return metrics.map(({ name, type, help, samples }) => {
@@ -41,7 +44,7 @@ async function metricRows(): Promise<readonly Row[]> {
 
 function remedyRows(
   rows: Readonly<Record<string, readonly [cause: string, remedy: string]>>,
-): readonly Row[] {
+): readonly MarkdownRow[] {
   return Object.entries(rows).map(([name, [cause, remedy]]) => [
     code(name),
     sentence(cause),
@@ -49,8 +52,8 @@ function remedyRows(
   ]);
 }
 
-function logEventRow([event, meaning]: readonly [string, string]): Row {
-  const row = rowOf(event);
+function logEventRow([event, meaning]: readonly [string, string]): MarkdownRow {
+  const row = logEventSpecOf(event);
   if (row === null) throw new Error(`${event} is not a log event`);
   const fields = [...row.members.map(code), ...(row.optional ?? []).map((name) => `[${code(name)}]`)];
   const peerLevel = row.levelOfPeers === undefined ? "" : ` (${row.levelOfPeers} if \`peer\` is set)`;

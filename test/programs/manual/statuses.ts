@@ -2,7 +2,7 @@
  * Generates the overview of the client's exit statuses in `docs/reference/cli.md`. The help text of each command lists
  * the exact causes.
  */
-import { EXIT, type Statuses, statusRows, SYSEXIT } from "../../../adapters/cli/exit.ts";
+import { EXIT, type StatusDescriptions, statusRows, SYSEXIT } from "../../../adapters/cli/exit.ts";
 import { table } from "./markdown.ts";
 
 const BY_REASON = "Depends on `reason`";
@@ -38,7 +38,7 @@ const OVERVIEW: Readonly<Record<number, readonly [meaning: string, retry: string
 };
 
 /** Lists every status that one of the commands uses. Throws if a status has no description here. */
-export function statusOverview(commands: readonly Statuses[]): string {
+export function statusOverview(commands: readonly StatusDescriptions[]): string {
   const used = statusRows(Object.fromEntries(commands.flatMap((statuses) => Object.entries(statuses))));
   return table(
     ["Status", "Meaning", "Retry?"],

@@ -11,9 +11,9 @@ const codec = new Encoder({
   mapsAsObjects: false,
 });
 
-/** A decoded CBOR map. Maps to be encoded are given as `Members`. */
-export type Fields = ReadonlyMap<unknown, unknown>;
-export type Members = Readonly<Record<string, unknown>>;
+/** A decoded CBOR map. Maps to be encoded are given as `OutgoingFields`. */
+export type DecodedFields = ReadonlyMap<unknown, unknown>;
+export type OutgoingFields = Readonly<Record<string, unknown>>;
 
 export function encode(value: unknown): Buffer {
   return Buffer.from(codec.encode(value));
@@ -25,11 +25,11 @@ export function decode(bytes: Uint8Array): unknown {
 }
 
 /** Converts an object to a CBOR map that keeps the order of its fields. */
-export function map(fields: Members): Map<string, unknown> {
+export function map(fields: OutgoingFields): Map<string, unknown> {
   return new Map(Object.entries(fields));
 }
 
-export function asMap(value: unknown): Fields {
+export function asMap(value: unknown): DecodedFields {
   return value instanceof Map ? value : new Map();
 }
 

@@ -4,18 +4,18 @@
  */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
-import { bytesOf, encode, map, type Members } from "./cbor.ts";
+import { bytesOf, encode, map, type OutgoingFields } from "./cbor.ts";
 
-const HEARD_MAX = 10_000;
+const RECORDED_PACKETS_MAX = 10_000;
 
-export type Gossip = readonly [variant: string, members: Members];
+export type RawGossipMessage = readonly [variant: string, members: OutgoingFields];
 
-export class Datagrams {
+export class RawGossipSocket {
   /** Total bytes sent and received, and the size of the longest packet received. */
   sent = 0;
   received = 0;
   longest = 0;
-  /** The first `HEARD_MAX` packets received. */
+  /** The first `RECORDED_PACKETS_MAX` packets received. */
   readonly packets: { readonly from: string; readonly bytes: Buffer }[] = [];
   readonly #socket: Socket = createSocket("udp4");
   readonly #port: number;
@@ -25,13 +25,13 @@ export class Datagrams {
     this.#socket.on("message", (bytes, { address }) => {
       this.received += bytes.length;
       this.longest = Math.max(this.longest, bytes.length);
-      if (this.packets.length < HEARD_MAX) this.packets.push({ from: address, bytes });
+      if (this.packets.length < RECORDED_PACKETS_MAX) this.packets.push({ from: address, bytes });
     });
   }
 
   /** @param port The port to bind, which is also the servers' port. */
-  static async from(address: string, port: number): Promise<Datagrams> {
-    const datagrams = new Datagrams(port);
+  static async from(address: string, port: number): Promise<RawGossipSocket> {
+    const datagrams = new RawGossipSocket(port);
     await once(datagrams.#socket.bind(port, address), "listening");
     return datagrams;
   }
@@ -41,7 +41,7 @@ export class Datagrams {
     return new Promise((done) => this.#socket.send(bytes, this.#port, to, () => done()));
   }
 
-  sendGossip(to: string, machine: string, gossip: Gossip): Promise<void> {
+  sendGossip(to: string, machine: string, gossip: RawGossipMessage): Promise<void> {
     return this.send(to, packetOf(machine, gossip));
   }
 
@@ -52,15 +52,15 @@ export class Datagrams {
 
 export function packetOf(
   machine: string,
-  [variant, members]: Gossip,
+  [variant, fields]: RawGossipMessage,
   yourConfig: string | null = null,
 ): Buffer {
   const yours = yourConfig === null ? null : bytesOf(yourConfig);
-  return encode(map({ machine_id: bytesOf(machine), your_config: yours, message: [variant, map(members)] }));
+  return encode(map({ machine_id: bytesOf(machine), your_config: yours, message: [variant, map(fields)] }));
 }
 
 /** Builds the periodic `BaseDirs` gossip message, empty except for the given fields. */
-export function baseDirs(more: Members = {}): Gossip {
+export function baseDirs(more: OutgoingFields = {}): RawGossipMessage {
   const none = new Map();
   return [
     "BaseDirs",
@@ -69,7 +69,7 @@ export function baseDirs(more: Members = {}): Gossip {
 }
 
 /** Builds forged gossip messages that claim an upload is complete, stalled or deleted. */
-export function forgeries(path: string, id: string): readonly Gossip[] {
+export function forgedMessages(path: string, id: string): readonly RawGossipMessage[] {
   const image = bytesOf(id);
   return [
     ["Complete", { path, image }],

@@ -4,21 +4,31 @@
  */
 import { connect, type Socket } from "node:net";
 import { WebSocket } from "ws";
-import { asArray, asHex, asMap, bytesOf, decode, encode, type Fields, map, type Members } from "./cbor.ts";
+import {
+  asArray,
+  asHex,
+  asMap,
+  bytesOf,
+  decode,
+  encode,
+  type DecodedFields,
+  map,
+  type OutgoingFields,
+} from "./cbor.ts";
 
-const ANSWER_MS = 5_000;
-const HEARD_MS = 60_000; // Generous, because many messages may be queued ahead of the request.
+const RESPONSE_TIMEOUT_MS = 5_000;
+const BARRIER_TIMEOUT_MS = 60_000; // Generous, because many messages may be queued ahead of the request.
 
-export type Said = { readonly type: string; readonly fields: Fields };
-export type Answer =
-  | { readonly kind: "response"; readonly fields: Fields }
+export type RawMessage = { readonly type: string; readonly fields: DecodedFields };
+export type RawResponse =
+  | { readonly kind: "response"; readonly fields: DecodedFields }
   | { readonly kind: "error"; readonly text: string };
 /** A reply to a request: the response fields, an error text, or null to send nothing. */
-export type Reply = Members | string | null;
-export type Replier = (type: string, fields: Fields) => Reply | Promise<Reply>;
+export type RawReply = OutgoingFields | string | null;
+export type RawRequestHandler = (type: string, fields: DecodedFields) => RawReply | Promise<RawReply>;
 
 /** A signed upload of an image to a path. */
-export type Signed = {
+export type SignedUpload = {
   readonly path: string;
   readonly image: string;
   readonly timestamp: number;
@@ -28,16 +38,16 @@ export type Signed = {
 };
 export type UploadType = "AppendDir" | "ReplaceDir";
 
-export class Link {
+export class RawConnection {
   readonly socket: WebSocket;
   /** The notifications and requests received from the other side, in order of arrival. */
-  readonly notifications: Said[] = [];
-  readonly requests: Said[] = [];
-  reply: Replier;
+  readonly notifications: RawMessage[] = [];
+  readonly requests: RawMessage[] = [];
+  reply: RawRequestHandler;
   closed = false;
-  readonly #waiting = new Map<number, (answer: Answer | null) => void>();
+  readonly #waiting = new Map<number, (response: RawResponse | null) => void>();
 
-  constructor(socket: WebSocket, reply: Replier = () => null) {
+  constructor(socket: WebSocket, reply: RawRequestHandler = () => null) {
     this.socket = socket;
     this.reply = reply;
     socket.on("error", () => undefined);
@@ -51,10 +61,10 @@ export class Link {
   static to(
     host: string,
     port: number,
-    reply?: Replier,
+    reply?: RawRequestHandler,
     headers: Readonly<Record<string, string>> = {},
-  ): Promise<Link> {
-    return new Link(socketTo(host, port, headers), reply).opened();
+  ): Promise<RawConnection> {
+    return new RawConnection(socketTo(host, port, headers), reply).opened();
   }
 
   opened(): Promise<this> {
@@ -66,10 +76,10 @@ export class Link {
   }
 
   /** Sends a request. Resolves to null if it times out or the connection closes. */
-  request(type: string, members: Members, waitMs = ANSWER_MS): Promise<Answer | null> {
+  request(type: string, fields: OutgoingFields, waitMs = RESPONSE_TIMEOUT_MS): Promise<RawResponse | null> {
     if (this.closed) return Promise.resolve(null);
     const id = this.#waiting.size + 1;
-    this.socket.send(requestOf(type, members, id));
+    this.socket.send(requestOf(type, fields, id));
     return new Promise((done) => {
       this.#waiting.set(id, done);
       setTimeout(() => done(null), waitMs).unref();
@@ -77,22 +87,24 @@ export class Link {
   }
 
   /** Sends an upload request. Returns "accepted", the rejection reason, "error", or null if there is no response. */
-  async offer(type: UploadType, signed: Signed, waitMs = ANSWER_MS): Promise<string | null> {
-    const answer = await this.request(type, uploadOf(type, signed), waitMs);
-    if (answer?.kind !== "response") return answer?.kind ?? null;
-    return answer.fields.get("accepted") === true ? "accepted" : String(answer.fields.get("reject_reason"));
+  async offer(type: UploadType, signed: SignedUpload, waitMs = RESPONSE_TIMEOUT_MS): Promise<string | null> {
+    const response = await this.request(type, uploadOf(type, signed), waitMs);
+    if (response?.kind !== "response") return response?.kind ?? null;
+    return response.fields.get("accepted") === true
+      ? "accepted"
+      : String(response.fields.get("reject_reason"));
   }
 
   /** Fetches the current uploads of a base directory. Returns an empty list if there is no response. */
-  async listing(path: string): Promise<readonly Signed[]> {
-    const answer = await this.request("GetBaseDir", { path });
-    return [...asMap(answer?.kind === "response" && answer.fields.get("dirs"))].map(([name, state]) => {
-      const signings = asArray(asMap(state).get("signatures")).map(asArray);
+  async listing(path: string): Promise<readonly SignedUpload[]> {
+    const response = await this.request("GetBaseDir", { path });
+    return [...asMap(response?.kind === "response" && response.fields.get("dirs"))].map(([name, state]) => {
+      const signatureEntries = asArray(asMap(state).get("signatures")).map(asArray);
       return {
         path: `${path}/${String(name)}`,
         image: asHex(asMap(state).get("image")),
-        timestamp: Number(signings[0]?.[0]),
-        signatures: signings.map(([, pair]) => bytesOf(asHex(asArray(pair)[1]))),
+        timestamp: Number(signatureEntries[0]?.[0]),
+        signatures: signatureEntries.map(([, pair]) => bytesOf(asHex(asArray(pair)[1]))),
       };
     });
   }
@@ -102,7 +114,7 @@ export class Link {
    * it responds, "ended" if it has closed the connection, and null (inconclusive) on timeout.
    */
   async barrier(): Promise<"answered" | "ended" | null> {
-    if ((await this.request("GetBaseDir", { path: "/site" }, HEARD_MS)) !== null) return "answered";
+    if ((await this.request("GetBaseDir", { path: "/site" }, BARRIER_TIMEOUT_MS)) !== null) return "answered";
     return this.closed ? "ended" : null;
   }
 
@@ -132,15 +144,18 @@ export function socketTo(host: string, port: number, headers: Readonly<Record<st
   return new WebSocket(`ws://${host}:${port}/`, { headers, perMessageDeflate: false });
 }
 
-export function notificationOf(type: string, members: Members): Buffer {
-  return encode([0, type, map(members)]);
+export function notificationOf(type: string, fields: OutgoingFields): Buffer {
+  return encode([0, type, map(fields)]);
 }
 
-export function requestOf(type: string, members: Members, id = 1): Buffer {
-  return encode([1, type, id, map(members)]);
+export function requestOf(type: string, fields: OutgoingFields, id = 1): Buffer {
+  return encode([1, type, id, map(fields)]);
 }
 
-export function uploadOf(type: UploadType, { path, image, timestamp, signatures, old }: Signed): Members {
+export function uploadOf(
+  type: UploadType,
+  { path, image, timestamp, signatures, old }: SignedUpload,
+): OutgoingFields {
   return {
     path,
     image: bytesOf(image),
@@ -151,13 +166,13 @@ export function uploadOf(type: UploadType, { path, image, timestamp, signatures,
 }
 
 /** Builds a forged `GetIndex` response, whose footer is the requested image ID but whose entries do not hash to it. */
-export function falseIndex(asked: Fields): Members {
-  const text = `DIRSIGNATURE.v1 blake2b/256 block_size=32768\n/\n  evil f 0\n${asHex(asked.get("id"))}\n`;
+export function forgedIndexResponse(request: DecodedFields): OutgoingFields {
+  const text = `DIRSIGNATURE.v1 blake2b/256 block_size=32768\n/\n  evil f 0\n${asHex(request.get("id"))}\n`;
   return { data: Buffer.from(text) };
 }
 
 /** Opens a raw TCP connection, and resolves once it has sent `first` or has been closed. */
-export function dial(
+export function dialRawSocket(
   host: string,
   port: number,
   first: string | Uint8Array,

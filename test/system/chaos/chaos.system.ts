@@ -6,21 +6,21 @@ import { spawn, spawnSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
-import { type Ended, endOf, until } from "../../rig/process.ts";
+import { type ProcessResult, collectOutput, until } from "../../rig/process.ts";
 
-const CHAOS = ["--import", "tsx", "test/programs/chaos/main.ts"];
-const RUN_MS_MAX = 600_000;
+const CHAOS_ARGS = ["--import", "tsx", "test/programs/chaos/main.ts"];
+const RUN_TIMEOUT_MS = 600_000;
 
-function chaos(...words: readonly string[]): Promise<Ended> {
-  return endOf(
-    spawn(process.execPath, [...CHAOS, "--json", ...words], { stdio: ["ignore", "pipe", "pipe"] }),
+function runChaos(...args: readonly string[]): Promise<ProcessResult> {
+  return collectOutput(
+    spawn(process.execPath, [...CHAOS_ARGS, "--json", ...args], { stdio: ["ignore", "pipe", "pipe"] }),
   );
 }
 
 test("loses no data and converges after two minutes of injected faults", {
-  timeout: RUN_MS_MAX,
+  timeout: RUN_TIMEOUT_MS,
 }, async () => {
-  const { status, stdout, stderr } = await chaos("--minutes", "2", "--seed", "1");
+  const { status, stdout, stderr } = await runChaos("--minutes", "2", "--seed", "1");
   expect(`${stdout}${stderr}`).not.toContain("WRONG");
   expect(status).toBe(0);
   const summary = JSON.parse(stdout) as { faults: number; figures: { received: number }; wrong: string[] };
@@ -34,12 +34,16 @@ test.each([
   ["lost", /lost: a client was told/],
   ["foreign", /foreign: passwd/],
   ["rollback", /rolled back: \w+ is there, older than/],
-] as const)("detects the damage injected by --plant %s", { timeout: RUN_MS_MAX }, async (plant, says) => {
-  const { status, stdout } = await chaos("--minutes", "1", "--seed", "7", "--plant", plant);
-  expect(status).toBe(1);
-  const { wrong } = JSON.parse(stdout) as { wrong: string[] };
-  expect(wrong.join("\n")).toMatch(says);
-});
+] as const)(
+  "detects the damage injected by --plant %s",
+  { timeout: RUN_TIMEOUT_MS },
+  async (plant, expectedMessage) => {
+    const { status, stdout } = await runChaos("--minutes", "1", "--seed", "7", "--plant", plant);
+    expect(status).toBe(1);
+    const { wrong } = JSON.parse(stdout) as { wrong: string[] };
+    expect(wrong.join("\n")).toMatch(expectedMessage);
+  },
+);
 
 test.each([
   ["SIGINT", 130],
@@ -47,28 +51,32 @@ test.each([
 ] as const)(
   "cleans up all processes, namespaces and directories when interrupted by %s",
   {
-    timeout: RUN_MS_MAX,
+    timeout: RUN_TIMEOUT_MS,
   },
   async (signal, status) => {
-    const before = [...namespaces(), ...folders(), ...daemons()];
+    const before = [...namespaces(), ...chaosDirectories(), ...daemons()];
     // Start a new process group, so that we can signal all of it as Ctrl-C in a terminal does.
-    const child = spawn(process.execPath, [...CHAOS, "--minutes", "1", "--seed", "3"], {
+    const child = spawn(process.execPath, [...CHAOS_ARGS, "--minutes", "1", "--seed", "3"], {
       stdio: ["ignore", "ignore", "pipe"],
       detached: true,
     });
-    let said = "";
-    child.stderr.on("data", (bytes: Buffer) => (said += bytes.toString()));
-    const ended = endOf(child);
-    await until("a fault has begun", () => /^[\d.]+ s: /m.test(said) || child.exitCode !== null, RUN_MS_MAX);
+    let stderr = "";
+    child.stderr.on("data", (bytes: Buffer) => (stderr += bytes.toString()));
+    const ended = collectOutput(child);
+    await until(
+      "a fault has begun",
+      () => /^[\d.]+ s: /m.test(stderr) || child.exitCode !== null,
+      RUN_TIMEOUT_MS,
+    );
     expect(daemons().length).toBeGreaterThan(3);
     process.kill(-(child.pid ?? 0), signal);
-    expect({ said, ...(await ended) }).toMatchObject({ status });
-    expect([...namespaces(), ...folders(), ...daemons()]).toEqual(before);
+    expect({ said: stderr, ...(await ended) }).toMatchObject({ status });
+    expect([...namespaces(), ...chaosDirectories(), ...daemons()]).toEqual(before);
   },
 );
 
 test("exits with a usage error that says root is required when run as another user", () => {
-  const { status, stderr } = spawnSync(process.execPath, [...CHAOS, "--minutes", "1"], {
+  const { status, stderr } = spawnSync(process.execPath, [...CHAOS_ARGS, "--minutes", "1"], {
     encoding: "utf8",
     uid: 65_534,
   });
@@ -78,10 +86,10 @@ test("exits with a usage error that says root is required when run as another us
   expect(status).toBe(64);
 });
 
-const namesIn = (folder: string, like: RegExp): readonly string[] =>
-  (existsSync(folder) ? readdirSync(folder) : []).filter((name) => like.test(name)).toSorted();
+const namesIn = (directory: string, pattern: RegExp): readonly string[] =>
+  (existsSync(directory) ? readdirSync(directory) : []).filter((name) => pattern.test(name)).toSorted();
 const namespaces = () => namesIn("/run/netns", /^ciruela-/);
-const folders = () => namesIn(tmpdir(), /^ciruela-chaos-/);
+const chaosDirectories = () => namesIn(tmpdir(), /^ciruela-chaos-/);
 /** Returns the PIDs of processes whose command line mentions a chaos run's directory. */
 const daemons = (): readonly string[] =>
   namesIn("/proc", /^\d+$/).filter((pid) => {

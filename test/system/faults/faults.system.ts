@@ -9,66 +9,70 @@
  * The test prints a table for each scenario, showing which recovery steps were needed.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { expectNeeds } from "../rig/needs.ts";
-import { placesOf } from "../rig/places.ts";
-import { play, type Trouble } from "../rig/play.ts";
-import type { Scene } from "../rig/scene.ts";
-import { makeScene } from "../rig/starts.ts";
-import { type Story, STORIES } from "../rig/stories.ts";
-import { inTurn } from "../rig/turns.ts";
-import { heal, type Outcome } from "./heal.ts";
-import { Table } from "./table.ts";
+import { expectPrerequisites } from "../rig/needs.ts";
+import { findFaultPoints } from "../rig/places.ts";
+import { runScenario, type PlannedFault } from "../rig/play.ts";
+import type { CrashFixture } from "../rig/scene.ts";
+import { createCrashFixture } from "../rig/starts.ts";
+import { type CrashScenario, CRASH_SCENARIOS } from "../rig/stories.ts";
+import { forEachConcurrently } from "../rig/turns.ts";
+import { recoverAndVerify, type RecoveryOutcome } from "./heal.ts";
+import { RecoveryTable } from "./table.ts";
 
 const WORKERS = 8; // Scenarios spend most of their time waiting, so many can run in parallel.
 /** Attempts per fault. The order of system calls varies slightly between runs, so a run can miss the targeted call. */
-const TRIES = 4;
+const MAX_ATTEMPTS = 4;
 
-let scene: Scene;
+let fixture: CrashFixture;
 
 beforeAll(async () => {
-  expectNeeds("strace", "mkfs.ext4", "losetup", "/usr/bin/python3");
-  scene = await makeScene("127.0.42");
+  expectPrerequisites("strace", "mkfs.ext4", "losetup", "/usr/bin/python3");
+  fixture = await createCrashFixture("127.0.42");
 }, 300_000);
-afterAll(() => scene.close());
+afterAll(() => fixture.close());
 
-test.each(STORIES)(
+test.each(CRASH_SCENARIOS)(
   "the $name scenario recovers from a fault injected at each system call",
   { timeout: 7_200_000 },
-  async (story) => {
-    const places = await placesOf(scene, story);
-    const changing = places.filter(({ call, creates }) => call !== "openat" || creates);
-    const opening = places.filter(({ call }) => call === "openat");
+  async (scenario) => {
+    const points = await findFaultPoints(fixture, scenario);
+    const mutatingCalls = points.filter(({ call, creates }) => call !== "openat" || creates);
+    const openCalls = points.filter(({ call }) => call === "openat");
     const failures: string[] = [];
-    const table = new Table();
+    const table = new RecoveryTable();
     for (const [what, at] of [
-      ["KILL", changing],
-      ["EIO", changing],
-      ["ENOSPC", changing],
-      ["EMFILE", opening],
+      ["KILL", mutatingCalls],
+      ["EIO", mutatingCalls],
+      ["ENOSPC", mutatingCalls],
+      ["EMFILE", openCalls],
     ] as const) {
-      await inTurn(at, WORKERS, async (place, worker) => {
-        const name = `${story.name}, ${what} at ${place.text}`;
-        const outcome = await troubleAt(story, worker + 1, { place, what }).catch((error: unknown) =>
-          brokenBy(error),
+      await forEachConcurrently(at, WORKERS, async (point, worker) => {
+        const name = `${scenario.name}, ${what} at ${point.text}`;
+        const outcome = await runWithFault(scenario, worker + 1, { place: point, what }).catch(
+          (error: unknown) => harnessFailure(error),
         );
-        table.add(place.call, what, outcome);
-        const wrong = outcome === null ? ["never reached"] : outcome.wrong;
-        failures.push(...wrong.map((each) => `${name}: ${each}`));
-        for (const each of wrong) process.stdout.write(`${name}: ${each}\n`);
+        table.add(point.call, what, outcome);
+        const violations = outcome === null ? ["never reached"] : outcome.wrong;
+        failures.push(...violations.map((each) => `${name}: ${each}`));
+        for (const each of violations) process.stdout.write(`${name}: ${each}\n`);
       });
       process.stdout.write(
-        `${story.name}, ${what}: ${at.length} calls, ${failures.length} failures so far\n`,
+        `${scenario.name}, ${what}: ${at.length} calls, ${failures.length} failures so far\n`,
       );
     }
-    process.stdout.write(`faults: ${story.name}\n${table.text()}\n`);
+    process.stdout.write(`faults: ${scenario.name}\n${table.text()}\n`);
     expect(failures).toEqual([]);
   },
 );
 
-async function troubleAt(story: Story, host: number, trouble: Trouble): Promise<Outcome | null> {
-  for (let left = TRIES; left > 0; left--) {
-    const outcome = await play(scene, story, host, { trouble }, async (played) =>
-      played.reached ? heal(scene, story, host, played) : null,
+async function runWithFault(
+  scenario: CrashScenario,
+  host: number,
+  fault: PlannedFault,
+): Promise<RecoveryOutcome | null> {
+  for (let attemptsLeft = MAX_ATTEMPTS; attemptsLeft > 0; attemptsLeft--) {
+    const outcome = await runScenario(fixture, scenario, host, { trouble: fault }, async (run) =>
+      run.reached ? recoverAndVerify(fixture, scenario, host, run) : null,
     );
     if (outcome !== null) return outcome;
   }
@@ -76,7 +80,7 @@ async function troubleAt(story: Story, host: number, trouble: Trouble): Promise<
 }
 
 /** Records an error in the test harness as a failure, so that the remaining faults are still tested. */
-function brokenBy(error: unknown): Outcome {
+function harnessFailure(error: unknown): RecoveryOutcome {
   const what = error instanceof Error ? (error.stack ?? error.message) : String(error);
   return { status: null, healed: "never", wrong: [what] };
 }

@@ -1,98 +1,117 @@
 /** Drives a server to complete its scenario after an injected fault, and checks that it lost nothing. */
-import { type Played, startAgain } from "../rig/play.ts";
-import { isDone, losses, strangers, violations } from "../rig/promises.ts";
-import type { Scene } from "../rig/scene.ts";
-import { check, NOTHING, rest } from "../rig/seen.ts";
-import type { Story } from "../rig/stories.ts";
+import { type ScenarioRun, restartUnlessStable } from "../rig/play.ts";
+import {
+  isScenarioComplete,
+  findLostAcknowledgements,
+  findOutsideChanges,
+  findViolations,
+} from "../rig/promises.ts";
+import type { CrashFixture } from "../rig/scene.ts";
+import { inspectDisk, ABSENT_PATH, waitForIdleDisk } from "../rig/seen.ts";
+import type { CrashScenario } from "../rig/stories.ts";
 
 /** The least intervention that completed the scenario. */
-export type Healed =
+export type RecoveryStep =
   | "without help"
   | "after a second attempt"
   | "after a restart"
   | "after a restart and a second attempt"
   | "never";
-export type Outcome = {
+export type RecoveryOutcome = {
   /** The server's exit status if it exited on its own, otherwise null. */
   readonly status: number | null;
-  readonly healed: Healed;
+  readonly healed: RecoveryStep;
   readonly wrong: readonly string[];
 };
 
 /** Acceptable exit statuses from `docs/reference/cli.md`. Status 70 is also documented, but it indicates a bug. */
-const DOCUMENTED = [74, 75, 78];
-const LOG_SHOWN = 600;
+const EXPECTED_EXIT_STATUSES = [74, 75, 78];
+const LOG_TAIL_LENGTH = 600;
 /** Long enough for two auto-clean passes and one retry of a failed operation. */
-const PATIENCE_MS = 45_000;
-const LOOK_MS = 1_000;
+const RECOVERY_TIMEOUT_MS = 45_000;
+const POLL_INTERVAL_MS = 1_000;
 
-type Way = { healed: Healed; readonly reports: string[]; readonly wrong: string[] };
+type RecoveryProgress = { healed: RecoveryStep; readonly reports: string[]; readonly wrong: string[] };
 
 /**
  * Recovers the scenario, then cuts the power to check that everything acknowledged is on disk and not only in memory.
  */
-export async function heal(scene: Scene, story: Story, host: number, played: Played): Promise<Outcome> {
-  const { disk, own, server } = played;
+export async function recoverAndVerify(
+  fixture: CrashFixture,
+  scenario: CrashScenario,
+  host: number,
+  run: ScenarioRun,
+): Promise<RecoveryOutcome> {
+  const { disk, own: runDirectory, server } = run;
   const status = server.status();
-  const way: Way = { healed: "never", reports: [...played.reports], wrong: [] };
-  if (status !== null && !DOCUMENTED.includes(status))
-    way.wrong.push(`ended with ${status}: ${server.log().slice(-LOG_SHOWN)}`);
-  await tryAll(scene, story, host, played, way);
+  const progress: RecoveryProgress = { healed: "never", reports: [...run.reports], wrong: [] };
+  if (status !== null && !EXPECTED_EXIT_STATUSES.includes(status))
+    progress.wrong.push(`ended with ${status}: ${server.log().slice(-LOG_TAIL_LENGTH)}`);
+  await tryRecoverySteps(fixture, scenario, host, run, progress);
   await server.stop("SIGKILL");
   disk.cut("lost");
-  const before = check(disk.root);
-  const after = await startAgain(scene, disk, own, host, before);
-  const wrong = violations(scene, story, { before, after, again: after, reports: way.reports });
-  if (way.healed === "never") way.wrong.push(`does not heal: ${JSON.stringify(after)}`);
-  return { status, healed: way.healed, wrong: [...way.wrong, ...wrong, ...strangers(disk.root)] };
+  const before = inspectDisk(disk.root);
+  const after = await restartUnlessStable(fixture, disk, runDirectory, host, before);
+  const broken = findViolations(fixture, scenario, {
+    before,
+    after,
+    again: after,
+    reports: progress.reports,
+  });
+  if (progress.healed === "never") progress.wrong.push(`does not heal: ${JSON.stringify(after)}`);
+  return {
+    status,
+    healed: progress.healed,
+    wrong: [...progress.wrong, ...broken, ...findOutsideChanges(disk.root)],
+  };
 }
 
-async function tryAll(
-  scene: Scene,
-  story: Story,
+async function tryRecoverySteps(
+  fixture: CrashFixture,
+  scenario: CrashScenario,
   host: number,
-  { disk, own, server }: Played,
-  way: Way,
+  { disk, own: runDirectory, server }: ScenarioRun,
+  progress: RecoveryProgress,
 ): Promise<void> {
   /** Returns true if the scenario has completed. Also records any acknowledged upload that has been lost. */
-  const done = (): boolean => {
-    const seen = check(disk.root).paths[story.path] ?? NOTHING;
-    way.wrong.push(...losses(scene.images, seen, way.reports));
-    return isDone(scene.images, story, check(disk.root));
+  const isComplete = (): boolean => {
+    const pathState = inspectDisk(disk.root).paths[scenario.path] ?? ABSENT_PATH;
+    progress.wrong.push(...findLostAcknowledgements(fixture.images, pathState, progress.reports));
+    return isScenarioComplete(fixture.images, scenario, inspectDisk(disk.root));
   };
   if (!server.hasEnded()) {
-    way.healed = "without help";
-    if (done()) return;
+    progress.healed = "without help";
+    if (isComplete()) return;
     // If the scenario has no client to retry it, poll the disk while the server retries on its own.
     for (
-      const deadline = performance.now() + PATIENCE_MS;
-      !isAwaited(story) && performance.now() < deadline;
+      const deadline = performance.now() + RECOVERY_TIMEOUT_MS;
+      !hasWaitingClient(scenario) && performance.now() < deadline;
     ) {
-      await new Promise((again) => setTimeout(again, LOOK_MS));
-      if (done()) return;
+      await new Promise((again) => setTimeout(again, POLL_INTERVAL_MS));
+      if (isComplete()) return;
       if (server.hasEnded()) break;
     }
-    way.healed = "after a second attempt";
-    if (story.retry !== null && !server.hasEnded() && !way.reports.includes("received")) {
-      way.reports.push(...(await story.retry(scene, server, disk.root)));
-      if (done()) return;
+    progress.healed = "after a second attempt";
+    if (scenario.retry !== null && !server.hasEnded() && !progress.reports.includes("received")) {
+      progress.reports.push(...(await scenario.retry(fixture, server, disk.root)));
+      if (isComplete()) return;
     }
     await server.stop("SIGTERM");
   }
-  const next = scene.server(disk, own, host, story.yaml, null);
+  const next = fixture.server(disk, runDirectory, host, scenario.yaml, null);
   try {
     if (!(await next.listens())) throw new Error(`it does not start again: ${next.log()}`);
-    await rest(disk.root);
-    way.healed = "after a restart";
-    if (done()) return;
-    way.reports.push(...(await (story.retry ?? story.act)(scene, next, disk.root)));
-    way.healed = done() ? "after a restart and a second attempt" : "never";
+    await waitForIdleDisk(disk.root);
+    progress.healed = "after a restart";
+    if (isComplete()) return;
+    progress.reports.push(...(await (scenario.retry ?? scenario.act)(fixture, next, disk.root)));
+    progress.healed = isComplete() ? "after a restart and a second attempt" : "never";
   } finally {
     await next.stop("SIGTERM");
   }
 }
 
 /** Returns true if the scenario has a client that can retry the upload. */
-function isAwaited({ name }: Story): boolean {
+function hasWaitingClient({ name }: CrashScenario): boolean {
   return name === "upload" || name === "replace";
 }

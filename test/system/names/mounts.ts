@@ -11,57 +11,57 @@ const SOURCE = fileURLToPath(new URL("foldfs.c", import.meta.url));
  */
 export const CRYPT_NAME_BYTES_MAX = 175;
 
-export type Mounts = {
-  /** Mounts a case-insensitive file system at `at`. */
-  mountCaseInsensitive(at: string): void;
-  /** Mounts gocryptfs at `at`. It accepts only short names, because it encrypts them. */
-  mountGocryptfs(at: string): void;
-  /** Mounts NTFS at `at`, case-insensitive as on Windows. */
-  mountNtfs(at: string): void;
+export type RestrictedFileSystems = {
+  /** Mounts a case-insensitive file system at `mountPoint`. */
+  mountCaseInsensitive(mountPoint: string): void;
+  /** Mounts gocryptfs at `mountPoint`. It accepts only short names, because it encrypts them. */
+  mountGocryptfs(mountPoint: string): void;
+  /** Mounts NTFS at `mountPoint`, case-insensitive as on Windows. */
+  mountNtfs(mountPoint: string): void;
   unmountAll(): void;
 };
 
 /**
  * Returns an object that mounts the test file systems and unmounts them all at the end.
  *
- * @param folder directory for the file systems' backing storage
+ * @param directory directory for the file systems' backing storage
  */
-export function createMounts(folder: string): Mounts {
+export function createRestrictedFileSystems(directory: string): RestrictedFileSystems {
   const mounted: string[] = [];
-  const below = (kind: string): string => {
-    const made = join(folder, `${kind}-${mounted.length}`);
-    mkdirSync(made, { recursive: true });
-    return made;
+  const createBackingDirectory = (kind: string): string => {
+    const path = join(directory, `${kind}-${mounted.length}`);
+    mkdirSync(path, { recursive: true });
+    return path;
   };
-  const mount = (at: string, command: string, ...words: readonly string[]): void => {
-    mkdirSync(at, { recursive: true });
+  const mount = (mountPoint: string, command: string, ...args: readonly string[]): void => {
+    mkdirSync(mountPoint, { recursive: true });
     // Ignore output, because the FUSE daemon would keep a pipe open in the background.
-    execFileSync(command, words, { stdio: "ignore" });
-    mounted.push(at);
+    execFileSync(command, args, { stdio: "ignore" });
+    mounted.push(mountPoint);
   };
   return {
-    mountCaseInsensitive(at) {
-      const own = below("fold");
-      const program = join(own, "foldfs");
+    mountCaseInsensitive(mountPoint) {
+      const backing = createBackingDirectory("fold");
+      const program = join(backing, "foldfs");
       const flags = ["-Wall", "-Werror", "-D_FILE_OFFSET_BITS=64", "-I/usr/include/fuse3"];
       execFileSync("cc", [...flags, SOURCE, "-lfuse3", "-o", program], { stdio: "pipe" });
-      mkdirSync(join(own, "below"));
-      mount(at, program, join(own, "below"), at);
+      mkdirSync(join(backing, "below"));
+      mount(mountPoint, program, join(backing, "below"), mountPoint);
     },
-    mountGocryptfs(at) {
-      const own = below("crypt");
+    mountGocryptfs(mountPoint) {
+      const backing = createBackingDirectory("crypt");
       const secret = ["-q", "-extpass", "echo secret"];
-      execFileSync("gocryptfs", ["-init", "-scryptn", "10", ...secret, own], { stdio: "pipe" });
-      mount(at, "gocryptfs", "-longnames=false", "-nosyslog", ...secret, own, at);
+      execFileSync("gocryptfs", ["-init", "-scryptn", "10", ...secret, backing], { stdio: "pipe" });
+      mount(mountPoint, "gocryptfs", "-longnames=false", "-nosyslog", ...secret, backing, mountPoint);
     },
-    mountNtfs(at) {
-      const image = join(below("ntfs"), "image");
+    mountNtfs(mountPoint) {
+      const image = join(createBackingDirectory("ntfs"), "image");
       execFileSync("truncate", ["-s", "32m", image]);
       execFileSync("mkntfs", ["-F", "-q", image], { stdio: "pipe" });
-      mount(at, "lowntfs-3g", "-o", "ignore_case", image, at);
+      mount(mountPoint, "lowntfs-3g", "-o", "ignore_case", image, mountPoint);
     },
     unmountAll() {
-      for (const at of mounted.splice(0)) spawnSync("umount", ["-l", at]);
+      for (const mountPoint of mounted.splice(0)) spawnSync("umount", ["-l", mountPoint]);
     },
   };
 }

@@ -14,28 +14,28 @@ import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import { createFileSystem } from "../../../adapters/disk/file-system.ts";
 import type { Handle, RootName } from "../../../kernel/storage/call.ts";
 import { build } from "../../adapters/built.ts";
-import { expectFolds, expectShort } from "../../contract/names.ts";
+import { expectCaseFolding, expectNameLengthLimit } from "../../contract/names.ts";
 import { until } from "../../rig/process.ts";
-import { plant, Rig } from "../../rig/rig.ts";
-import { expectNeeds } from "../rig/needs.ts";
-import { CRYPT_NAME_BYTES_MAX, createMounts, type Mounts } from "./mounts.ts";
+import { writeFileTree, ClusterRig } from "../../rig/rig.ts";
+import { expectPrerequisites } from "../rig/needs.ts";
+import { CRYPT_NAME_BYTES_MAX, createRestrictedFileSystems, type RestrictedFileSystems } from "./mounts.ts";
 import { ANY_TIME } from "../../rig/since.ts";
 
-const ALL = [1, 2, 3];
-const BOTH = { README: "capital", readme: "small", "d/other": "other" };
+const SERVERS = [1, 2, 3];
+const COLLIDING_FILES = { README: "capital", readme: "small", "d/other": "other" };
 
-let rig: Rig;
-let mounts: Mounts;
+let rig: ClusterRig;
+let mounts: RestrictedFileSystems;
 beforeAll(async () => {
-  expectNeeds("/dev/fuse", "cc", "/usr/include/fuse3/fuse.h", "gocryptfs", "mkntfs");
+  expectPrerequisites("/dev/fuse", "cc", "/usr/include/fuse3/fuse.h", "gocryptfs", "mkntfs");
   await build();
 });
 beforeEach(async () => {
-  rig = await Rig.create("127.0.93");
-  mounts = createMounts(rig.path("below"));
+  rig = await ClusterRig.create("127.0.93");
+  mounts = createRestrictedFileSystems(rig.path("below"));
 });
 afterEach(async () => {
-  for (const each of ALL) await rig.stop(each).catch(() => null);
+  for (const each of SERVERS) await rig.stop(each).catch(() => null);
   mounts.unmountAll();
   await rig.close();
 });
@@ -45,18 +45,18 @@ const problems = async (server: number) =>
   ((await rig.page(server)) as { problems: readonly Problem[] }).problems;
 
 /** Returns the path, metadata and content of every entry under a directory. */
-function snapshot(top: string): readonly string[] {
-  const paths = readdirSync(top, { recursive: true, encoding: "utf8" }).toSorted((a, b) => (a < b ? -1 : 1));
+function snapshot(root: string): readonly string[] {
+  const paths = readdirSync(root, { recursive: true, encoding: "utf8" }).toSorted((a, b) => (a < b ? -1 : 1));
   return paths.map((path) => {
-    const stat = lstatSync(`${top}/${path}`);
-    const content = stat.isFile() ? readFileSync(`${top}/${path}`, "utf8") : "";
+    const stat = lstatSync(`${root}/${path}`);
+    const content = stat.isFile() ? readFileSync(`${root}/${path}`, "utf8") : "";
     return `${path} ${stat.mode.toString(8)} ${stat.ino} ${stat.mtimeMs} ${stat.ctimeMs} ${content}`;
   });
 }
 
 let trees = 0;
 const upload = (files: Readonly<Record<string, string>>, to: string, server: number) => {
-  const source = plant(rig.path(`tree-${trees++}`), files);
+  const source = writeFileTree(rig.path(`tree-${trees++}`), files);
   return rig.sync("--deadline", "8s", "--replace", `${source}:${to}`, rig.addressOf(server));
 };
 const contentOf = (server: number, path: string, key = "site") => {
@@ -68,8 +68,8 @@ test("real case-insensitive and short-name file systems behave like the simulate
   mounts.mountCaseInsensitive(rig.path("folds"));
   mounts.mountGocryptfs(rig.path("shortens"));
   const fs = await createFileSystem();
-  expectFolds(fs, rig.path("folds") as RootName);
-  expectShort(fs, rig.path("shortens") as RootName, CRYPT_NAME_BYTES_MAX);
+  expectCaseFolding(fs, rig.path("folds") as RootName);
+  expectNameLengthLimit(fs, rig.path("shortens") as RootName, CRYPT_NAME_BYTES_MAX);
 });
 
 test("refuses syncfs on a FUSE file system, where it would not reach the disk", async () => {
@@ -81,10 +81,10 @@ test("refuses syncfs on a FUSE file system, where it would not reach the disk", 
 });
 
 test("BI19 BF10 rejects and reports names that collide on a case-insensitive file system, while other servers store the image", async () => {
-  for (const each of ALL) rig.configure(each, ALL, { plain: {} });
+  for (const each of SERVERS) rig.configure(each, SERVERS, { plain: {} });
   const images = rig.rootOf(3);
   mounts.mountCaseInsensitive(images);
-  for (const each of ALL) await rig.start(each);
+  for (const each of SERVERS) await rig.start(each);
 
   const first = await upload({ README: "first", same: "same" }, "/site/app", 1);
   expect(first.status, first.stderr).toBe(0);
@@ -93,7 +93,7 @@ test("BI19 BF10 rejects and reports names that collide on a case-insensitive fil
 
   const before = snapshot(images);
   const fetched = await rig.bytesOf(3, "fetched");
-  const second = await upload(BOTH, "/site/app", 1);
+  const second = await upload(COLLIDING_FILES, "/site/app", 1);
   expect([0, 3], second.stderr).toContain(second.status);
   for (const each of [1, 2]) {
     await until(`server ${each} has both`, () => contentOf(each, "app/readme") === "small");
@@ -114,15 +114,15 @@ test("BI19 BF10 rejects and reports names that collide on a case-insensitive fil
   expect(await rig.bytesOf(3, "fetched")).toBe(fetched);
 
   // The same server accepts the image in a base directory on a case-sensitive file system.
-  const apart = await upload(BOTH, "/plain/app", 3);
-  expect(apart.status, apart.stderr).toBe(0);
+  const caseSensitiveUpload = await upload(COLLIDING_FILES, "/plain/app", 3);
+  expect(caseSensitiveUpload.status, caseSensitiveUpload.stderr).toBe(0);
   expect(["README", "readme"].map((name) => contentOf(3, `app/${name}`, "plain"))).toEqual([
     "capital",
     "small",
   ]);
 
   // A client that uploads directly to this server gets an immediate error, and the server does not retry.
-  const direct = await upload(BOTH, "/site/direct", 3);
+  const direct = await upload(COLLIDING_FILES, "/site/direct", 3);
   expect(direct.stderr).toMatch(/index_conflict.*differ only in case or Unicode normalisation/);
   const attempts = () => rig.logOf(3).split("download_aborted").length - 1;
   expect(attempts()).toBe(2);
@@ -130,8 +130,8 @@ test("BI19 BF10 rejects and reports names that collide on a case-insensitive fil
   await new Promise((done) => setTimeout(done, 15_000)); // Wait longer than the maximum retry backoff of ten seconds.
   expect(attempts()).toBe(2);
 
-  const mended = await upload({ README: "mended", "d/readme": "apart" }, "/site/app", 1);
-  expect([0, 3], mended.stderr).toContain(mended.status);
+  const fixedUpload = await upload({ README: "mended", "d/readme": "apart" }, "/site/app", 1);
+  expect([0, 3], fixedUpload.stderr).toContain(fixedUpload.status);
   await until("what it can hold is there", () => contentOf(3, "app/d/readme") === "apart");
   expect(contentOf(3, "app/README")).toBe("mended");
   await until("of this path nothing is wrong", async () =>
@@ -144,10 +144,10 @@ test("BI19 BF10 rejects and reports names that collide on a case-insensitive fil
 
 test("BF10 rejects and reports a name that is too long for the file system, while other servers store the image", async () => {
   const [fits, long] = [CRYPT_NAME_BYTES_MAX, CRYPT_NAME_BYTES_MAX + 1].map((length) => "n".repeat(length));
-  for (const each of ALL) rig.configure(each, ALL);
+  for (const each of SERVERS) rig.configure(each, SERVERS);
   const images = rig.rootOf(3);
   mounts.mountGocryptfs(images);
-  for (const each of ALL) await rig.start(each);
+  for (const each of SERVERS) await rig.start(each);
   const before = snapshot(images);
 
   const tooLong = await upload({ [`d/${long}`]: "long", short: "short" }, "/site/app", 1);
@@ -167,8 +167,8 @@ test("BF10 rejects and reports a name that is too long for the file system, whil
   expect(snapshot(images)).toEqual(before);
 
   // The image's own name fits, but the temporary names derived from it are too long.
-  const named = await upload({ short: "short" }, `/site/${"i".repeat(170)}`, 3);
-  expect(named.stderr).toMatch(/name_too_long/);
+  const longImageName = await upload({ short: "short" }, `/site/${"i".repeat(170)}`, 3);
+  expect(longImageName.stderr).toMatch(/name_too_long/);
   expect(snapshot(images)).toEqual(before);
 
   const shorter = await upload({ [`d/${fits}`]: "fits", short: "short" }, "/site/app", 3);

@@ -9,7 +9,7 @@ import { dirname, join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { newKeyPair } from "../../../adapters/keys/pair.ts";
 import { build } from "../../adapters/built.ts";
-import { type Container, itemsOf, manifests } from "../../packaging/kubernetes.ts";
+import { type Container, configMapItemsOf, loadManifests } from "../../packaging/kubernetes.ts";
 import { until } from "../../rig/process.ts";
 
 const CONTAINERFILE = readFileSync("packaging/container/Containerfile", "utf8");
@@ -20,22 +20,22 @@ const PODS = [...SERVERS, 3];
  * Shell script that enters a container. Its arguments are the image root, the volume directory, the user and the
  * command.
  */
-const ENTER = `root=$1 own=$2 user=$3; shift 3
+const ENTER_CONTAINER_SCRIPT = `root=$1 own=$2 user=$3; shift 3
 mount --make-rprivate /; mount --bind "$root" "$root"; mount -o remount,bind,ro "$root"
 for each in srv/ciruela var/lib/ciruela etc/ciruela; do mount --bind "$own/$each" "$root/$each"; done
 mount -t proc proc "$root/proc"
 exec chroot --userspec="$user" "$root" "$@"`;
 
-const { configMap, set } = manifests();
+const { configMap, set } = loadManifests();
 const { spec } = set.spec.template;
 const [server] = spec.containers;
 const keys = newKeyPair("test");
 const running: ChildProcess[] = [];
-let folder = "";
+let directory = "";
 let root = "";
 
 /** Returns the argument list of a Containerfile instruction such as ENTRYPOINT. */
-function wordsOf(instruction: string): readonly string[] {
+function instructionArgs(instruction: string): readonly string[] {
   const text = new RegExp(`^${instruction} .*?(\\[.*\\])$`, "m").exec(CONTAINERFILE)?.[1];
   return JSON.parse(text ?? "null") as readonly string[];
 }
@@ -44,7 +44,7 @@ function wordsOf(instruction: string): readonly string[] {
 const peerName = (): string => (configMap.data["peers.txt"] ?? "").trim();
 
 /** Stands in for the base image by copying the required shared libraries and creating the mount points. */
-function layBase(): void {
+function createBaseLayer(): void {
   const native = `node_modules/@koromix/koffi-linux-${process.arch}/linux_${process.arch}/koffi.node`;
   for (const program of [process.execPath, native])
     for (const [, file = ""] of execFileSync("ldd", [program], { encoding: "utf8" }).matchAll(
@@ -58,73 +58,90 @@ function layBase(): void {
 }
 
 /** Wraps a command so that it runs in the containers' isolated network namespace. */
-function inNetwork(words: readonly string[]): readonly string[] {
-  return ["nsenter", `--target=${running[0]?.pid}`, "--net", ...words];
+function inNetwork(argv: readonly string[]): readonly string[] {
+  return ["nsenter", `--target=${running[0]?.pid}`, "--net", ...argv];
 }
 
 function inContainer(
   number: number,
   { securityContext: user }: Container,
-  words: readonly string[],
+  argv: readonly string[],
 ): readonly string[] {
-  const who = `${user.runAsUser}:${user.runAsGroup ?? 0}`;
-  const names = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", ENTER, "sh"];
-  return inNetwork([...names, root, join(folder, String(number)), who, ...words]);
+  const owner = `${user.runAsUser}:${user.runAsGroup ?? 0}`;
+  const names = [
+    "unshare",
+    "--mount",
+    "--pid",
+    "--fork",
+    "--kill-child",
+    "sh",
+    "-ec",
+    ENTER_CONTAINER_SCRIPT,
+    "sh",
+  ];
+  return inNetwork([...names, root, join(directory, String(number)), owner, ...argv]);
 }
 
-function run([program = "", ...words]: readonly string[]): string {
-  return execFileSync(program, words, {
+function run([program = "", ...argv]: readonly string[]): string {
+  return execFileSync(program, argv, {
     encoding: "utf8",
     env: { ...process.env, CIRUELA_KEY: keys.private },
   });
 }
 
-function begin([program = "", ...words]: readonly string[]): ChildProcess {
-  const child = spawn(program, words, { stdio: "ignore" });
+function startBackground([program = "", ...argv]: readonly string[]): ChildProcess {
+  const child = spawn(program, argv, { stdio: "ignore" });
   running.push(child);
   return child;
 }
 
 beforeAll(async () => {
   await build();
-  folder = mkdtempSync(join(tmpdir(), "ciruela-container-"));
-  root = join(folder, "root");
+  directory = mkdtempSync(join(tmpdir(), "ciruela-container-"));
+  root = join(directory, "root");
   run([process.execPath, "node_modules/tsx/dist/cli.mjs", "packaging/container/files.ts", root]);
-  layBase();
-  begin(["unshare", "--net", "sh", "-ec", "ip link set lo up; exec sleep 3600"]);
+  createBaseLayer();
+  startBackground(["unshare", "--net", "sh", "-ec", "ip link set lo up; exec sleep 3600"]);
   await until("the network is up", () =>
     spawnSync("nsenter", inNetwork(["ip", "address", "show", "lo"]).slice(1)).stdout.includes("127.0.0.1"),
   );
   for (const number of PODS) {
     for (const each of ["srv/ciruela", "var/lib/ciruela", "etc/ciruela/configs"])
-      mkdirSync(join(folder, String(number), each), { recursive: true });
-    for (const { key, path } of itemsOf(set))
+      mkdirSync(join(directory, String(number), each), { recursive: true });
+    for (const { key, path } of configMapItemsOf(set))
       writeFileSync(
-        join(folder, String(number), "etc/ciruela", path),
+        join(directory, String(number), "etc/ciruela", path),
         `${configMap.data[key]}${key === "master.key" ? `${keys.public}\n` : ""}`,
       );
-    const [folders] = spec.initContainers;
-    run(inContainer(number, folders, folders.command ?? []));
+    const [initContainer] = spec.initContainers;
+    run(inContainer(number, initContainer, initContainer.command ?? []));
   }
 });
 afterAll(() => {
   for (const child of running.toReversed()) child.kill("SIGKILL");
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
-const health = (): number | null => {
-  const [program = "", ...words] = inContainer(1, server, wordsOf("HEALTHCHECK"));
-  return spawnSync(program, words).status;
+const runHealthCheck = (): number | null => {
+  const [program = "", ...argv] = inContainer(1, server, instructionArgs("HEALTHCHECK"));
+  return spawnSync(program, argv).status;
 };
 
 test("two containers discover each other through the service name and replicate an upload", async () => {
-  expect(health()).toBe(1);
+  expect(runHealthCheck()).toBe(1);
   for (const number of SERVERS) {
     const args = (server.args ?? []).map((word) => word.replace("$(NODE)", `node${number}`));
-    const own = ["--host", `127.0.0.${number}`, "--override-machine-id", String(number).padStart(32, "0")];
-    begin(inContainer(number, server, [...wordsOf("ENTRYPOINT"), ...args, ...own]));
+    const identityFlags = [
+      "--host",
+      `127.0.0.${number}`,
+      "--override-machine-id",
+      String(number).padStart(32, "0"),
+    ];
+    startBackground(
+      inContainer(number, server, [...instructionArgs("ENTRYPOINT"), ...args, ...identityFlags]),
+    );
   }
-  await until("the first is healthy", () => health() === 0);
+  await until("the first is healthy", () => runHealthCheck() === 0);
   await until("both hear each other", () =>
     SERVERS.every((each) =>
       run(
@@ -136,21 +153,23 @@ test("two containers discover each other through the service name and replicate 
       ).includes("ciruela_known_peers 1\n"),
     ),
   );
-  writeFileSync(join(folder, "3/srv/ciruela/file"), "content");
+  writeFileSync(join(directory, "3/srv/ciruela/file"), "content");
   const upload = ["--confirm", "all", "--replace", "/srv/ciruela:/site/current", peerName()];
-  run(inContainer(3, server, [wordsOf("ENTRYPOINT")[0] ?? "", "/usr/bin/ciruela", "sync", ...upload]));
+  run(
+    inContainer(3, server, [instructionArgs("ENTRYPOINT")[0] ?? "", "/usr/bin/ciruela", "sync", ...upload]),
+  );
   for (const number of SERVERS)
-    expect(readFileSync(join(folder, String(number), "srv/ciruela/site/current/file"), "utf8")).toBe(
+    expect(readFileSync(join(directory, String(number), "srv/ciruela/site/current/file"), "utf8")).toBe(
       "content",
     );
 });
 
 test("a client that cannot resolve the service name still gets confirmation from both servers", () => {
-  const source = join(folder, "3/srv");
+  const source = join(directory, "3/srv");
   const client = [process.execPath, "dist/adapters/cli/main.js", "sync", "--confirm", "all"];
   run(inNetwork([...client, "--append", `${source}:/site/other`, "127.0.0.1"]));
   for (const number of SERVERS)
-    expect(readFileSync(join(folder, String(number), "srv/ciruela/site/other/ciruela/file"), "utf8")).toBe(
+    expect(readFileSync(join(directory, String(number), "srv/ciruela/site/other/ciruela/file"), "utf8")).toBe(
       "content",
     );
 });

@@ -9,26 +9,26 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { newKeyPair } from "../../../adapters/keys/pair.ts";
 import { until } from "../../rig/process.ts";
-import { Machine } from "./machine.ts";
+import { SystemdSandbox } from "./machine.ts";
 
-const BUILD_MS = 900_000; // Allows for a busy machine.
+const BUILD_TIMEOUT_MS = 900_000; // Allows for a busy machine.
 const SERVICE = "ciruela-server";
 const INSTALL = "dpkg -i /root/ciruela.deb";
-let folder = "";
-let machine: Machine;
+let directory = "";
+let machine: SystemdSandbox;
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), "ciruela-deb-"));
-  const said = execFileSync("npm", ["run", "--silent", "deb", "--", folder], { encoding: "utf8" });
-  machine = await Machine.boot();
-  machine.run("cat > /root/ciruela.deb", readFileSync(said.trim()));
-}, BUILD_MS);
+  directory = mkdtempSync(join(tmpdir(), "ciruela-deb-"));
+  const stdout = execFileSync("npm", ["run", "--silent", "deb", "--", directory], { encoding: "utf8" });
+  machine = await SystemdSandbox.boot();
+  machine.run("cat > /root/ciruela.deb", readFileSync(stdout.trim()));
+}, BUILD_TIMEOUT_MS);
 afterAll(() => {
   machine.close();
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
-const page = (path: string): string =>
+const fetchEndpoint = (path: string): string =>
   machine.run(
     `/usr/lib/ciruela/node -e 'fetch("http://127.0.0.1:24783${path}").then(async (a) => console.log(a.status, await a.text()))'`,
   );
@@ -49,7 +49,7 @@ test("installs a running server with its configuration, manual pages and shell c
     "enabled\nactive\n",
   );
   expect(machine.run(`systemctl show --property StatusText ${SERVICE}`)).toBe("StatusText=0 images\n");
-  expect(page("/readyz")).toBe("200 ok\n\n");
+  expect(fetchEndpoint("/readyz")).toBe("200 ok\n\n");
   expect(machine.run("ciruela-server --check-config")).toContain("/srv/ciruela/site");
   for (const each of ["ciruela", "ciruela-sync", SERVICE])
     expect(machine.run(`man -w ${each}`)).toContain(each);
@@ -76,8 +76,8 @@ test("accepts uploads and hard-links unchanged files inside the systemd unit's s
   expect(
     machine.run("diff -r /root/source /srv/ciruela/site/current; cat /srv/ciruela/site/current/small"),
   ).toBe("2\n");
-  expect(page("/metrics")).toMatch(/^ciruela_linked_bytes_total 3\d{5}$/m);
-  expect(page("/status/")).toContain('"problems":[]');
+  expect(fetchEndpoint("/metrics")).toMatch(/^ciruela_linked_bytes_total 3\d{5}$/m);
+  expect(fetchEndpoint("/status/")).toContain('"problems":[]');
   expect(machine.run(`journalctl --unit ${SERVICE} --output cat`)).not.toMatch(/EPERM|disk_failed|SIGSYS/);
 });
 
@@ -91,7 +91,7 @@ test("fails a reload with an invalid configuration and keeps the server running"
   machine.run(`systemctl reload ${SERVICE}`);
   machine.run(`sed -i s/num-levels/levels/ ${file}`);
   expect(machine.succeeds(`systemctl reload ${SERVICE} 2>/dev/null`)).toBe(false);
-  expect(page("/configs/")).toContain('"site"');
+  expect(fetchEndpoint("/configs/")).toContain('"site"');
   machine.run(`sed -i s/levels/num-levels/ ${file}; systemctl reload ${SERVICE}`);
 });
 
@@ -110,8 +110,11 @@ test("stores images under /home when a unit override allows it", () => {
 });
 
 test("the systemd watchdog restarts a hung server", async () => {
-  const drop = `/run/systemd/system/${SERVICE}.service.d`;
-  machine.run(`mkdir -p ${drop}; cat > ${drop}/soon.conf`, "[Service]\nWatchdogSec=2\n");
+  const dropInDirectory = `/run/systemd/system/${SERVICE}.service.d`;
+  machine.run(
+    `mkdir -p ${dropInDirectory}; cat > ${dropInDirectory}/soon.conf`,
+    "[Service]\nWatchdogSec=2\n",
+  );
   machine.run(`systemctl daemon-reload; systemctl restart ${SERVICE}`);
   const pid = machine.run(`systemctl show --value --property MainPID ${SERVICE}`);
   machine.run(`kill -STOP ${pid}`);
@@ -120,8 +123,8 @@ test("the systemd watchdog restarts a hung server", async () => {
       `[ $(systemctl show --value --property NRestarts ${SERVICE}) = 1 ] && systemctl is-active --quiet ${SERVICE}`,
     ),
   );
-  machine.run(`rm ${drop}/soon.conf; systemctl daemon-reload`);
-  expect(page("/status/")).toContain('"images":1');
+  machine.run(`rm ${dropInDirectory}/soon.conf; systemctl daemon-reload`);
+  expect(fetchEndpoint("/status/")).toContain('"images":1');
 });
 
 test("an upgrade restarts the server and preserves local configuration changes", () => {
@@ -130,25 +133,25 @@ test("an upgrade restarts the server and preserves local configuration changes",
   expect(machine.succeeds("test -e /etc/ciruela/server.yaml")).toBe(false);
   expect(machine.run(`systemctl show --value --property MainPID ${SERVICE}`)).not.toBe(pid);
   expect(machine.run("cat /etc/ciruela/master.key")).toContain("ssh-ed25519 ");
-  expect(page("/status/")).toContain('"images":1');
+  expect(fetchEndpoint("/status/")).toContain('"images":1');
 });
 
 test("remove keeps configuration and data, and purge keeps the data unless delete-data is set", () => {
-  const left = () =>
+  const remainingPaths = () =>
     machine.run(
       "ls -d /usr/lib/ciruela /usr/bin/ciruela* /etc/ciruela /etc/default/ciruela* /srv/ciruela/site/current /var/lib/ciruela/indexes 2>/dev/null || true",
     );
   machine.run("ciruela --version; dpkg --remove ciruela");
   expect(machine.succeeds(`systemctl is-active --quiet ${SERVICE}`)).toBe(false);
   const data = "/srv/ciruela/site/current\n/var/lib/ciruela/indexes\n";
-  expect(left()).toBe(`/etc/ciruela\n/etc/default/ciruela-server\n${data}`);
+  expect(remainingPaths()).toBe(`/etc/ciruela\n/etc/default/ciruela-server\n${data}`);
   machine.run("dpkg --purge ciruela");
-  expect(left()).toBe(data);
+  expect(remainingPaths()).toBe(data);
   machine.run(`mkdir /etc/ciruela; echo "zone: own" > /etc/ciruela/server.yaml; ${INSTALL}`);
   expect(machine.run("cat /etc/ciruela/server.yaml")).toBe("zone: own\n");
-  expect(page("/status/")).toContain('"images":1');
+  expect(fetchEndpoint("/status/")).toContain('"images":1');
   machine.run("echo ciruela ciruela/delete-data boolean true | debconf-set-selections; dpkg --purge ciruela");
-  expect(left()).toBe("");
+  expect(remainingPaths()).toBe("");
   expect(machine.run("ls -A /var/lib/ciruela")).toBe(""); // The directory itself remains, because it is a mount point.
   expect(machine.succeeds("ls -d /srv/ciruela 2>/dev/null")).toBe(false);
 });

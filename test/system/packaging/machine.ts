@@ -8,36 +8,36 @@ import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { until } from "../../rig/process.ts";
 
-const BOOT = join(import.meta.dirname, "boot.sh");
+const BOOT_SCRIPT = join(import.meta.dirname, "boot.sh");
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 
-export class Machine {
+export class SystemdSandbox {
   readonly #folder: string;
   readonly #boot: ChildProcess;
   #pid = 0;
 
   private constructor() {
     this.#folder = mkdtempSync(join(tmpdir(), "ciruela-machine-"));
-    this.#boot = spawn("unshare", ["--mount", BOOT, this.#folder], {
+    this.#boot = spawn("unshare", ["--mount", BOOT_SCRIPT, this.#folder], {
       stdio: ["ignore", "ignore", "inherit"],
     });
   }
 
-  static async boot(): Promise<Machine> {
-    const machine = new Machine();
+  static async boot(): Promise<SystemdSandbox> {
+    const sandbox = new SystemdSandbox();
     try {
-      await until("systemd has booted", () => machine.#isUp());
+      await until("systemd has booted", () => sandbox.#isUp());
     } catch (error) {
-      machine.close();
+      sandbox.close();
       throw error;
     }
-    return machine;
+    return sandbox;
   }
 
   /** Runs a shell command as root in the sandbox and returns its stdout. Throws if the command fails. */
   run(line: string, input: string | Uint8Array = ""): string {
-    const words = ["-t", String(this.#pid), "-a", "sh", "-ec", line];
-    return execFileSync("nsenter", words, {
+    const args = ["-t", String(this.#pid), "-a", "sh", "-ec", line];
+    return execFileSync("nsenter", args, {
       input,
       encoding: "utf8",
       maxBuffer: OUTPUT_BYTES_MAX,
@@ -54,7 +54,7 @@ export class Machine {
     // Killing PID 1 also kills every other process in its namespace.
     if (this.#pid !== 0) process.kill(this.#pid, "SIGKILL");
     this.#boot.kill("SIGKILL");
-    removeGroups(basename(this.#folder));
+    removeCgroups(basename(this.#folder));
     rmSync(this.#folder, { recursive: true, force: true });
   }
 
@@ -70,9 +70,9 @@ export class Machine {
 }
 
 /** Removes the empty cgroups that systemd leaves behind. */
-function removeGroups(name: string): void {
-  const folder = mkdtempSync(join(tmpdir(), "ciruela-groups-"));
-  const lines = `mount -t cgroup2 cgroup2 ${folder}; find ${folder}/${name} -depth -type d -exec rmdir {} +`;
+function removeCgroups(name: string): void {
+  const directory = mkdtempSync(join(tmpdir(), "ciruela-groups-"));
+  const lines = `mount -t cgroup2 cgroup2 ${directory}; find ${directory}/${name} -depth -type d -exec rmdir {} +`;
   for (let tries = 0; tries < 20; tries++) {
     try {
       execFileSync("unshare", ["--mount", "sh", "-ec", lines], { stdio: "ignore" });
@@ -81,5 +81,5 @@ function removeGroups(name: string): void {
       execFileSync("sleep", ["0.1"]); // The cgroup's processes are still exiting, so retry.
     }
   }
-  if (readdirSync(folder).length === 0) rmSync(folder, { recursive: true });
+  if (readdirSync(directory).length === 0) rmSync(directory, { recursive: true });
 }

@@ -9,26 +9,26 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../adapters/built.ts";
 import { freePort } from "../../rig/place.ts";
 import { until } from "../../rig/process.ts";
-import { plant, Rig } from "../../rig/rig.ts";
-import { ALERTS, alertRules, dashboardExpressions } from "../../packaging/expressions.ts";
+import { writeFileTree, ClusterRig } from "../../rig/rig.ts";
+import { ALERTS_FILE, alertRules, dashboardExpressions } from "../../packaging/expressions.ts";
 
 const NET = "127.0.102";
-let rig: Rig;
+let rig: ClusterRig;
 let prometheus: ChildProcess;
 let api = "";
 
 beforeAll(async () => {
   await build();
-  rig = await Rig.create(NET);
+  rig = await ClusterRig.create(NET);
   await rig.startAll(2);
-  const source = plant(rig.path("source"), { file: "content" });
+  const source = writeFileTree(rig.path("source"), { file: "content" });
   const sent = await rig.sync("--append", `${source}:/site/v1`, "--confirm", "2", rig.addressOf(1));
   if (sent.status !== 0) throw new Error(sent.stderr);
   const targets = [1, 2].map((each) => `${rig.addressOf(each)}:${rig.port}`);
   const job = { job_name: "ciruela", static_configs: [{ targets }] };
   const config = {
     global: { scrape_interval: "1s", evaluation_interval: "1s" },
-    rule_files: [`${process.cwd()}/${ALERTS}`],
+    rule_files: [`${process.cwd()}/${ALERTS_FILE}`],
     scrape_configs: [job],
   };
   writeFileSync(rig.path("prometheus.yml"), JSON.stringify(config)); // JSON is valid YAML.
@@ -50,69 +50,71 @@ afterAll(async () => {
   await rig.close();
 });
 
-type Answer = {
+type QueryResponse = {
   readonly status: string;
   readonly error?: string;
   readonly data: { readonly result: readonly unknown[] };
 };
 
-async function ask(query: string): Promise<Answer> {
-  return (await (await fetch(`${api}/query?query=${encodeURIComponent(query)}`)).json()) as Answer;
+async function runQuery(query: string): Promise<QueryResponse> {
+  return (await (await fetch(`${api}/query?query=${encodeURIComponent(query)}`)).json()) as QueryResponse;
 }
 
 test("a server's metrics pass promtool's checks", async () => {
   const page = await fetch(`http://${rig.addressOf(1)}:${rig.port}/metrics`);
   const text = await page.text();
   writeFileSync(rig.path("metrics"), text);
-  const said = execFileSync("promtool", ["check", "metrics"], { input: text, encoding: "utf8" });
-  expect(said).toBe("");
+  const output = execFileSync("promtool", ["check", "metrics"], { input: text, encoding: "utf8" });
+  expect(output).toBe("");
 });
 
 test("the alert rules pass promtool's checks", () => {
-  expect(execFileSync("promtool", ["check", "rules", ALERTS], { encoding: "utf8" })).toContain("SUCCESS");
+  expect(execFileSync("promtool", ["check", "rules", ALERTS_FILE], { encoding: "utf8" })).toContain(
+    "SUCCESS",
+  );
 });
 
 test("Prometheus scrapes both servers and evaluates every alert and dashboard expression without error", async () => {
   await until("both are read", async () => {
     try {
-      return (await ask('up{job="ciruela"} == 1')).data.result.length === 2;
+      return (await runQuery('up{job="ciruela"} == 1')).data.result.length === 2;
     } catch {
       return false; // Prometheus is still starting.
     }
   });
   const lists = /^label_values\((.*), \w+\)$/;
-  const filled = [...alertRules().map(({ expr }) => expr), ...dashboardExpressions()].map((expression) =>
+  const expressions = [...alertRules().map(({ expr }) => expr), ...dashboardExpressions()].map((expression) =>
     expression
       .replace(lists, "$1")
       .replaceAll("$job", "ciruela")
       .replaceAll("$server", ".*")
       .replaceAll("$__rate_interval", "5s"),
   );
-  for (const expression of filled) {
-    const { status, error } = await ask(expression);
+  for (const expression of expressions) {
+    const { status, error } = await runQuery(expression);
     expect([expression, status, error]).toEqual([expression, "success", undefined]);
   }
   await until("rates have two readings", async () =>
-    (await Promise.all(filled.filter((each) => each.startsWith("rate(")).map(ask))).every(
+    (await Promise.all(expressions.filter((each) => each.startsWith("rate(")).map(runQuery))).every(
       ({ data }) => data.result.length === 2,
     ),
   );
 });
 
 /** Returns the name and instance of each alert whose expression is currently true. */
-async function raised(): Promise<readonly string[]> {
+async function activeAlerts(): Promise<readonly string[]> {
   const all = alertRules().map(async ({ alert, expr }) => {
-    const result = (await ask(expr)).data.result as readonly { metric: { instance?: string } }[];
+    const result = (await runQuery(expr)).data.result as readonly { metric: { instance?: string } }[];
     return result.map(({ metric }) => `${alert} ${metric.instance}`);
   });
   return (await Promise.all(all)).flat();
 }
 
 test("raises one alert for a server that is missing an image, preferring the known cause, and none when all are up to date", async () => {
-  const SOON = { timeout: 60_000 };
+  const POLL_OPTIONS = { timeout: 60_000 };
   const second = `${rig.addressOf(2)}:${rig.port}`;
-  await until("both have it", async () => (await ask("ciruela_images == 1")).data.result.length === 2);
-  await expect.poll(raised, SOON).toEqual([]);
+  await until("both have it", async () => (await runQuery("ciruela_images == 1")).data.result.length === 2);
+  await expect.poll(activeAlerts, POLL_OPTIONS).toEqual([]);
   // Remove the upload key from the second server, so that it rejects the next upload.
   await rig.stop(2);
   const keyFile = rig.path("server-2", "config/master.key");
@@ -128,9 +130,11 @@ test("raises one alert for a server that is missing an image, preferring the kno
     rig.addressOf(1),
   );
   expect(other.stderr).toContain(`rejected by ${rig.addressOf(2)}`);
-  await expect.poll(raised, SOON).toEqual([`CiruelaProblem ${second}`]);
+  await expect.poll(activeAlerts, POLL_OPTIONS).toEqual([`CiruelaProblem ${second}`]);
   // With the key restored, the server has no problem to report and is merely behind.
   writeFileSync(keyFile, `${rig.publicKey}\n`);
-  await expect.poll(raised, SOON).toEqual([`CiruelaServerBehind ${second}`]);
-  await expect.poll(async () => (await ask("ciruela_paths_behind == 1")).data.result, SOON).toHaveLength(1);
+  await expect.poll(activeAlerts, POLL_OPTIONS).toEqual([`CiruelaServerBehind ${second}`]);
+  await expect
+    .poll(async () => (await runQuery("ciruela_paths_behind == 1")).data.result, POLL_OPTIONS)
+    .toHaveLength(1);
 });

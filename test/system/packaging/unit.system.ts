@@ -10,10 +10,10 @@ const UNIT = "packaging/ciruela-server.service";
 const EXPOSURE_MAX = 2;
 
 test("the unit's exposure score from systemd-analyze is below the limit", () => {
-  const said = execFileSync("systemd-analyze", ["security", "--offline=yes", "--no-pager", UNIT], {
+  const output = execFileSync("systemd-analyze", ["security", "--offline=yes", "--no-pager", UNIT], {
     encoding: "utf8",
   });
-  const level = Number(/exposure level for ciruela-server.service: ([0-9.]+)/.exec(said)?.[1]);
+  const level = Number(/exposure level for ciruela-server.service: ([0-9.]+)/.exec(output)?.[1]);
   expect(level).toBeGreaterThan(0);
   expect(level).toBeLessThan(EXPOSURE_MAX);
 });

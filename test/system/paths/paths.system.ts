@@ -20,25 +20,25 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../adapters/built.ts";
-import { endOf, until } from "../../rig/process.ts";
-import { plant, Rig } from "../../rig/rig.ts";
-import { CLIENT } from "../../rig/server.ts";
-import { expectNeeds } from "../rig/needs.ts";
-import { CLEAN } from "../rig/stories.ts";
-import { JUDGED, judge, type Realm } from "./judge.ts";
+import { collectOutput, until } from "../../rig/process.ts";
+import { writeFileTree, ClusterRig } from "../../rig/rig.ts";
+import { CLIENT_PROGRAM } from "../../rig/server.ts";
+import { expectPrerequisites } from "../rig/needs.ts";
+import { AUTO_CLEAN_YAML } from "../rig/stories.ts";
+import { CONFINEMENT_TRACED_CALLS, checkConfinement, type ConfinementPolicy } from "./judge.ts";
 
 const CALLS_MIN = 200;
-const REMOVED_MS_MAX = 60_000; // Auto-clean needs two passes, ten seconds apart.
-const PROGRAM = fileURLToPath(new URL("../../..", import.meta.url)).replace(/\/$/, "");
-const SYSTEM = ["/usr", "/lib", "/lib64", "/etc", "/proc", "/sys", "/dev/null"];
+const REMOVAL_TIMEOUT_MS = 60_000; // Auto-clean needs two passes, ten seconds apart.
+const REPOSITORY_ROOT = fileURLToPath(new URL("../../..", import.meta.url)).replace(/\/$/, "");
+const SYSTEM_PATHS = ["/usr", "/lib", "/lib64", "/etc", "/proc", "/sys", "/dev/null"];
 
-let rig: Rig;
+let rig: ClusterRig;
 let outside: string;
 
 beforeAll(async () => {
-  expectNeeds("strace");
+  expectPrerequisites("strace");
   await build();
-  rig = await Rig.create("127.0.43");
+  rig = await ClusterRig.create("127.0.43");
   outside = realpathSync(mkdtempSync(join(tmpdir(), "ciruela-outside-")));
   writeFileSync(join(outside, "secret"), "secret");
 });
@@ -47,75 +47,90 @@ afterAll(async () => {
   rmSync(outside, { recursive: true });
 });
 
-function realm(): Realm {
-  const own = realpathSync(rig.path("server-1"));
+function confinementPolicy(): ConfinementPolicy {
+  const directory = realpathSync(rig.path("server-1"));
   return {
-    own: [join(own, "site"), join(own, "db")],
-    database: join(own, "db"),
-    read: [...SYSTEM, join(own, "config"), PROGRAM, realpathSync("node_modules"), dirname(process.execPath)],
+    own: [join(directory, "site"), join(directory, "db")],
+    database: join(directory, "db"),
+    read: [
+      ...SYSTEM_PATHS,
+      join(directory, "config"),
+      REPOSITORY_ROOT,
+      realpathSync("node_modules"),
+      dirname(process.execPath),
+    ],
   };
 }
 
 async function client(...args: readonly string[]): Promise<void> {
   const [command = "", ...more] = args;
-  const all = [CLIENT, "--port", String(rig.port), command, "-i", rig.keyFile, ...more, rig.addressOf(1)];
+  const all = [
+    CLIENT_PROGRAM,
+    "--port",
+    String(rig.port),
+    command,
+    "-i",
+    rig.keyFile,
+    ...more,
+    rig.addressOf(1),
+  ];
   const editor = rig.path("editor");
   writeFileSync(editor, '#!/bin/sh\necho edited >> "$1"\n', { mode: 0o755 });
   const child = spawn(process.execPath, all, { env: { ...process.env, CIRUELA_EDITOR: editor } });
-  const ended = await endOf(child);
+  const ended = await collectOutput(child);
   if (ended.status !== 0) throw new Error(`${args.join(" ")}: ${ended.stdout}${ended.stderr}`);
 }
 
 test("a server stays inside its own directories and never follows symlinks in them", {
   timeout: 180_000,
 }, async () => {
-  rig.configure(1, [], { site: { more: CLEAN } });
+  rig.configure(1, [], { site: { more: AUTO_CLEAN_YAML } });
   const trace = rig.path("trace");
   const strace = ["strace", "-D", "-f", "-qq", "-y", "-s", "4096", "-o", trace, "-e", "signal=none", "-e"];
-  await rig.startUnder([...strace, `trace=${JUDGED.join(",")}`], 1, "--disk-threads", "1");
+  await rig.startUnder([...strace, `trace=${CONFINEMENT_TRACED_CALLS.join(",")}`], 1, "--disk-threads", "1");
   const site = rig.rootOf(1);
-  const old = plant(rig.path("old"), {
+  const old = writeFileTree(rig.path("old"), {
     same: "same ".repeat(20_000),
     "in/deep/file": "file",
     "in/changes": "before",
   });
-  const young = plant(rig.path("young"), {
+  const updated = writeFileTree(rig.path("young"), {
     same: "same ".repeat(20_000),
     "in/deep/file": "file",
     "in/changes": "after",
   });
-  symlinkSync("../../../..", join(young, "in/up"));
-  symlinkSync(outside, join(young, "out"));
+  symlinkSync("../../../..", join(updated, "in/up"));
+  symlinkSync(outside, join(updated, "out"));
   await client("sync", "--append", `${old}:/site/current`);
   // Simulate a local user who swaps a directory and a file for symlinks. The next upload will try to reuse both.
   renameSync(join(site, "current/in"), join(outside, "in"));
   symlinkSync(join(outside, "in"), join(site, "current/in"));
   renameSync(join(site, "current/same"), join(outside, "same"));
   symlinkSync(join(outside, "same"), join(site, "current/same"));
-  const before = listed(outside);
-  await client("sync", "--replace", `${young}:/site/current`);
+  const before = listTree(outside);
+  await client("sync", "--replace", `${updated}:/site/current`);
   await client("edit", "-d", "/site/current", "-f", "/in/changes");
   await client("put-file", "-d", "/site/current", "-s", join(outside, "secret"), "-f", "/in/deep/put");
   expect(readFileSync(join(site, "current/in/changes"), "utf8")).toBe("afteredited\n");
   await client("sync", "--append", `${old}:/site/other`);
-  await until("the older one is removed", () => !existsSync(join(site, "current")), REMOVED_MS_MAX);
+  await until("the older one is removed", () => !existsSync(join(site, "current")), REMOVAL_TIMEOUT_MS);
   await rig.stop(1);
 
   // Ignore writes to the compiled-code cache on the first start after a build. `test/adapters/code-cache.test.ts`
   // covers them.
   const calls = readFileSync(trace, "utf8").split("\n");
-  const seen = calls.filter((call) => !call.includes(`${PROGRAM}/dist/cache`)).join("\n");
-  const { violations: complaints, checkedCalls: judged } = judge(seen, realm());
-  process.stdout.write(`${judged} calls in its own directories, ${complaints.length} complaints\n`);
-  expect(complaints).toEqual([]);
-  expect(judged).toBeGreaterThan(CALLS_MIN);
-  expect(listed(outside)).toBe(before);
+  const filteredTrace = calls.filter((call) => !call.includes(`${REPOSITORY_ROOT}/dist/cache`)).join("\n");
+  const { violations, checkedCalls } = checkConfinement(filteredTrace, confinementPolicy());
+  process.stdout.write(`${checkedCalls} calls in its own directories, ${violations.length} complaints\n`);
+  expect(violations).toEqual([]);
+  expect(checkedCalls).toBeGreaterThan(CALLS_MIN);
+  expect(listTree(outside)).toBe(before);
   // Control: the checker must find violations if the database is not among the allowed directories.
   const {
     own: [base = ""],
     read,
-  } = realm();
-  expect(judge(seen, { own: [base], read }).violations.length).toBeGreaterThan(0);
+  } = confinementPolicy();
+  expect(checkConfinement(filteredTrace, { own: [base], read }).violations.length).toBeGreaterThan(0);
 });
 
 /**
@@ -169,9 +184,9 @@ const FORBIDDEN: readonly (readonly [what: string, complaint: RegExp, python: st
   ],
 ];
 
-test.each(FORBIDDEN)("the checker detects an attempt to %s", (_, complaint, python) => {
-  const own = mkdtempSync(rig.path("control-"));
-  const site = realpathSync(own);
+test.each(FORBIDDEN)("the checker detects an attempt to %s", (_, violation, python) => {
+  const directory = mkdtempSync(rig.path("control-"));
+  const site = realpathSync(directory);
   const database = realpathSync(mkdtempSync(rig.path("control-")));
   for (const root of [site, database]) {
     mkdirSync(join(root, "in"));
@@ -188,21 +203,21 @@ test.each(FORBIDDEN)("the checker detects an attempt to %s", (_, complaint, pyth
     "-o",
     trace,
     "-e",
-    `trace=${JUDGED.join(",")}`,
+    `trace=${CONFINEMENT_TRACED_CALLS.join(",")}`,
     "/usr/bin/python3",
     "-c",
     program,
   ];
   expect(spawnSync("strace", args, { encoding: "utf8" }).stderr).toBe("");
-  const { violations: complaints } = judge(readFileSync(trace, "utf8"), {
+  const { violations } = checkConfinement(readFileSync(trace, "utf8"), {
     own: [site, database],
     database,
-    read: SYSTEM,
+    read: SYSTEM_PATHS,
   });
-  expect(complaints.at(-1)).toMatch(complaint);
+  expect(violations.at(-1)).toMatch(violation);
 });
 
 /** Lists every entry under a directory with its size, mode, link count and timestamps. */
-function listed(folder: string): string {
-  return spawnSync("find", [folder, "-printf", "%p %s %m %n %T@ %C@\n"], { encoding: "utf8" }).stdout;
+function listTree(directory: string): string {
+  return spawnSync("find", [directory, "-printf", "%p %s %m %n %T@ %C@\n"], { encoding: "utf8" }).stdout;
 }

@@ -16,45 +16,55 @@ import {
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { endOf, type Ended } from "../../rig/process.ts";
-import { placeAt, plant, realWorld, started, run, seal, upload } from "../../storage/world.ts";
-import { expectNeeds } from "../rig/needs.ts";
+import { collectOutput, type ProcessResult } from "../../rig/process.ts";
+import {
+  locationAt,
+  populateTree,
+  createRealWorld,
+  runStartup,
+  runDiskRequest,
+  sealSource,
+  runUpload,
+} from "../../storage/world.ts";
+import { expectPrerequisites } from "../rig/needs.ts";
 
 const FLIPS = 1_000_000;
-const IN_MEMORY = "/dev/shm"; // Renames are fastest on tmpfs.
+const TMPFS_ROOT = "/dev/shm"; // Renames are fastest on tmpfs.
 const SOURCE = new URL("flip.c", import.meta.url).pathname;
 
 test("BF4 writes nothing outside the base directory while a parent is repeatedly swapped with a symlink", {
   timeout: 300_000,
 }, async () => {
-  expectNeeds("cc");
-  const place = mkdtempSync(join(IN_MEMORY, "ciruela-races-"));
+  expectPrerequisites("cc");
+  const workDirectory = mkdtempSync(join(TMPFS_ROOT, "ciruela-races-"));
   const before = process.env["TMPDIR"];
-  process.env["TMPDIR"] = place;
-  const world = await realWorld();
+  process.env["TMPDIR"] = workDirectory;
+  const world = await createRealWorld();
   try {
-    const flip = join(place, "flip");
+    const flip = join(workDirectory, "flip");
     execFileSync("cc", ["-O2", "-o", flip, SOURCE]);
-    const outside = join(place, "outside");
+    const outside = join(workDirectory, "outside");
     mkdirSync(join(outside, "app"), { recursive: true });
     writeFileSync(join(outside, "app/file"), "theirs");
-    const folder = join(world.roots.images, "group");
-    const other = join(world.roots.images, "other");
-    mkdirSync(folder);
-    symlinkSync(outside, other);
-    plant(world, world.roots.source, { file: "ours", "in/other": "ours, too" });
-    const sealed = seal(world);
-    const flipped: Ended[] = [];
-    void endOf(spawn(flip, [folder, other, String(FLIPS)])).then((ended) => flipped.push(ended));
+    const parentDirectory = join(world.roots.images, "group");
+    const symlinkPath = join(world.roots.images, "other");
+    mkdirSync(parentDirectory);
+    symlinkSync(outside, symlinkPath);
+    populateTree(world, world.roots.source, { file: "ours", "in/other": "ours, too" });
+    const sealed = sealSource(world);
+    const flipped: ProcessResult[] = [];
+    void collectOutput(spawn(flip, [parentDirectory, symlinkPath, String(FLIPS)])).then((ended) =>
+      flipped.push(ended),
+    );
     let [stored, refused] = [0, 0];
     for (let nth = 0; flipped.length === 0; nth++) {
       try {
-        upload(world, { place: placeAt(world), sealed, stage: `s${nth}`, mode: "replace" });
+        runUpload(world, { place: locationAt(world), sealed, stage: `s${nth}`, mode: "replace" });
         stored += 1;
       } catch {
         refused += 1;
       }
-      run(world, { kind: "delete_old", place: placeAt(world), stage: `s${nth}` });
+      runDiskRequest(world, { kind: "delete_old", place: locationAt(world), stage: `s${nth}` });
       await setImmediate();
     }
     expect(flipped).toMatchObject([{ status: 0 }]);
@@ -64,11 +74,11 @@ test("BF4 writes nothing outside the base directory while a parent is repeatedly
     expect(readFileSync(join(outside, "app/file"), "utf8")).toBe("theirs");
     process.stdout.write(`${FLIPS} swaps, ${stored} images stored, ${refused} refused\n`);
     world.restart();
-    expect(started(world).unread).toEqual([]);
+    expect(runStartup(world).unread).toEqual([]);
   } finally {
     world.restart();
     process.env["TMPDIR"] = before;
     if (before === undefined) delete process.env["TMPDIR"];
-    rmSync(place, { recursive: true });
+    rmSync(workDirectory, { recursive: true });
   }
 });

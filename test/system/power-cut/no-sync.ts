@@ -6,8 +6,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 /** Compiles the preload library into the given directory and returns its path. */
-export function buildNoSync(folder: string): string {
-  const library = join(folder, "no-sync.so");
+export function buildNoSyncLibrary(directory: string): string {
+  const library = join(directory, "no-sync.so");
   const source = fileURLToPath(new URL("no-sync.c", import.meta.url));
   execFileSync("cc", ["-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o", library, source]);
   return library;

@@ -6,57 +6,59 @@
  * without clients or peers, and after a second restart, which must change nothing.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { Journal } from "../rig/disk.ts";
-import { expectNeeds } from "../rig/needs.ts";
-import { type Place, placesOf } from "../rig/places.ts";
-import { play, startAgain, startAlone } from "../rig/play.ts";
-import { strangers, type Told, violations } from "../rig/promises.ts";
-import type { Scene } from "../rig/scene.ts";
-import { check } from "../rig/seen.ts";
-import { makeScene } from "../rig/starts.ts";
-import { type Story, STORIES } from "../rig/stories.ts";
-import { inTurn } from "../rig/turns.ts";
-import { buildNoSync } from "./no-sync.ts";
+import type { JournalFate } from "../rig/disk.ts";
+import { expectPrerequisites } from "../rig/needs.ts";
+import { type FaultPoint, findFaultPoints } from "../rig/places.ts";
+import { runScenario, restartUnlessStable, restartAndInspect } from "../rig/play.ts";
+import { findOutsideChanges, type CrashObservations, findViolations } from "../rig/promises.ts";
+import type { CrashFixture } from "../rig/scene.ts";
+import { inspectDisk } from "../rig/seen.ts";
+import { createCrashFixture } from "../rig/starts.ts";
+import { type CrashScenario, CRASH_SCENARIOS } from "../rig/stories.ts";
+import { forEachConcurrently } from "../rig/turns.ts";
+import { buildNoSyncLibrary } from "./no-sync.ts";
 
 const WORKERS = 6; // Scenarios spend most of their time waiting, so many can run in parallel.
 const CUTS_MIN = 300;
 
-type Cut = {
-  /** The call to cut before, or null to cut after the last call. */ readonly place: Place | null;
-  readonly journal: Journal;
+type PowerCut = {
+  /** The call to cut before, or null to cut after the last call. */ readonly place: FaultPoint | null;
+  readonly journal: JournalFate;
 };
-type Outcome = { readonly reached: boolean; readonly wrong: readonly string[] };
+type PowerCutOutcome = { readonly reached: boolean; readonly wrong: readonly string[] };
 
-let scene: Scene;
+let fixture: CrashFixture;
 let cuts = 0;
 const rows: string[] = [];
 
 beforeAll(async () => {
-  expectNeeds("strace", "mkfs.ext4", "losetup", "/usr/bin/python3", "cc");
-  scene = await makeScene("127.0.41");
+  expectPrerequisites("strace", "mkfs.ext4", "losetup", "/usr/bin/python3", "cc");
+  fixture = await createCrashFixture("127.0.41");
 }, 300_000);
-afterAll(() => scene.close());
+afterAll(() => fixture.close());
 
-test.each(STORIES)(
+test.each(CRASH_SCENARIOS)(
   "the $name scenario survives a power cut before each system call",
   { timeout: 3_600_000 },
-  async (story) => {
-    const places = (await placesOf(scene, story)).filter(({ call, creates }) => call !== "openat" || creates);
-    const todo: Cut[] = [];
-    for (const place of [...places, null])
-      todo.push({ place, journal: "lost" }, { place, journal: "written" });
+  async (scenario) => {
+    const points = (await findFaultPoints(fixture, scenario)).filter(
+      ({ call, creates }) => call !== "openat" || creates,
+    );
+    const todo: PowerCut[] = [];
+    for (const point of [...points, null])
+      todo.push({ place: point, journal: "lost" }, { place: point, journal: "written" });
     const failures: string[] = [];
     const unreached: string[] = [];
-    await inTurn(todo, WORKERS, async ({ place, journal }, worker) => {
-      const name = `${story.name}, ${place === null ? "at its end" : `before ${place.text}`}, journal ${journal}`;
-      const { reached, wrong } = await cutAt(story, worker + 1, { place, journal });
+    await forEachConcurrently(todo, WORKERS, async ({ place: point, journal }, worker) => {
+      const name = `${scenario.name}, ${point === null ? "at its end" : `before ${point.text}`}, journal ${journal}`;
+      const { reached, wrong } = await cutAt(scenario, worker + 1, { place: point, journal });
       if (reached) cuts += 1;
       else unreached.push(name);
       failures.push(...wrong.map((what) => `${name}: ${what}`));
       for (const what of wrong) process.stdout.write(`${name}: ${what}\n`);
     });
     rows.push(
-      `| ${story.name} | ${places.length} | ${todo.length - unreached.length} | ${failures.length} |`,
+      `| ${scenario.name} | ${points.length} | ${todo.length - unreached.length} | ${failures.length} |`,
     );
     process.stdout.write(`${rows.at(-1)}\n`);
     expect(failures).toEqual([]);
@@ -71,41 +73,59 @@ test("the scenarios together cover the minimum number of power cuts", () => {
 });
 
 test("detects a lost upload when sync calls are disabled", { timeout: 300_000 }, async () => {
-  const library = buildNoSync(scene.directory);
-  for (const story of STORIES.filter(({ name }) => name === "upload" || name === "replace")) {
-    const { told, wrong } = await tell(story, 1, "lost", null, library);
-    expect(told.reports).toContain("received");
+  const library = buildNoSyncLibrary(fixture.directory);
+  for (const scenario of CRASH_SCENARIOS.filter(({ name }) => name === "upload" || name === "replace")) {
+    const { told: observations, wrong } = await runWithPowerCut(scenario, 1, "lost", null, library);
+    expect(observations.reports).toContain("received");
     expect(wrong).toContain("receipt lost");
   }
 });
 
 /** Attempts per cut. The order of system calls varies slightly between runs, so a run can miss the targeted call. */
-const TRIES = 4;
+const MAX_ATTEMPTS = 4;
 
-async function cutAt(story: Story, host: number, { place, journal }: Cut): Promise<Outcome> {
-  for (let left = TRIES; ; left--) {
-    const { reached, wrong } = await tell(story, host, journal, place);
-    if (reached || wrong.length > 0 || left === 1) return { reached, wrong };
+async function cutAt(
+  scenario: CrashScenario,
+  host: number,
+  { place: point, journal }: PowerCut,
+): Promise<PowerCutOutcome> {
+  for (let attemptsLeft = MAX_ATTEMPTS; ; attemptsLeft--) {
+    const { reached, wrong } = await runWithPowerCut(scenario, host, journal, point);
+    if (reached || wrong.length > 0 || attemptsLeft === 1) return { reached, wrong };
   }
 }
 
 /** Runs a scenario with a power cut, restarts the server twice, and returns the disk states and any violations. */
-async function tell(
-  story: Story,
+async function runWithPowerCut(
+  scenario: CrashScenario,
   host: number,
-  journal: Journal,
-  place: Place | null,
+  journal: JournalFate,
+  point: FaultPoint | null,
   library?: string,
-): Promise<{ readonly told: Told; readonly reached: boolean; readonly wrong: readonly string[] }> {
-  const trouble = place === null ? null : ({ place, what: "KILL" } as const);
+): Promise<{
+  readonly told: CrashObservations;
+  readonly reached: boolean;
+  readonly wrong: readonly string[];
+}> {
+  const fault = point === null ? null : ({ place: point, what: "KILL" } as const);
   const more = library === undefined ? {} : { library };
-  return play(scene, story, host, { trouble, ...more }, async ({ disk, own, server, reports, reached }) => {
-    await server.stop("SIGKILL");
-    disk.cut(journal);
-    const before = check(disk.root);
-    const after = await startAlone(scene, disk, own, host);
-    const again = await startAgain(scene, disk, own, host, after);
-    const told = { before, after, again, reports };
-    return { told, reached, wrong: [...violations(scene, story, told), ...strangers(disk.root)] };
-  });
+  return runScenario(
+    fixture,
+    scenario,
+    host,
+    { trouble: fault, ...more },
+    async ({ disk, own: runDirectory, server, reports, reached }) => {
+      await server.stop("SIGKILL");
+      disk.cut(journal);
+      const before = inspectDisk(disk.root);
+      const after = await restartAndInspect(fixture, disk, runDirectory, host);
+      const afterSecondStart = await restartUnlessStable(fixture, disk, runDirectory, host, after);
+      const observations = { before, after, again: afterSecondStart, reports };
+      return {
+        told: observations,
+        reached,
+        wrong: [...findViolations(fixture, scenario, observations), ...findOutsideChanges(disk.root)],
+      };
+    },
+  );
 }

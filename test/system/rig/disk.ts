@@ -14,13 +14,13 @@ const IMAGE_MEGABYTES = 24; // Default size of a disk image.
 const PYTHON = "/usr/bin/python3";
 
 /** Whether the ext4 journal is lost or flushed at a power cut. See `cut.py`. */
-export type Journal = "lost" | "written";
+export type JournalFate = "lost" | "written";
 
-export type Disk = {
+export type LoopbackDisk = {
   /** The mount point. */
   readonly root: string;
   /** Simulates a power cut, then remounts the file system as after a reboot. */
-  cut(journal: Journal): void;
+  cut(journal: JournalFate): void;
   /** Unmounts cleanly, which flushes all data to the image file. */
   end(): void;
   /** Detaches the file system immediately with a lazy unmount, even if it is in use. */
@@ -32,25 +32,25 @@ export function runPython(script: string, ...args: readonly string[]): string {
   return execFileSync(PYTHON, ["-B", file, ...args], { encoding: "utf8" });
 }
 
-export function makeImage(file: string, megabytes = IMAGE_MEGABYTES): void {
+export function makeDiskImage(file: string, megabytes = IMAGE_MEGABYTES): void {
   execFileSync("truncate", ["-s", `${megabytes}M`, file]);
   execFileSync("mkfs.ext4", ["-q", "-F", "-J", "size=4", file]);
 }
 
 /** Copies a disk image into the given directory and mounts the copy. */
-export function mountCopy(image: string, folder: string): Disk {
-  const file = fileOf(folder);
-  mkdirSync(folder, { recursive: true });
+export function mountDiskImageCopy(image: string, directory: string): LoopbackDisk {
+  const file = diskImageCopyIn(directory);
+  mkdirSync(directory, { recursive: true });
   copyFileSync(image, file);
-  return mountImage(file, join(folder, "disk"));
+  return mountDiskImage(file, join(directory, "disk"));
 }
 
-/** Returns the path of the copy that `mountCopy` creates in a directory. */
-export function fileOf(folder: string): string {
-  return join(folder, "disk.img");
+/** Returns the path of the copy that `mountDiskImageCopy` creates in a directory. */
+export function diskImageCopyIn(directory: string): string {
+  return join(directory, "disk.img");
 }
 
-export function mountImage(file: string, root: string): Disk {
+export function mountDiskImage(file: string, root: string): LoopbackDisk {
   const mount = (): void => void execFileSync("mount", ["-o", MOUNT_OPTIONS, file, root]);
   mkdirSync(root, { recursive: true });
   mount();

@@ -14,25 +14,26 @@ const NULL_IS_UNKNOWN = ["hooks", "hostname"];
  *
  * @param racy fields that only have to be present, because their value depends on which server responds first
  */
-export function lostFields(
+export function findIncompatibleFields(
   before: unknown,
   after: unknown,
   racy: readonly string[],
   path = "",
 ): readonly string[] {
-  if (typeOf(before) !== typeOf(after)) return [changed(path, before, after)];
+  if (typeOf(before) !== typeOf(after)) return [describeChange(path, before, after)];
   if (Array.isArray(before) && Array.isArray(after))
     return before
       .filter((each) => !isProgress(each))
       .flatMap((each) => lostInBestMatch(each, after, racy, path));
-  if (!isObject(before) || !isObject(after)) return before === after ? [] : [changed(path, before, after)];
+  if (!isObject(before) || !isObject(after))
+    return before === after ? [] : [describeChange(path, before, after)];
   return Object.entries(before).flatMap(([name, value]) => {
     // `percent` is present only if the upload lasted long enough for the client to poll the server.
     if (name === "percent") return [];
     if (racy.includes(name) && name in after) return [];
     if (TYPE_ONLY.includes(name) && typeOf(value) === typeOf(after[name])) return [];
     if (NULL_IS_UNKNOWN.includes(name) && value === null && name in after) return [];
-    return lostFields(value, after[name], racy, `${path}.${name}`);
+    return findIncompatibleFields(value, after[name], racy, `${path}.${name}`);
   });
 }
 
@@ -43,12 +44,12 @@ function lostInBestMatch(
   path: string,
 ): readonly string[] {
   const kind = kindOf(element);
-  const place = `${path}[${kind}]`;
+  const elementPath = `${path}[${kind}]`;
   const [best] = candidates
     .filter((each) => kindOf(each) === kind)
-    .map((each) => lostFields(element, each, racy, place))
+    .map((each) => findIncompatibleFields(element, each, racy, elementPath))
     .toSorted((a, b) => a.length - b.length);
-  return best ?? [changed(place, element, undefined)];
+  return best ?? [describeChange(elementPath, element, undefined)];
 }
 
 /** Returns true for progress objects, whose presence in the output depends on timing. */
@@ -61,7 +62,7 @@ function kindOf(value: unknown): string {
   return isObject(value) && typeof value["type"] === "string" ? value["type"] : "";
 }
 
-function changed(path: string, before: unknown, after: unknown): string {
+function describeChange(path: string, before: unknown, after: unknown): string {
   return `${path} was ${JSON.stringify(before)}, and is ${after === undefined ? "missing" : JSON.stringify(after)}`;
 }
 

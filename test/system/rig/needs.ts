@@ -18,14 +18,14 @@ const PACKAGES = {
   mkntfs: "ntfs-3g",
   "/dev/fuse": "fuse3",
 } as const;
-export type Tool = keyof typeof PACKAGES;
+export type RequiredTool = keyof typeof PACKAGES;
 
 /** Throws if a tool is missing, naming the Debian packages to install, or if this process is not running as root. */
-export function expectNeeds(...tools: readonly Tool[]): void {
-  const isThere = (tool: Tool) =>
+export function expectPrerequisites(...tools: readonly RequiredTool[]): void {
+  const isInstalled = (tool: RequiredTool) =>
     tool.startsWith("/") ? existsSync(tool) : spawnSync("which", [tool]).status === 0;
-  const lacking = tools.filter((tool) => !isThere(tool));
-  if (lacking.length > 0)
-    throw new Error(`apt-get install ${lacking.map((tool) => PACKAGES[tool]).join(" ")}`);
+  const missing = tools.filter((tool) => !isInstalled(tool));
+  if (missing.length > 0)
+    throw new Error(`apt-get install ${missing.map((tool) => PACKAGES[tool]).join(" ")}`);
   if (process.getuid?.() !== 0) throw new Error("only root may do this: run it as root");
 }

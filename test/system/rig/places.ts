@@ -4,16 +4,22 @@
  */
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { BY_PATH, type Call, CHANGING, callsOf, directoriesOf } from "./calls.ts";
-import type { Scene } from "./scene.ts";
-import type { Watch } from "./server.ts";
-import type { Story } from "./stories.ts";
+import {
+  PATH_BASED_CALLS,
+  type TracedCall,
+  MUTATING_CALLS,
+  parseTracedCalls,
+  openedDirectoriesOf,
+} from "./calls.ts";
+import type { CrashFixture } from "./scene.ts";
+import type { StraceOptions } from "./server.ts";
+import type { CrashScenario } from "./stories.ts";
 
-const RECORDS_MAX = 5;
+const MAX_TRACE_ATTEMPTS = 5;
 
-export type Look = Omit<Watch, "trace" | "fault">;
-export type Place = Call & {
-  /** The strace settings under which this call has this ordinal. */ readonly look: Look;
+export type TraceScope = Omit<StraceOptions, "trace" | "fault">;
+export type FaultPoint = TracedCall & {
+  /** The strace settings under which this call has this ordinal. */ readonly look: TraceScope;
 };
 
 /**
@@ -23,19 +29,26 @@ export type Place = Call & {
  * tests start-up traces all threads. Each thread opens other files too, so we count only opens in the disk's
  * directories.
  */
-export async function placesOf(scene: Scene, story: Story): Promise<readonly Place[]> {
-  const all: Look = { from: story.from, calls: [...CHANGING, ...BY_PATH, "openat"] };
-  const { trace, root } = await recordQuick(scene, story, all);
-  const seen = callsOf(trace, root);
-  const strange = seen.find(({ call }) => BY_PATH.some((each) => each === call));
-  if (strange !== undefined) throw new Error(`a call by path: ${strange.text}`);
-  if (story.from === "listening") return seen.map((each) => ({ ...each, look: all }));
-  const changes: Look = { from: "start", calls: CHANGING };
-  const opens: Look = { from: "start", calls: ["openat"], directories: [...directoriesOf(trace, root)] };
-  const opened = await record(scene, story, opens);
+export async function findFaultPoints(
+  fixture: CrashFixture,
+  scenario: CrashScenario,
+): Promise<readonly FaultPoint[]> {
+  const all: TraceScope = { from: scenario.from, calls: [...MUTATING_CALLS, ...PATH_BASED_CALLS, "openat"] };
+  const { trace, root } = await traceTypicalRun(fixture, scenario, all);
+  const traced = parseTracedCalls(trace, root);
+  const pathBasedCall = traced.find(({ call }) => PATH_BASED_CALLS.some((each) => each === call));
+  if (pathBasedCall !== undefined) throw new Error(`a call by path: ${pathBasedCall.text}`);
+  if (scenario.from === "listening") return traced.map((each) => ({ ...each, look: all }));
+  const changes: TraceScope = { from: "start", calls: MUTATING_CALLS };
+  const opens: TraceScope = {
+    from: "start",
+    calls: ["openat"],
+    directories: [...openedDirectoriesOf(trace, root)],
+  };
+  const opened = await traceScenario(fixture, scenario, opens);
   return [
-    ...seen.filter(({ call }) => call !== "openat").map((each) => ({ ...each, look: changes })),
-    ...callsOf(opened.trace, opened.root).map((each) => ({ ...each, look: opens })),
+    ...traced.filter(({ call }) => call !== "openat").map((each) => ({ ...each, look: changes })),
+    ...parseTracedCalls(opened.trace, opened.root).map((each) => ({ ...each, look: opens })),
   ];
 }
 
@@ -43,30 +56,34 @@ export async function placesOf(scene: Scene, story: Story): Promise<readonly Pla
  * Traces a scenario, and retries if the transfer counters were saved more than once. A gossip round that happens to
  * fall during the download also saves them, which adds calls that most runs do not make.
  */
-async function recordQuick(scene: Scene, story: Story, look: Look): ReturnType<typeof record> {
-  for (let left = RECORDS_MAX; ; left--) {
-    const seen = await record(scene, story, look);
-    const saved = seen.trace.match(/\brenameat\(.*"\.tmp\.transfer\.counters"/g) ?? [];
-    if (saved.length <= 1 || left === 1) return seen;
+async function traceTypicalRun(
+  fixture: CrashFixture,
+  scenario: CrashScenario,
+  scope: TraceScope,
+): ReturnType<typeof traceScenario> {
+  for (let attemptsLeft = MAX_TRACE_ATTEMPTS; ; attemptsLeft--) {
+    const traced = await traceScenario(fixture, scenario, scope);
+    const saved = traced.trace.match(/\brenameat\(.*"\.tmp\.transfer\.counters"/g) ?? [];
+    if (saved.length <= 1 || attemptsLeft === 1) return traced;
   }
 }
 
 /** Runs a scenario without faults and returns its strace output. */
-export async function record(
-  scene: Scene,
-  story: Story,
-  look: Look,
+export async function traceScenario(
+  fixture: CrashFixture,
+  scenario: CrashScenario,
+  scope: TraceScope,
 ): Promise<{ readonly trace: string; readonly root: string }> {
-  const { disk, own } = scene.mount(story.start);
-  const trace = join(own, "trace");
-  const server = scene.server(disk, own, 250, story.yaml, { ...look, trace, fault: null });
+  const { disk, own: runDirectory } = fixture.mount(scenario.start);
+  const trace = join(runDirectory, "trace");
+  const server = fixture.server(disk, runDirectory, 250, scenario.yaml, { ...scope, trace, fault: null });
   try {
     if (!(await server.listens())) throw new Error(server.log());
-    await story.act(scene, server, disk.root);
+    await scenario.act(fixture, server, disk.root);
     return { trace: readFileSync(trace, "utf8"), root: disk.root };
   } finally {
     await server.stop("SIGKILL");
     disk.end();
-    rmSync(own, { recursive: true });
+    rmSync(runDirectory, { recursive: true });
   }
 }

@@ -4,18 +4,18 @@
  */
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { Disk } from "./disk.ts";
-import type { Place } from "./places.ts";
-import type { Scene } from "./scene.ts";
-import { check, rest, type Seen } from "./seen.ts";
-import type { Fault, Server, Watch } from "./server.ts";
-import type { Story } from "./stories.ts";
+import type { LoopbackDisk } from "./disk.ts";
+import type { FaultPoint } from "./places.ts";
+import type { CrashFixture } from "./scene.ts";
+import { inspectDisk, waitForIdleDisk, type DiskInspection } from "./seen.ts";
+import type { SyscallFault, TracedServer, StraceOptions } from "./server.ts";
+import type { CrashScenario } from "./stories.ts";
 
-export type Trouble = { readonly place: Place; readonly what: Fault["what"] };
-export type Played = {
-  readonly disk: Disk;
+export type PlannedFault = { readonly place: FaultPoint; readonly what: SyscallFault["what"] };
+export type ScenarioRun = {
+  readonly disk: LoopbackDisk;
   readonly own: string;
-  readonly server: Server;
+  readonly server: TracedServer;
   /** Types of the JSON events that the client printed, such as "accepted" and "received". */
   readonly reports: readonly string[];
   /** True if the run reached the system call at which the fault was to be injected. */
@@ -27,66 +27,84 @@ export type Played = {
  *
  * @param host last octet of the server's address, which must be unique among concurrent runs
  */
-export async function play<T>(
-  scene: Scene,
-  story: Story,
+export async function runScenario<T>(
+  fixture: CrashFixture,
+  scenario: CrashScenario,
   host: number,
-  { trouble, library }: { readonly trouble: Trouble | null; readonly library?: string },
-  use: (played: Played) => Promise<T>,
+  { trouble: fault, library }: { readonly trouble: PlannedFault | null; readonly library?: string },
+  use: (run: ScenarioRun) => Promise<T>,
 ): Promise<T> {
-  const { disk, own } = scene.mount(story.start);
-  const trace = join(own, "trace");
-  const server = scene.server(disk, own, host, story.yaml, watchOf(trouble, trace), library);
+  const { disk, own: runDirectory } = fixture.mount(scenario.start);
+  const trace = join(runDirectory, "trace");
+  const server = fixture.server(
+    disk,
+    runDirectory,
+    host,
+    scenario.yaml,
+    straceOptionsFor(fault, trace),
+    library,
+  );
   try {
-    const reports = (await server.listens()) ? await story.act(scene, server, disk.root) : [];
-    return await use({ disk, own, server, reports, reached: isReached(trouble, server, trace) });
+    const reports = (await server.listens()) ? await scenario.act(fixture, server, disk.root) : [];
+    return await use({
+      disk,
+      own: runDirectory,
+      server,
+      reports,
+      reached: wasFaultInjected(fault, server, trace),
+    });
   } finally {
     await server.stop("SIGKILL");
     disk.end();
-    rmSync(own, { recursive: true });
+    rmSync(runDirectory, { recursive: true });
   }
 }
 
-function watchOf(trouble: Trouble | null, trace: string): Watch | null {
-  if (trouble === null) return null;
-  const { place, what } = trouble;
-  return { ...place.look, trace, fault: { call: place.call, nth: place.nth, what } };
+function straceOptionsFor(fault: PlannedFault | null, trace: string): StraceOptions | null {
+  if (fault === null) return null;
+  const { place: point, what } = fault;
+  return { ...point.look, trace, fault: { call: point.call, nth: point.nth, what } };
 }
 
-function isReached(trouble: Trouble | null, server: Server, trace: string): boolean {
-  if (trouble === null) return true;
-  if (trouble.what === "KILL") return server.hasEnded();
+function wasFaultInjected(fault: PlannedFault | null, server: TracedServer, trace: string): boolean {
+  if (fault === null) return true;
+  if (fault.what === "KILL") return server.hasEnded();
   return existsSync(trace) && readFileSync(trace, "utf8").includes("(INJECTED)");
 }
 
 /** Starts a server without clients or peers, and returns the state of its disk once it stops changing. */
-export async function startAlone(scene: Scene, disk: Disk, own: string, host: number): Promise<Seen> {
-  const server = scene.server(disk, own, host, "", null);
+export async function restartAndInspect(
+  fixture: CrashFixture,
+  disk: LoopbackDisk,
+  runDirectory: string,
+  host: number,
+): Promise<DiskInspection> {
+  const server = fixture.server(disk, runDirectory, host, "", null);
   try {
     if (!(await server.listens())) throw new Error(`it does not start again: ${server.log()}`);
-    await rest(disk.root);
-    return check(disk.root);
+    await waitForIdleDisk(disk.root);
+    return inspectDisk(disk.root);
   } finally {
     await server.stop("SIGTERM");
   }
 }
 
 /**
- * Like `startAlone`, but skips the restart if `before` has no unfinished work and an earlier restart left the same
+ * Like `restartAndInspect`, but skips the restart if `before` has no unfinished work and an earlier restart left the same
  * state unchanged.
  */
-export async function startAgain(
-  scene: Scene,
-  disk: Disk,
-  own: string,
+export async function restartUnlessStable(
+  fixture: CrashFixture,
+  disk: LoopbackDisk,
+  runDirectory: string,
   host: number,
-  before: Seen,
-): Promise<Seen> {
+  before: DiskInspection,
+): Promise<DiskInspection> {
   const text = JSON.stringify(before);
-  if (scene.stableStates.has(text)) return before;
-  const after = await startAlone(scene, disk, own, host);
+  if (fixture.stableStates.has(text)) return before;
+  const after = await restartAndInspect(fixture, disk, runDirectory, host);
   const finished =
     before.left.length === 0 && Object.values(before.paths).every(({ promised }) => promised === null);
-  if (finished && JSON.stringify(after) === text) scene.stableStates.add(text);
+  if (finished && JSON.stringify(after) === text) fixture.stableStates.add(text);
   return after;
 }

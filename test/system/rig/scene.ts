@@ -7,13 +7,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { newKeyPair } from "../../../adapters/keys/pair.ts";
 import { freePort } from "../../rig/place.ts";
-import { plant } from "../../rig/rig.ts";
-import { type Disk, mountCopy } from "./disk.ts";
-import { idOf } from "./seen.ts";
-import { Server, type Watch } from "./server.ts";
+import { writeFileTree } from "../../rig/rig.ts";
+import { type LoopbackDisk, mountDiskImageCopy } from "./disk.ts";
+import { computeTreeImageId } from "./seen.ts";
+import { TracedServer, type StraceOptions } from "./server.ts";
 
 /** The initial disk states from which scenarios start. */
-export type Start =
+export type InitialDisk =
   /** Two committed images, of which `/site/current` is the older. */
   | "base"
   /** The same two images in the on-disk layout of ciruela 0.6.12. */
@@ -26,18 +26,18 @@ export type Start =
   | "half_removed";
 
 /** Content of a sentinel file outside the server's directories, which must never change. */
-export const CANARY = "not ours";
+export const SENTINEL_CONTENT = "not ours";
 
 /** Image IDs of the source trees, as computed by `check.py`. */
-export type Images = { readonly old: string; readonly young: string; readonly beside: string };
+export type ScenarioImageIds = { readonly old: string; readonly young: string; readonly beside: string };
 
-export class Scene {
+export class CrashFixture {
   readonly directory: string;
   readonly keyFile: string;
   readonly publicKey: string;
   readonly net: string;
   readonly port: number;
-  readonly images: Images;
+  readonly images: ScenarioImageIds;
   /** Serialised disk states that a restart is known to leave unchanged. */
   readonly stableStates = new Set<string>();
 
@@ -50,11 +50,11 @@ export class Scene {
     this.keyFile = join(this.directory, "key");
     writeFileSync(this.keyFile, keys.private, { mode: 0o600 });
     const same = "the same in both ".repeat(3_000);
-    plant(this.tree("old"), { same, changes: "before", gone: "gone" });
-    plant(this.tree("young"), { same, changes: "after", "in/new": "new ".repeat(20_000) });
-    plant(this.tree("beside"), { same });
+    writeFileTree(this.tree("old"), { same, changes: "before", gone: "gone" });
+    writeFileTree(this.tree("young"), { same, changes: "after", "in/new": "new ".repeat(20_000) });
+    writeFileTree(this.tree("beside"), { same });
     const [old = "", young = "", beside = ""] = ["old", "young", "beside"].map((name) =>
-      idOf(this.tree(name)),
+      computeTreeImageId(this.tree(name)),
     );
     this.images = { old, young, beside };
   }
@@ -64,8 +64,8 @@ export class Scene {
    *
    * @param net first three octets of the servers' addresses, unique to each test file
    */
-  static async create(net: string): Promise<Scene> {
-    return new Scene(net, await freePort(`${net}.1`));
+  static async create(net: string): Promise<CrashFixture> {
+    return new CrashFixture(net, await freePort(`${net}.1`));
   }
 
   tree(name: string): string {
@@ -73,16 +73,31 @@ export class Scene {
   }
 
   /** Mounts a fresh copy of an initial disk in a new directory. */
-  mount(start: Start): { readonly disk: Disk; readonly own: string } {
-    const own = mkdtempSync(join(this.directory, "run-"));
-    return { disk: mountCopy(this.imageOf(start), own), own };
+  mount(start: InitialDisk): { readonly disk: LoopbackDisk; readonly own: string } {
+    const runDirectory = mkdtempSync(join(this.directory, "run-"));
+    return { disk: mountDiskImageCopy(this.imageOf(start), runDirectory), own: runDirectory };
   }
 
-  server(disk: Disk, own: string, host: number, yaml: string, watch: Watch | null, preload?: string): Server {
+  server(
+    disk: LoopbackDisk,
+    runDirectory: string,
+    host: number,
+    yaml: string,
+    straceOptions: StraceOptions | null,
+    preload?: string,
+  ): TracedServer {
     const { net, port, publicKey } = this;
     const more = preload === undefined ? {} : { preload };
-    const options = { folder: own, root: disk.root, host: `${net}.${host}`, port, publicKey, yaml, ...more };
-    return new Server(options, watch);
+    const options = {
+      folder: runDirectory,
+      root: disk.root,
+      host: `${net}.${host}`,
+      port,
+      publicKey,
+      yaml,
+      ...more,
+    };
+    return new TracedServer(options, straceOptions);
   }
 
   close(): void {
@@ -90,7 +105,7 @@ export class Scene {
   }
 
   /** Returns the path of the disk image file for an initial state. */
-  imageOf(start: Start): string {
+  imageOf(start: InitialDisk): string {
     return join(this.directory, `${start}.img`);
   }
 }

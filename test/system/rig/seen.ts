@@ -5,34 +5,34 @@ import { until } from "../../rig/process.ts";
 import { runPython } from "./disk.ts";
 
 /** Quiet period required while temporary files exist. It exceeds the two seconds for which a replaced tree is kept. */
-const PENDING_MS = 3_000;
+const PENDING_QUIET_MS = 3_000;
 /** Quiet period required when no work is pending, and only a write already in progress could still appear. */
-const DONE_MS = 400;
-const REST_MS_MAX = 90_000;
-const LOOK_MS = 50;
+const IDLE_QUIET_MS = 400;
+const IDLE_TIMEOUT_MS = 90_000;
+const POLL_INTERVAL_MS = 50;
 
 /** Maximum wait for the server to save its clock or its transfer counters, which it does on a timer. */
-const SAVED_MS_MAX = 2_500;
+const SAVE_TIMEOUT_MS = 2_500;
 
 /** Waits until a database file has been replaced, which shows as an inode different from `before`. */
-export async function written(
+export async function waitForRewrite(
   root: string,
   file: "time" | "transfer",
   before: number | null,
   stop: () => boolean,
 ): Promise<void> {
-  const end = performance.now() + SAVED_MS_MAX;
-  while (!stop() && inodeOf(root, file) === before && performance.now() < end)
-    await new Promise((done) => setTimeout(done, LOOK_MS));
+  const end = performance.now() + SAVE_TIMEOUT_MS;
+  while (!stop() && databaseFileInode(root, file) === before && performance.now() < end)
+    await new Promise((done) => setTimeout(done, POLL_INTERVAL_MS));
 }
 
-export function inodeOf(root: string, file: "time" | "transfer"): number | null {
+export function databaseFileInode(root: string, file: "time" | "transfer"): number | null {
   return lstatSync(join(root, "db", file), { throwIfNoEntry: false })?.ino ?? null;
 }
 
 /** The JSON output of `check.py`. */
-export type Seen = {
-  readonly paths: Readonly<Record<string, SeenPath>>;
+export type DiskInspection = {
+  readonly paths: Readonly<Record<string, PathInspection>>;
   /** Descriptions of corrupt or invalid files. */
   readonly wrong: readonly string[];
   readonly left: readonly string[];
@@ -41,7 +41,7 @@ export type Seen = {
  * The on-disk state of one virtual path. `promised` is the image of a pending upload; the field names come from
  * `check.py`.
  */
-export type SeenPath = {
+export type PathInspection = {
   readonly state: string | null;
   readonly promised: string | null;
   /** The tombstone from the floor file. The next field, `published`, is the high-water mark. */
@@ -53,7 +53,7 @@ export type SeenPath = {
   readonly signed: Readonly<Record<string, number>>;
 };
 
-export const NOTHING: SeenPath = {
+export const ABSENT_PATH: PathInspection = {
   state: null,
   promised: null,
   floor: null,
@@ -62,12 +62,12 @@ export const NOTHING: SeenPath = {
   signed: {},
 };
 
-export function check(root: string): Seen {
-  return JSON.parse(runPython("check.py", join(root, "db"), join(root, "site"), "site")) as Seen;
+export function inspectDisk(root: string): DiskInspection {
+  return JSON.parse(runPython("check.py", join(root, "db"), join(root, "site"), "site")) as DiskInspection;
 }
 
 /** Computes the image ID of a directory tree with `check.py`. */
-export function idOf(tree: string): string {
+export function computeTreeImageId(tree: string): string {
   return runPython("check.py", "--tree", tree).trim();
 }
 
@@ -75,24 +75,24 @@ export function idOf(tree: string): string {
  * Waits until the disk stops changing, or until `stop` returns true. While work is pending, the required quiet period
  * is longer than the time for which a replaced tree is kept.
  */
-export async function rest(root: string, stop: () => boolean = () => false): Promise<void> {
+export async function waitForIdleDisk(root: string, stop: () => boolean = () => false): Promise<void> {
   let last = "";
   let since = performance.now();
-  const atRest = async (): Promise<boolean> => {
-    await new Promise((done) => setTimeout(done, LOOK_MS));
-    const names = look(root);
+  const isIdle = async (): Promise<boolean> => {
+    await new Promise((done) => setTimeout(done, POLL_INTERVAL_MS));
+    const names = fingerprintDisk(root);
     if (names !== last) {
       last = names;
       since = performance.now();
     }
     const pending = /\/\.tmp\.|\.new\.state/.test(names);
-    return performance.now() - since > (pending ? PENDING_MS : DONE_MS);
+    return performance.now() - since > (pending ? PENDING_QUIET_MS : IDLE_QUIET_MS);
   };
-  await until("the disk is at rest", async () => stop() || (await atRest()), REST_MS_MAX);
+  await until("the disk is at rest", async () => stop() || (await isIdle()), IDLE_TIMEOUT_MS);
 }
 
 /** Returns each entry's name, inode, ctime and size. If a directory vanishes during the scan, the result is unique. */
-function look(root: string): string {
+function fingerprintDisk(root: string): string {
   const lines: string[] = [];
   for (const part of ["db", "site"]) {
     for (const name of namesIn(join(root, part))) {
@@ -103,9 +103,9 @@ function look(root: string): string {
   return lines.join("\n");
 }
 
-function namesIn(folder: string): readonly string[] {
+function namesIn(directory: string): readonly string[] {
   try {
-    return readdirSync(folder, { recursive: true, encoding: "utf8" });
+    return readdirSync(directory, { recursive: true, encoding: "utf8" });
   } catch (error) {
     if (error instanceof Error && "code" in error && error.code === "ENOENT") return [`${performance.now()}`];
     throw error;

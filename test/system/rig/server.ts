@@ -5,16 +5,16 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { listens, type Running, start, until } from "../../rig/process.ts";
-import { CLIENT, serverCommand, writeConfig } from "../../rig/server.ts";
-import type { Point } from "./calls.ts";
-import { inodeOf, written } from "./seen.ts";
+import { waitUntilListening, type RunningProcess, spawnProcess, until } from "../../rig/process.ts";
+import { CLIENT_PROGRAM, serverCommand, writeConfig } from "../../rig/server.ts";
+import type { SyscallOccurrence } from "./calls.ts";
+import { databaseFileInode, waitForRewrite } from "./seen.ts";
 
-const LISTENS_MS = 180_000; // Start-up needs about one CPU second, which can take a long time on a busy machine.
-const DEADLINE = "100s"; // The client's deadline for an upload.
+const START_TIMEOUT_MS = 180_000; // Start-up needs about one CPU second, which can take a long time on a busy machine.
+const UPLOAD_DEADLINE = "100s"; // The client's deadline for an upload.
 
-export type Fault = Point & { readonly what: "KILL" | "EIO" | "ENOSPC" | "EMFILE" };
-export type Watch = {
+export type SyscallFault = SyscallOccurrence & { readonly what: "KILL" | "EIO" | "ENOSPC" | "EMFILE" };
+export type StraceOptions = {
   /**
    * When tracing begins: "start" traces all threads from launch, and "listening" attaches to the storage thread after
    * start-up.
@@ -24,10 +24,10 @@ export type Watch = {
   readonly calls: readonly string[];
   /** If set, strace traces and counts only calls on these directories, given relative to the disk's root. */
   readonly directories?: readonly string[];
-  readonly fault: Fault | null;
+  readonly fault: SyscallFault | null;
 };
 
-export type ServerOptions = {
+export type TracedServerOptions = {
   readonly folder: string;
   /** The disk's mount point, which contains `db` and `site`. */
   readonly root: string;
@@ -40,26 +40,29 @@ export type ServerOptions = {
   readonly preload?: string;
 };
 
-export class Server {
-  readonly #options: ServerOptions;
-  readonly #watch: Watch | null;
-  readonly #server: Running;
+export class TracedServer {
+  readonly #options: TracedServerOptions;
+  readonly #watch: StraceOptions | null;
+  readonly #server: RunningProcess;
   /** Inode of the database's `time` file before this server started, used to detect when the server rewrites it. */
   readonly #time: number | null;
 
-  constructor(options: ServerOptions, watch: Watch | null = null) {
+  constructor(options: TracedServerOptions, straceOptions: StraceOptions | null = null) {
     this.#options = options;
-    this.#watch = watch;
-    const { folder, root, host, port, publicKey, yaml, preload } = options;
-    this.#time = inodeOf(root, "time");
-    const config = join(folder, "config");
+    this.#watch = straceOptions;
+    const { folder: directory, root, host, port, publicKey, yaml, preload } = options;
+    this.#time = databaseFileInode(root, "time");
+    const config = join(directory, "config");
     const directories = { site: { directory: join(root, "site"), more: yaml } };
     writeConfig(config, { masterKeys: [publicKey], peers: [], directories });
     // With -D, strace runs detached, so that the process we spawn is the server itself.
-    const strace = watch?.from === "start" ? ["strace", "-D", "-f", ...straceArguments(watch, root)] : [];
+    const strace =
+      straceOptions?.from === "start" ? ["strace", "-D", "-f", ...straceArguments(straceOptions, root)] : [];
     const server = serverCommand({ config, db: join(root, "db"), host, port, number: 1 });
     const env = preload === undefined ? process.env : { ...process.env, LD_PRELOAD: preload };
-    this.#server = start([...strace, ...server, "--disk-threads", "1", "--keep-replaced", "2s"], { env });
+    this.#server = spawnProcess([...strace, ...server, "--disk-threads", "1", "--keep-replaced", "2s"], {
+      env,
+    });
   }
 
   hasEnded(): boolean {
@@ -81,8 +84,8 @@ export class Server {
    * false if it exits first.
    */
   async listens(): Promise<boolean> {
-    if (!(await listens(this.#server, LISTENS_MS))) return false;
-    await written(this.#options.root, "time", this.#time, () => this.hasEnded());
+    if (!(await waitUntilListening(this.#server, START_TIMEOUT_MS))) return false;
+    await waitForRewrite(this.#options.root, "time", this.#time, () => this.hasEnded());
     if (this.#watch?.from === "listening") await this.#look(this.#watch);
     return true;
   }
@@ -94,11 +97,22 @@ export class Server {
   /** Starts a client that uploads one tree. The type of each JSON event that it prints is appended to `reports`. */
   upload(
     keyFile: string,
-    how: readonly string[],
+    uploadArgs: readonly string[],
   ): { readonly child: ChildProcess; readonly reports: string[] } {
     const { host, port } = this.#options;
-    const args = ["--port", String(port), "sync", "-i", keyFile, "--json", "-t", DEADLINE, ...how, host];
-    const child = spawn(process.execPath, [CLIENT, ...args], { stdio: ["ignore", "pipe", "ignore"] });
+    const args = [
+      "--port",
+      String(port),
+      "sync",
+      "-i",
+      keyFile,
+      "--json",
+      "-t",
+      UPLOAD_DEADLINE,
+      ...uploadArgs,
+      host,
+    ];
+    const child = spawn(process.execPath, [CLIENT_PROGRAM, ...args], { stdio: ["ignore", "pipe", "ignore"] });
     const reports: string[] = [];
     child.stdout.on("data", (bytes: Buffer) => {
       for (const line of bytes.toString().split("\n").filter(Boolean)) {
@@ -109,16 +123,16 @@ export class Server {
     return { child, reports };
   }
 
-  async #look(watch: Watch): Promise<void> {
+  async #look(straceOptions: StraceOptions): Promise<void> {
     const tasks = `/proc/${this.#server.pid}/task`;
     const thread = storageThreadOf(this.#server.pid);
-    spawn("strace", ["-p", thread, ...straceArguments(watch, this.#options.root)], {
+    spawn("strace", ["-p", thread, ...straceArguments(straceOptions, this.#options.root)], {
       stdio: "ignore",
     });
     const status = `${tasks}/${thread}/status`;
     const traced = (): boolean =>
       existsSync(status) && !/^TracerPid:\t0$/m.test(readFileSync(status, "utf8"));
-    await until("strace looks at the server", () => traced() && existsSync(watch.trace));
+    await until("strace looks at the server", () => traced() && existsSync(straceOptions.trace));
   }
 }
 
@@ -129,20 +143,30 @@ export class Server {
 function storageThreadOf(pid: number): string {
   const tasks = `/proc/${pid}/task`;
   const others = readdirSync(tasks).filter((thread) => thread !== String(pid));
-  const readBy = (thread: string): number =>
+  const bytesReadBy = (thread: string): number =>
     Number(/^rchar: (\d+)$/m.exec(readFileSync(`${tasks}/${thread}/io`, "utf8"))?.[1]);
-  const [thread] = others.toSorted((a, b) => readBy(b) - readBy(a));
+  const [thread] = others.toSorted((a, b) => bytesReadBy(b) - bytesReadBy(a));
   if (thread === undefined) throw new Error(`${tasks} has no storage thread`);
   return thread;
 }
 
 function straceArguments(
-  { from, trace, calls, directories = [], fault }: Watch,
+  { from, trace, calls, directories = [], fault }: StraceOptions,
   root: string,
 ): readonly string[] {
   // Use seccomp-bpf to stop only at traced calls, which is faster. In that mode strace 6.1 cannot inject SIGKILL.
-  const quick = from === "start" && fault?.what !== "KILL" ? ["--seccomp-bpf"] : [];
-  const args = [...quick, "-qq", "-y", "-o", trace, "-e", `trace=${calls.join(",")}`, "-e", "signal=none"];
+  const seccompFlags = from === "start" && fault?.what !== "KILL" ? ["--seccomp-bpf"] : [];
+  const args = [
+    ...seccompFlags,
+    "-qq",
+    "-y",
+    "-o",
+    trace,
+    "-e",
+    `trace=${calls.join(",")}`,
+    "-e",
+    "signal=none",
+  ];
   for (const each of directories) args.push("-P", join(root, each));
   if (fault !== null) {
     const what = fault.what === "KILL" ? "signal=KILL" : `error=${fault.what}`;

@@ -5,15 +5,15 @@
 import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { build } from "../../adapters/built.ts";
-import { CHANGING, callsOf } from "./calls.ts";
-import { fileOf, makeImage, mountImage, runPython } from "./disk.ts";
-import { type Look, record } from "./places.ts";
-import { CANARY, Scene, type Start } from "./scene.ts";
-import { check } from "./seen.ts";
-import { push, type Story, STORIES } from "./stories.ts";
+import { MUTATING_CALLS, parseTracedCalls } from "./calls.ts";
+import { diskImageCopyIn, makeDiskImage, mountDiskImage, runPython } from "./disk.ts";
+import { type TraceScope, traceScenario } from "./places.ts";
+import { SENTINEL_CONTENT, CrashFixture, type InitialDisk } from "./scene.ts";
+import { inspectDisk } from "./seen.ts";
+import { uploadAndWait, type CrashScenario, CRASH_SCENARIOS } from "./stories.ts";
 
 /** The half-finished disks, each with the scenario to run and the system call before which the server is killed. */
-const HALVES: readonly (readonly [Start, story: Story["name"], last: RegExp])[] = [
+const INTERRUPTED_DISKS: readonly (readonly [InitialDisk, story: CrashScenario["name"], last: RegExp])[] = [
   ["half_uploaded", "replace", /^renameat2 site\/.* exchange$/],
   ["half_replaced", "replace", /^renameat .*\/current\.new\.state .*\/current\.state/],
   ["half_removed", "removal", /^unlinkat .*\/current\.state/],
@@ -24,60 +24,71 @@ const HALVES: readonly (readonly [Start, story: Story["name"], last: RegExp])[] 
  *
  * @param net first three octets of the servers' addresses, unique to each test file
  */
-export async function makeScene(net: string): Promise<Scene> {
+export async function createCrashFixture(net: string): Promise<CrashFixture> {
   await build();
-  const scene = await Scene.create(net);
-  await makeBase(scene);
-  makeOldLayout(scene);
-  for (const [start, name, last] of HALVES) await makeHalf(scene, start, name, last);
-  return scene;
+  const fixture = await CrashFixture.create(net);
+  await makeBaseDisk(fixture);
+  makeOldLayout(fixture);
+  for (const [start, name, killAt] of INTERRUPTED_DISKS)
+    await makeInterruptedDisk(fixture, start, name, killAt);
+  return fixture;
 }
 
-async function makeBase(scene: Scene): Promise<void> {
-  const file = scene.imageOf("base");
-  makeImage(file);
-  const disk = mountImage(file, join(scene.directory, "base"));
+async function makeBaseDisk(fixture: CrashFixture): Promise<void> {
+  const file = fixture.imageOf("base");
+  makeDiskImage(file);
+  const disk = mountDiskImage(file, join(fixture.directory, "base"));
   for (const each of ["db", "site", "canary"]) mkdirSync(join(disk.root, each));
-  writeFileSync(join(disk.root, "canary/file"), CANARY);
-  const server = scene.server(disk, join(scene.directory, "base-config"), 250, "", null);
+  writeFileSync(join(disk.root, "canary/file"), SENTINEL_CONTENT);
+  const server = fixture.server(disk, join(fixture.directory, "base-config"), 250, "", null);
   if (!(await server.listens())) throw new Error(server.log());
   for (const [tree, path] of [
     ["old", "/site/current"],
     ["beside", "/site/beside"],
   ] as const) {
-    await push(scene, server, disk.root, ["--replace", `${scene.tree(tree)}:${path}`]);
-    if (check(disk.root).paths[path]?.tree !== scene.images[tree]) throw new Error(`${path} is not ${tree}`);
+    await uploadAndWait(fixture, server, disk.root, ["--replace", `${fixture.tree(tree)}:${path}`]);
+    if (inspectDisk(disk.root).paths[path]?.tree !== fixture.images[tree])
+      throw new Error(`${path} is not ${tree}`);
   }
   await server.stop("SIGTERM");
   disk.end();
 }
 
-function makeOldLayout(scene: Scene): void {
-  const { disk, own } = scene.mount("base");
+function makeOldLayout(fixture: CrashFixture): void {
+  const { disk, own: runDirectory } = fixture.mount("base");
   runPython("old_layout.py", join(disk.root, "db"));
   disk.end();
-  keep(scene, "old_layout", own);
+  saveInitialDisk(fixture, "old_layout", runDirectory);
 }
 
 /** Saves a modified copy of a disk as the initial image for `start`. */
-function keep(scene: Scene, start: Start, own: string): void {
-  renameSync(fileOf(own), scene.imageOf(start));
-  rmSync(own, { recursive: true });
+function saveInitialDisk(fixture: CrashFixture, start: InitialDisk, runDirectory: string): void {
+  renameSync(diskImageCopyIn(runDirectory), fixture.imageOf(start));
+  rmSync(runDirectory, { recursive: true });
 }
 
-/** Runs a scenario until it is killed at the call matching `last`, then unmounts cleanly, so that no data is lost. */
-async function makeHalf(scene: Scene, start: Start, name: Story["name"], last: RegExp): Promise<void> {
-  const story = STORIES.find((each) => each.name === name);
-  if (story === undefined) throw new Error(`there is no story ${name}`);
-  const look: Look = { from: "listening", calls: CHANGING };
-  const { trace, root } = await record(scene, story, look);
-  const point = callsOf(trace, root).findLast(({ text }) => last.test(text));
-  if (point === undefined) throw new Error(`${name} has no ${last}: ${trace}`);
-  const { disk, own } = scene.mount(story.start);
+/** Runs a scenario until it is killed at the call matching `killAt`, then unmounts cleanly, so that no data is lost. */
+async function makeInterruptedDisk(
+  fixture: CrashFixture,
+  start: InitialDisk,
+  name: CrashScenario["name"],
+  killAt: RegExp,
+): Promise<void> {
+  const scenario = CRASH_SCENARIOS.find((each) => each.name === name);
+  if (scenario === undefined) throw new Error(`there is no story ${name}`);
+  const scope: TraceScope = { from: "listening", calls: MUTATING_CALLS };
+  const { trace, root } = await traceScenario(fixture, scenario, scope);
+  const point = parseTracedCalls(trace, root).findLast(({ text }) => killAt.test(text));
+  if (point === undefined) throw new Error(`${name} has no ${killAt}: ${trace}`);
+  const { disk, own: runDirectory } = fixture.mount(scenario.start);
   const fault = { call: point.call, nth: point.nth, what: "KILL" } as const;
-  const server = scene.server(disk, own, 250, story.yaml, { ...look, trace: join(own, "trace"), fault });
-  if (await server.listens()) await story.act(scene, server, disk.root);
+  const server = fixture.server(disk, runDirectory, 250, scenario.yaml, {
+    ...scope,
+    trace: join(runDirectory, "trace"),
+    fault,
+  });
+  if (await server.listens()) await scenario.act(fixture, server, disk.root);
   if (!server.hasEnded()) throw new Error(`${name} was not killed at ${point.text}`);
   disk.end();
-  keep(scene, start, own);
+  saveInitialDisk(fixture, start, runDirectory);
 }

@@ -5,11 +5,11 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../../rig/process.ts";
-import type { Scene, Start } from "./scene.ts";
-import { inodeOf, rest, written } from "./seen.ts";
-import type { Server } from "./server.ts";
+import type { CrashFixture, InitialDisk } from "./scene.ts";
+import { databaseFileInode, waitForIdleDisk, waitForRewrite } from "./seen.ts";
+import type { TracedServer } from "./server.ts";
 
-export type Story = {
+export type CrashScenario = {
   readonly name:
     | "upload"
     | "replace"
@@ -19,52 +19,63 @@ export type Story = {
     | "start_replace"
     | "start_upload"
     | "start_removal";
-  readonly start: Start;
+  readonly start: InitialDisk;
   /** The virtual path that the scenario affects. */
   readonly path: "/site/new" | "/site/current";
   /** "start" if the scenario tests the server's start-up, or "listening" if it begins after start-up. */
   readonly from: "start" | "listening";
   readonly yaml: string;
   /** Runs the scenario until the disk is idle or the server exits, and returns the client's reports. */
-  readonly act: Act;
+  readonly act: ScenarioAction;
   /** Repeats the client's upload after a failure. Null if the scenario has no client. */
-  readonly retry: Act | null;
+  readonly retry: ScenarioAction | null;
 };
-type Act = (scene: Scene, server: Server, root: string) => Promise<readonly string[]>;
+type ScenarioAction = (
+  fixture: CrashFixture,
+  server: TracedServer,
+  root: string,
+) => Promise<readonly string[]>;
 
-const UPLOAD_MS_MAX = 120_000;
+const UPLOAD_TIMEOUT_MS = 120_000;
 /** Auto-clean needs two passes ten seconds apart, and a failed operation backs off for 30 seconds. */
-const GONE_MS_MAX = 45_000;
-const STATE = "db/signatures/site/current.state";
-const PROMISE = "db/signatures/site/current.new.state";
+const DELETION_TIMEOUT_MS = 45_000;
+const STATE_FILE = "db/signatures/site/current.state";
+const UPLOAD_RECORD_FILE = "db/signatures/site/current.new.state";
 /** Base directory settings that make auto-clean remove all but the newest image. */
-export const CLEAN = "auto-clean: true\nkeep-min-directories: 1\nkeep-max-directories: 1\nkeep-recent: 1s\n";
+export const AUTO_CLEAN_YAML =
+  "auto-clean: true\nkeep-min-directories: 1\nkeep-max-directories: 1\nkeep-recent: 1s\n";
 
 /**
- * Defines a scenario in which a starting server must recover the given disk. It is complete once the file `ends` is
+ * Defines a scenario in which a starting server must recover the given disk. It is complete once the file `pendingFile` is
  * gone.
  */
-const starting = (name: Story["name"], start: Start, ends: string, ask: Act | null): Story => ({
+const startupScenario = (
+  name: CrashScenario["name"],
+  start: InitialDisk,
+  pendingFile: string,
+  retry: ScenarioAction | null,
+): CrashScenario => ({
   name,
   start,
   path: "/site/current",
   from: "start",
   yaml: "",
   async act(_, server, root) {
-    const counted = inodeOf(root, "transfer");
-    await untilGone(server, root, ends);
-    if (name === "start_upload") await written(root, "transfer", counted, () => server.hasEnded());
+    const countersInode = databaseFileInode(root, "transfer");
+    await waitForDeletion(server, root, pendingFile);
+    if (name === "start_upload")
+      await waitForRewrite(root, "transfer", countersInode, () => server.hasEnded());
     return [];
   },
-  retry: ask,
+  retry,
 });
 
-const append: Act = (scene, server, root) =>
-  push(scene, server, root, ["--append", `${scene.tree("young")}:/site/new`]);
-const replace: Act = (scene, server, root) =>
-  push(scene, server, root, ["--replace", `${scene.tree("young")}:/site/current`]);
+const append: ScenarioAction = (fixture, server, root) =>
+  uploadAndWait(fixture, server, root, ["--append", `${fixture.tree("young")}:/site/new`]);
+const replace: ScenarioAction = (fixture, server, root) =>
+  uploadAndWait(fixture, server, root, ["--replace", `${fixture.tree("young")}:/site/current`]);
 
-export const STORIES: readonly Story[] = [
+export const CRASH_SCENARIOS: readonly CrashScenario[] = [
   {
     name: "upload",
     start: "base",
@@ -88,41 +99,42 @@ export const STORIES: readonly Story[] = [
     start: "base",
     path: "/site/current",
     from: "listening",
-    yaml: CLEAN,
+    yaml: AUTO_CLEAN_YAML,
     async act(_, server, root) {
-      await untilGone(server, root, STATE);
+      await waitForDeletion(server, root, STATE_FILE);
       return [];
     },
     retry: null,
   },
-  starting("start", "base", PROMISE, null),
-  starting("start_old", "old_layout", PROMISE, null),
+  startupScenario("start", "base", UPLOAD_RECORD_FILE, null),
+  startupScenario("start_old", "old_layout", UPLOAD_RECORD_FILE, null),
   // Data whose sync failed is discarded, so this scenario may need a client to upload the blocks again.
-  starting("start_upload", "half_uploaded", PROMISE, replace),
-  starting("start_replace", "half_replaced", PROMISE, replace),
-  starting("start_removal", "half_removed", STATE, null),
+  startupScenario("start_upload", "half_uploaded", UPLOAD_RECORD_FILE, replace),
+  startupScenario("start_replace", "half_replaced", UPLOAD_RECORD_FILE, replace),
+  startupScenario("start_removal", "half_removed", STATE_FILE, null),
 ];
 
-async function untilGone(server: Server, root: string, file: string): Promise<void> {
-  const end = performance.now() + GONE_MS_MAX;
-  const over = (): boolean => server.hasEnded() || !existsSync(join(root, file)) || performance.now() > end;
-  await until("its end", over, GONE_MS_MAX * 2);
-  await rest(root, () => server.hasEnded());
+async function waitForDeletion(server: TracedServer, root: string, file: string): Promise<void> {
+  const end = performance.now() + DELETION_TIMEOUT_MS;
+  const isFinished = (): boolean =>
+    server.hasEnded() || !existsSync(join(root, file)) || performance.now() > end;
+  await until("its end", isFinished, DELETION_TIMEOUT_MS * 2);
+  await waitForIdleDisk(root, () => server.hasEnded());
 }
 
 /** Runs an upload until the client or the server exits and the disk is idle. Returns the client's reports. */
-export async function push(
-  scene: Scene,
-  server: Server,
+export async function uploadAndWait(
+  fixture: CrashFixture,
+  server: TracedServer,
   root: string,
-  how: readonly string[],
+  uploadArgs: readonly string[],
 ): Promise<readonly string[]> {
-  const counted = inodeOf(root, "transfer");
-  const { child, reports } = server.upload(scene.keyFile, how);
-  const over = (): boolean => server.hasEnded() || child.exitCode !== null;
-  await until("the upload ends, or the server does", over, UPLOAD_MS_MAX);
-  if (!server.hasEnded()) await rest(root, () => server.hasEnded());
-  await written(root, "transfer", counted, () => server.hasEnded());
+  const countersInode = databaseFileInode(root, "transfer");
+  const { child, reports } = server.upload(fixture.keyFile, uploadArgs);
+  const isFinished = (): boolean => server.hasEnded() || child.exitCode !== null;
+  await until("the upload ends, or the server does", isFinished, UPLOAD_TIMEOUT_MS);
+  if (!server.hasEnded()) await waitForIdleDisk(root, () => server.hasEnded());
+  await waitForRewrite(root, "transfer", countersInode, () => server.hasEnded());
   child.kill("SIGKILL");
   return reports;
 }

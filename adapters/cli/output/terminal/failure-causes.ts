@@ -7,9 +7,9 @@ import {
   failedEvent,
 } from "../../../../kernel/hook-report.ts";
 import type { Address } from "../../../../kernel/ids.ts";
-import { counted } from "../../../plural.ts";
-import type { UploadFacts } from "../facts.ts";
-import { wordsOf } from "../reasons.ts";
+import { pluralise } from "../../../plural.ts";
+import type { UploadStatus } from "../facts.ts";
+import { explainUploadReason } from "../reasons.ts";
 import { printable } from "../text.ts";
 import { compareNames, groupBy } from "./format.ts";
 import type { NamedServer, ServerNames } from "./server-names.ts";
@@ -25,7 +25,7 @@ const HOOK_CONSEQUENCES = [CHECK_REFUSED, AFTER_FAILED, CANARY_FAILED, TAKEN_BAC
 const HOOK_OUTPUTS_MAX = 3;
 const INDENT = "    ";
 
-export type Rejection = {
+export type ServerRejection = {
   readonly server: NamedServer;
   readonly reason: string;
   /** The server's own explanation of the rejection. */
@@ -35,9 +35,9 @@ export type Rejection = {
 };
 
 /** Returns the servers that rejected or aborted an upload and did not receive the version later. */
-export function rejectionsOf(upload: UploadFacts): readonly Rejection[] {
+export function rejectionsOf(upload: UploadStatus): readonly ServerRejection[] {
   const { missing, holders, rejected, abortReports, finished } = upload;
-  const rejections: Rejection[] = missing.flatMap((server) => {
+  const rejections: ServerRejection[] = missing.flatMap((server) => {
     if (server.refusal === null) return [];
     const abort = abortReports.get(server.machine ?? "");
     return { ...abort, server, reason: server.refusal };
@@ -57,8 +57,8 @@ export function rejectionsOf(upload: UploadFacts): readonly Rejection[] {
 }
 
 /** Returns one message, of one or more lines, for each distinct hook failure and rejection reason. */
-export function describeCauses(
-  upload: UploadFacts,
+export function describeFailureCauses(
+  upload: UploadStatus,
   names: ServerNames,
   publicKeys: readonly string[],
 ): readonly (readonly string[])[] {
@@ -77,11 +77,11 @@ export function describeCauses(
 
 function describeRejections(
   reason: string,
-  rejections: readonly Rejection[],
+  rejections: readonly ServerRejection[],
   names: ServerNames,
   publicKeys: readonly string[],
 ): readonly string[] {
-  const words = wordsOf(reason);
+  const explanation = explainUploadReason(reason);
   const servers = names.list(rejections.map(({ server }) => server));
   // For these two reason codes, the hook failure message already includes the details.
   const explained = reason === CHECK_FAILED || reason === CHECK_CHANGED ? [] : rejections;
@@ -90,12 +90,12 @@ function describeRejections(
   );
   const keys = reason === "signature_mismatch" ? publicKeys.map((key) => `Key tried: ${key}`) : [];
   return [
-    `Rejected by ${servers} (${printable(reason)})${words === null ? "" : `: ${words}`}.`,
+    `Rejected by ${servers} (${printable(reason)})${explanation === null ? "" : `: ${explanation}`}.`,
     ...[...details.toSorted(compareNames).slice(0, HOOK_OUTPUTS_MAX), ...keys].map((line) => INDENT + line),
   ];
 }
 
-function describeHookFailures(upload: UploadFacts, names: ServerNames): readonly (readonly string[])[] {
+function describeHookFailures(upload: UploadStatus, names: ServerNames): readonly (readonly string[])[] {
   const servers = new Map([...upload.missing, ...upload.holders].map((server) => [server.machine, server]));
   const failures = [...upload.hooks].flatMap(([machine, report]) => {
     const event = failedEvent(report);
@@ -114,7 +114,7 @@ function describeHookFailures(upload: UploadFacts, names: ServerNames): readonly
       return [...label, ...lines.map((line) => INDENT + printable(line.replaceAll("\t", INDENT)))];
     });
     const omitted = outputs.length - HOOK_OUTPUTS_MAX;
-    if (omitted > 0) body.push(`  ${counted(omitted, "more output")} omitted. Use --plain to see all.`);
+    if (omitted > 0) body.push(`  ${pluralise(omitted, "more output")} omitted. Use --plain to see all.`);
     return [`${headline}${body.length === 0 ? "." : ":"}`, ...body];
   });
 }

@@ -1,8 +1,8 @@
 /** Building blocks of the concise terminal format: relative times, lists and tables. */
 import type { PublicKey } from "../../../../kernel/signature/public-key.ts";
 import { printFingerprint } from "../../../keys/public.ts";
-import { counted } from "../../../plural.ts";
-import { printable, widthOf } from "../text.ts";
+import { pluralise } from "../../../plural.ts";
+import { printable, displayWidthOf } from "../text.ts";
 
 const LISTED_NAMES_MAX = 5;
 const KEY_NAME_LENGTH_MAX = 40;
@@ -58,7 +58,7 @@ export function relativeTime(timeMs: number, nowMs: number): string {
   const ageMs = nowMs - timeMs;
   const unit = TIME_UNITS.find(([, unitMs]) => Math.abs(ageMs) >= unitMs);
   if (unit === undefined || (ageMs < 0 && -ageMs <= CLOCK_SKEW_MS)) return "just now";
-  const amount = counted(Math.floor(Math.abs(ageMs) / unit[1]), unit[0]);
+  const amount = pluralise(Math.floor(Math.abs(ageMs) / unit[1]), unit[0]);
   return ageMs > 0 ? `${amount} ago` : `in ${amount}`;
 }
 
@@ -82,9 +82,10 @@ export function keyName(key: PublicKey | null, comment: string | null): string {
 export function alignColumns(rows: readonly (readonly string[])[]): readonly string[] {
   const widths: number[] = [];
   for (const row of rows)
-    for (const [column, cell] of row.entries()) widths[column] = Math.max(widths[column] ?? 0, widthOf(cell));
+    for (const [column, cell] of row.entries())
+      widths[column] = Math.max(widths[column] ?? 0, displayWidthOf(cell));
   const pad = (cell: string, column: number): string =>
-    cell + " ".repeat((widths[column] ?? 0) - widthOf(cell));
+    cell + " ".repeat((widths[column] ?? 0) - displayWidthOf(cell));
   return rows.map((row) => row.map(pad).join(COLUMN_GAP).trimEnd());
 }
 
@@ -101,7 +102,7 @@ export function renderTable(
   const table = [headers, ...rows].map((row) => row.filter((_, column) => isUsed[column]));
   const [labels = [], ...body] = table;
   const fixedPart = alignColumns(table.map((row) => [...row.slice(0, -1), labels.at(-1) ?? ""]));
-  if (widthOf(fixedPart[0] ?? "") <= terminalColumns) return alignColumns(table);
+  if (displayWidthOf(fixedPart[0] ?? "") <= terminalColumns) return alignColumns(table);
   return body.flatMap((row, index) => [
     ...(index === 0 ? [] : [""]),
     ...alignColumns(row.flatMap((cell, column) => (cell === "" ? [] : [[labels[column] ?? "", cell]]))),

@@ -1,11 +1,11 @@
 /** The concise output of `ciruela history`: a table of versions, newest first, and a last line that names the current one. */
 import type { ImageId, VPath } from "../../../../kernel/ids.ts";
-import { counted } from "../../../plural.ts";
+import { pluralise } from "../../../plural.ts";
 import { formatBytes, printable, shortId } from "../text.ts";
 import { keyName, relativeTime, renderTable } from "./format.ts";
 import type { SignedVersion } from "./operation.ts";
 import { createServerNames } from "./server-names.ts";
-import { describeSilent, type SurveyedServer } from "./server-state.ts";
+import { describeUnresponsiveServers, type SurveyedServer } from "./server-state.ts";
 
 const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES"];
 
@@ -23,7 +23,7 @@ export type HistoryEntry = SignedVersion & {
   readonly changes: Readonly<Record<"added" | "changed" | "removed" | "bytes", number>> | null;
 };
 
-export type HistoryFacts = {
+export type HistoryView = {
   readonly path: VPath;
   readonly entries: readonly HistoryEntry[];
   /** The image that is still being deployed, if any. */
@@ -32,9 +32,9 @@ export type HistoryFacts = {
   readonly nowMs: number;
 };
 
-export function renderHistory(facts: HistoryFacts, terminalColumns: number): readonly string[] {
-  const { entries, arriving, silent, nowMs } = facts;
-  const path = printable(facts.path);
+export function renderHistory(view: HistoryView, terminalColumns: number): readonly string[] {
+  const { entries, arriving, silent, nowMs } = view;
+  const path = printable(view.path);
   const images = entries.map(({ image }) => image);
   const rows = entries.map((entry) => [
     shortId(entry.image, images),
@@ -53,12 +53,12 @@ export function renderHistory(facts: HistoryFacts, terminalColumns: number): rea
   return [
     ...(rows.length === 0 ? [] : [...renderTable(HEADERS, rows, terminalColumns), ""]),
     ...redeployed,
-    ...describeSilent(silent, createServerNames(silent), nowMs),
+    ...describeUnresponsiveServers(silent, createServerNames(silent), nowMs),
     ...(silent.length === 0 ? [] : ["Servers that did not respond may have other versions."]),
     ...(arriving === null ? [] : [`A deployment of ${shortId(arriving, images)} is in progress.`]),
     current === undefined
       ? `None of the listed versions is live at ${path}.`
-      : `${path} is serving ${shortId(current.image, images)} on ${current.servers[0]} of ${counted(current.servers[1], "server")}.`,
+      : `${path} is serving ${shortId(current.image, images)} on ${current.servers[0]} of ${pluralise(current.servers[1], "server")}.`,
   ];
 }
 

@@ -2,15 +2,15 @@
  * Describes which version a path serves after a failed deployment. The upload protocol does not report this, so the
  * description relies on a later survey and covers only the servers that responded.
  */
-import { shownBy } from "../../../../kernel/client/releases.ts";
-import type { Surveyed } from "../../../../kernel/client/survey.ts";
+import { servedImageOf } from "../../../../kernel/client/releases.ts";
+import type { SurveyedServer } from "../../../../kernel/client/survey.ts";
 import type { ImageId } from "../../../../kernel/ids.ts";
-import { counted } from "../../../plural.ts";
+import { pluralise } from "../../../plural.ts";
 import { shortId } from "../text.ts";
 import { compareNames, groupBy, joinWithAnd } from "./format.ts";
 import type { ServerNames } from "./server-names.ts";
 
-export type LiveQuery = {
+export type LiveVersionQuery = {
   readonly path: string;
   /** The image whose deployment failed. */
   readonly failed: ImageId;
@@ -22,15 +22,15 @@ export type LiveQuery = {
 };
 
 export function describeLiveVersion(
-  { path, failed, isUndisturbed }: LiveQuery,
-  survey: readonly Surveyed[],
+  { path, failed, isUndisturbed }: LiveVersionQuery,
+  survey: readonly SurveyedServer[],
   names: ServerNames,
 ): string {
   const servers = survey.filter(({ isConfigured }) => isConfigured !== false);
   if (survey.length > 0 && servers.length === 0) return `No server is configured for ${path}.`;
   const responding = servers.filter(({ answered }) => answered);
   if (responding.length === 0) return `Run \`ciruela status\` to see which version ${path} is serving.`;
-  const groups = [...groupBy(responding, shownBy)];
+  const groups = [...groupBy(responding, servedImageOf)];
   const images = groups.flatMap(([image]) => image ?? []);
   if (groups.length > 1) {
     const parts = groups
@@ -42,7 +42,7 @@ export function describeLiveVersion(
   const scope =
     responding.length === servers.length
       ? ""
-      : ` on ${responding.length} of ${counted(servers.length, "server")}`;
+      : ` on ${responding.length} of ${pluralise(servers.length, "server")}`;
   const [image] = images;
   if (image === undefined) return `${path} has no live version${scope}.`;
   return `${path} is ${isUndisturbed && image !== failed ? "still " : ""}serving ${shortId(image, [failed])}${scope}.`;

@@ -16,7 +16,7 @@ export type SignedVersion = {
 };
 
 /** A rollback, stop or redeployment. `target` is the version that the path serves afterwards. */
-export type Operation = { readonly path: VPath; readonly target: SignedVersion } & (
+export type ReleaseOperation = { readonly path: VPath; readonly target: SignedVersion } & (
   | {
       readonly kind: "rollback";
       readonly from: ImageId;
@@ -27,30 +27,33 @@ export type Operation = { readonly path: VPath; readonly target: SignedVersion }
   | { readonly kind: "redeploy" }
 );
 
-export function describeStart(operation: Operation, nowMs: number): string {
-  return `${wordsOf(operation, nowMs).doing}.`;
+export function describeStart(operation: ReleaseOperation, nowMs: number): string {
+  return `${phrasesOf(operation, nowMs).doing}.`;
 }
 
 /** Describes what a dry run would have done. `changes` summarises the files that would change. */
-export function describeDryRun(operation: Operation, changes: string | null, nowMs: number): string {
+export function describeDryRun(operation: ReleaseOperation, changes: string | null, nowMs: number): string {
   const summary = changes === null ? "" : `: ${changes}`;
-  return `Dry run: would ${wordsOf(operation, nowMs).verb}${summary}. Nothing was changed.`;
+  return `Dry run: would ${phrasesOf(operation, nowMs).verb}${summary}. Nothing was changed.`;
 }
 
 /** Returns the start of the success message, such as "Rolled back /site/current to 19076ed6". */
-export function describeSuccess(operation: Operation): string {
-  return wordsOf(operation, 0).done;
+export function describeSuccess(operation: ReleaseOperation): string {
+  return phrasesOf(operation, 0).done;
 }
 
 /** Returns follow-up advice to print before the success message. */
-export function adviseAfter(operation: Operation): readonly string[] {
+export function followUpAdvice(operation: ReleaseOperation): readonly string[] {
   if (operation.kind !== "rollback" || !operation.isReversible) return [];
   return [
     `Note: a second rollback would restore ${shortId(operation.from)}. To go further back, use --to with an ID from \`ciruela history\`.`,
   ];
 }
 
-function wordsOf(operation: Operation, nowMs: number): Readonly<Record<"verb" | "doing" | "done", string>> {
+function phrasesOf(
+  operation: ReleaseOperation,
+  nowMs: number,
+): Readonly<Record<"verb" | "doing" | "done", string>> {
   const { image, timestamp, key, comment } = operation.target;
   const [path, id] = [printable(operation.path), shortId(image)];
   const target = `${id} (deployed ${relativeTime(timestamp, nowMs)} by ${keyName(key, comment)})`;

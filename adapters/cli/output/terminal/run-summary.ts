@@ -2,28 +2,28 @@
  * The last lines of a command: details first, then the outcome of each upload, with failures last. Errors are collected until the end,
  * because only then is it known whether an error ended the command, and which errors are merely consequences of another.
  */
-import type { Report } from "../../../../kernel/report.ts";
-import { counted } from "../../../plural.ts";
+import type { UploaderReport } from "../../../../kernel/report.ts";
+import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../exit.ts";
-import type { UploadFacts } from "../facts.ts";
-import type { Reason } from "../reasons.ts";
+import type { UploadStatus } from "../facts.ts";
+import type { ClientErrorCode } from "../reasons.ts";
 import { printable } from "../text.ts";
-import { adviceOnRefusal } from "../unreachable.ts";
+import { authFailureAdvice } from "../unreachable.ts";
 import { compareNames, groupBy, joinNames } from "./format.ts";
 import { summariseUpload, type UploadContext, type UploadSummary } from "./upload-summary.ts";
 
 export type CommandError = { readonly reason: string; readonly message: string };
-export type ConnectionFailure = Extract<Report, { type: "unreachable" }>;
+export type ConnectionFailure = Extract<UploaderReport, { type: "unreachable" }>;
 
-export type RunFacts = {
+export type CommandOutcome = {
   readonly status: number;
   readonly isInterrupted: boolean;
   /** True if a source directory was scanned, in which case an upload request may have been sent. */
   readonly hasScanned: boolean;
-  readonly uploads: readonly UploadFacts[];
+  readonly uploads: readonly UploadStatus[];
   readonly errors: readonly CommandError[];
   readonly connectionFailures: readonly ConnectionFailure[];
-  readonly contextOf: (upload: UploadFacts) => UploadContext;
+  readonly contextOf: (upload: UploadStatus) => UploadContext;
 };
 
 /**
@@ -34,11 +34,11 @@ const AUTHENTICATION_ERRORS: readonly string[] = [
   "key_not_allowed",
   "other_cluster_key",
   "no_tls",
-] satisfies Reason[];
+] satisfies ClientErrorCode[];
 /** Errors about conflicting deployments, which are printed instead of the failed upload's own summary. */
-const CONFLICT_ERRORS: readonly string[] = ["superseded", "arriving"] satisfies Reason[];
+const CONFLICT_ERRORS: readonly string[] = ["superseded", "arriving"] satisfies ClientErrorCode[];
 
-export function summariseRun(run: RunFacts): readonly string[] {
+export function summariseCommand(run: CommandOutcome): readonly string[] {
   const { status, isInterrupted, contextOf } = run;
   const errors = mergeErrors(run.errors);
   const hasConflict = run.errors.some(({ reason }) => CONFLICT_ERRORS.includes(reason));
@@ -48,7 +48,7 @@ export function summariseRun(run: RunFacts): readonly string[] {
   const failed = (status === EXIT.ok || hasConflict ? [] : unsuccessful).filter((upload) =>
     upload.finished === null ? isInterrupted : !isAuthenticationFailure(upload, run.connectionFailures),
   );
-  const summarise = (uploads: readonly UploadFacts[]): readonly UploadSummary[] =>
+  const summarise = (uploads: readonly UploadStatus[]): readonly UploadSummary[] =>
     uploads
       .toSorted((a, b) => compareNames(`${a.cluster} ${a.path}`, `${b.cluster} ${b.path}`))
       .map((upload) => summariseUpload(upload, contextOf(upload)));
@@ -66,7 +66,7 @@ export function summariseRun(run: RunFacts): readonly string[] {
         : "Interrupted: nothing was uploaded.",
     );
   if (!isInterrupted && succeeded.length > 0 && unsuccessful.length > 0 && status !== EXIT.ok)
-    outcomes.push(`Error: ${unsuccessful.length} of ${counted(run.uploads.length, "deployment")} failed.`);
+    outcomes.push(`Error: ${unsuccessful.length} of ${pluralise(run.uploads.length, "deployment")} failed.`);
   return [
     ...(status === EXIT.ok ? errors.map((message) => `Warning: ${message}`) : []),
     ...describeConnectionFailures(run),
@@ -75,9 +75,9 @@ export function summariseRun(run: RunFacts): readonly string[] {
   ];
 }
 
-function isAuthenticationFailure(upload: UploadFacts, failures: readonly ConnectionFailure[]): boolean {
+function isAuthenticationFailure(upload: UploadStatus, failures: readonly ConnectionFailure[]): boolean {
   if (upload.finished?.why !== "unreachable" || upload.accepted.length > 0) return false;
-  return failures.some(({ cluster, host }) => cluster === upload.cluster && adviceOnRefusal(host) !== null);
+  return failures.some(({ cluster, host }) => cluster === upload.cluster && authFailureAdvice(host) !== null);
 }
 
 /** Merges identical authentication errors from several hosts, and drops follow-up errors that only refer to them. */
@@ -91,7 +91,7 @@ function mergeErrors(errors: readonly CommandError[]): readonly string[] {
     ([explanation, group]) =>
       `${joinNames([...new Set(group.map(({ host }) => host))].toSorted())}: ${explanation}`,
   );
-  const reference = refusals.length === 0 ? null : adviceOnRefusal();
+  const reference = refusals.length === 0 ? null : authFailureAdvice();
   const others = errors.filter(
     (error) => !isAuthentication(error) && (reference === null || !error.message.includes(reference)),
   );
@@ -102,12 +102,12 @@ function mergeErrors(errors: readonly CommandError[]): readonly string[] {
  * Describes the hosts that the client could not connect to, except those already in the server table or in an
  * authentication error.
  */
-function describeConnectionFailures({ uploads, connectionFailures }: RunFacts): readonly string[] {
+function describeConnectionFailures({ uploads, connectionFailures }: CommandOutcome): readonly string[] {
   const listed = new Set<string | null>(
     uploads.flatMap(({ holders, missing }) => [...holders, ...missing].map(({ address }) => address)),
   );
   const failures = connectionFailures.filter(
-    ({ host }) => !listed.has(host) && adviceOnRefusal(host) === null,
+    ({ host }) => !listed.has(host) && authFailureAdvice(host) === null,
   );
   return [...groupBy(failures, ({ reason }) => reason)].map(([reason, group]) => {
     const hosts = joinNames([...new Set(group.map(({ host }) => printable(host)))].toSorted());

@@ -1,12 +1,12 @@
 /** Chooses one short, unambiguous name for each server, so that all of a command's output uses the same name. */
-import { hostnameIn, type Silence } from "../../../../kernel/client/survey.ts";
+import { asHostname, type SilenceReport } from "../../../../kernel/client/survey.ts";
 import type { ServerName } from "../../../../kernel/report.ts";
 import { printable } from "../text.ts";
 import { compareNames, groupBy, joinNames } from "./format.ts";
 
 export type NamedServer = ServerName & {
   readonly addresses?: readonly string[];
-  readonly silence?: Silence | null;
+  readonly silence?: SilenceReport | null;
 };
 
 export type ServerNames = {
@@ -61,5 +61,5 @@ function shortNameOf(server: NamedServer): string {
 }
 
 function hostOf({ hostname, silence }: NamedServer): string | null {
-  return hostname ?? hostnameIn(silence?.name.replace(/:\d+$/, "") ?? null);
+  return hostname ?? asHostname(silence?.name.replace(/:\d+$/, "") ?? null);
 }

@@ -1,29 +1,29 @@
 /** Describes servers that are unreachable or do not have a version yet. */
 import { unreachable } from "../../../../kernel/assert.ts";
-import type { Silence, Surveyed } from "../../../../kernel/client/survey.ts";
-import type { Missing } from "../../../../kernel/report.ts";
-import { problemsSentence, silenceSentence } from "../servers.ts";
-import { type Denial, denialWords, refusalAt } from "../unreachable.ts";
+import type { SilenceReport, SurveyedServer as Surveyed } from "../../../../kernel/client/survey.ts";
+import type { OutstandingServer } from "../../../../kernel/report.ts";
+import { formatServerProblems, describeConnectivity } from "../servers.ts";
+import { type AccessDenial, describeDenial, authFailureAt } from "../unreachable.ts";
 import { groupBy, relativeTime } from "./format.ts";
 import type { NamedServer, ServerNames } from "./server-names.ts";
 
 /** A server found by a survey. If `denial` is set, the server is running but authentication or authorisation failed. */
-export type SurveyedServer = Surveyed & { readonly denial: Denial | null };
+export type SurveyedServer = Surveyed & { readonly denial: AccessDenial | null };
 
 /** Explains why a server does not have the uploaded version yet, as a phrase that follows the server's name. */
-export function describeMissing(server: Missing, names: ServerNames, nowMs: number): string {
-  const denial = refusalAt(server.address);
-  if (denial !== null) return denialWords(denial);
-  const problems = problemsSentence(server.problems);
+export function describeMissingServer(server: OutstandingServer, names: ServerNames, nowMs: number): string {
+  const denial = authFailureAt(server.address);
+  if (denial !== null) return describeDenial(denial);
+  const problems = formatServerProblems(server.problems);
   return describeCause(server, names, nowMs) + (problems === "" ? "" : ` (${problems})`);
 }
 
-function describeCause(server: Missing, names: ServerNames, nowMs: number): string {
+function describeCause(server: OutstandingServer, names: ServerNames, nowMs: number): string {
   const { cause = "pending", share = 0, waitsFor = [] } = server;
   const percent = `${Math.floor(100 * share)}%`;
   switch (cause) {
     case "unreachable":
-      return unusualSilence(server) ?? `unreachable${lastSeen(server.silence, nowMs)}`;
+      return describeUnusualOutage(server) ?? `unreachable${lastSeen(server.silence, nowMs)}`;
     case "no_response":
       return "has not responded to the upload request";
     case "fetching":
@@ -39,7 +39,7 @@ function describeCause(server: Missing, names: ServerNames, nowMs: number): stri
     case "unconfirmed":
       return "has the version, but has not confirmed it to this client";
     case "pending":
-      return unusualSilence(server) ?? "not confirmed yet";
+      return describeUnusualOutage(server) ?? "not confirmed yet";
     default:
       return unreachable(cause);
   }
@@ -49,34 +49,34 @@ function describeCause(server: Missing, names: ServerNames, nowMs: number): stri
  * Describes a server that is slow, partly firewalled, long gone or using another cluster key. Returns null if it is
  * simply down.
  */
-export function unusualSilence(server: Pick<Missing, "address" | "silence">): string | null {
+export function describeUnusualOutage(server: Pick<OutstandingServer, "address" | "silence">): string | null {
   const { silence } = server;
   if (silence === null) return null;
   const { contact, cause, relayObstacle, isGone } = silence;
   const isDown = contact === "unreachable" && cause === undefined && relayObstacle === undefined && !isGone;
-  return isDown ? null : silenceSentence(server);
+  return isDown ? null : describeConnectivity(server);
 }
 
-function lastSeen(silence: Silence | null, nowMs: number): string {
+function lastSeen(silence: SilenceReport | null, nowMs: number): string {
   const timeMs = Date.parse(silence?.since ?? "");
   return Number.isNaN(timeMs) ? "" : ` (last seen ${relativeTime(timeMs, nowMs)})`;
 }
 
 /** Describes the servers that did not respond to a survey, with one sentence for each cause. */
-export function describeSilent(
+export function describeUnresponsiveServers(
   silent: readonly SurveyedServer[],
   names: ServerNames,
   nowMs: number,
 ): readonly string[] {
   const causeOf = (server: SurveyedServer): string | null =>
-    server.denial === null ? unusualSilence(server) : denialWords(server.denial);
+    server.denial === null ? describeUnusualOutage(server) : describeDenial(server.denial);
   return [...groupBy(silent, causeOf)].map(([cause, servers]) => {
     if (cause !== null) return `${names.list(servers)}: ${cause}.`;
     const ports = new Set(servers.map(({ address }) => address.slice(address.lastIndexOf(":") + 1)));
-    const isOpen = ports.size === 1 ? `port ${[...ports].join("")} is open` : "their ports are open";
+    const portClause = ports.size === 1 ? `port ${[...ports].join("")} is open` : "their ports are open";
     return servers.length === 1
-      ? `${names.list(servers)} is unreachable${lastSeen(servers[0]?.silence ?? null, nowMs)}. Check that it is running and that ${isOpen}.`
-      : `${names.list(servers)} are unreachable. Check that they are running and that ${isOpen}.`;
+      ? `${names.list(servers)} is unreachable${lastSeen(servers[0]?.silence ?? null, nowMs)}. Check that it is running and that ${portClause}.`
+      : `${names.list(servers)} are unreachable. Check that they are running and that ${portClause}.`;
   });
 }
 

@@ -1,12 +1,17 @@
 /** The concise output of `ciruela status`: a table with a row for each version of each path, followed by whatever needs attention. */
-import type { Hold, Holding } from "../../../../kernel/client/survey.ts";
+import type { CommitHold, ServerHolding } from "../../../../kernel/client/survey.ts";
 import { keyOf, type VPath } from "../../../../kernel/ids.ts";
 import type { SecurityMode } from "../../../../kernel/security.ts";
-import { counted } from "../../../plural.ts";
+import { pluralise } from "../../../plural.ts";
 import { printable, shortId } from "../text.ts";
 import { compareNames, groupBy, joinNames, relativeTime, renderTable } from "./format.ts";
 import { createServerNames, type ServerNames } from "./server-names.ts";
-import { describeRelays, describeSilent, type SurveyedServer, unusualSilence } from "./server-state.ts";
+import {
+  describeRelays,
+  describeUnresponsiveServers,
+  type SurveyedServer,
+  describeUnusualOutage,
+} from "./server-state.ts";
 
 const HEADERS = ["PATH", "VERSION", "DEPLOYED", "BY", "SERVERS", "STATE"];
 const PROBLEMS_MAX = 10;
@@ -29,39 +34,39 @@ export type ClusterDetails = {
   readonly configured: ReadonlyMap<string, ReadonlySet<string>>;
 };
 
-export type StatusFacts = ClusterDetails & {
+export type StatusView = ClusterDetails & {
   readonly servers: readonly SurveyedServer[];
   /** The path given with `--dir`, or null to show all paths. */
   readonly path: VPath | null;
   readonly nowMs: number;
 };
 
-type Copy = Holding & { readonly server: SurveyedServer };
+type ImageReplica = ServerHolding & { readonly server: SurveyedServer };
 type PathStatus = {
   readonly rows: readonly (readonly string[])[];
   readonly outdated: readonly SurveyedServer[];
 };
 
-export function signerKey({ path, image }: Pick<Holding, "path" | "image">): string {
+export function signerKey({ path, image }: Pick<ServerHolding, "path" | "image">): string {
   return `${image} ${path}`;
 }
 
-export function renderStatus(facts: StatusFacts, terminalColumns: number): readonly string[] {
-  const { path, mode, nowMs } = facts;
-  const names = createServerNames(facts.servers);
+export function renderStatus(view: StatusView, terminalColumns: number): readonly string[] {
+  const { path, mode, nowMs } = view;
+  const names = createServerNames(view.servers);
   // Hide servers that are not configured for the requested path, unless no server is.
-  const configured = facts.servers.filter(({ isConfigured }) => isConfigured !== false);
-  const servers = configured.length > 0 ? configured : facts.servers;
+  const configured = view.servers.filter(({ isConfigured }) => isConfigured !== false);
+  const servers = configured.length > 0 ? configured : view.servers;
   const responding = servers.filter(({ answered }) => answered);
   const copies = responding.flatMap((server) => server.holdings.map((holding) => ({ ...holding, server })));
   const paths = [...groupBy(copies, (copy) => copy.path)]
     .toSorted(([a], [b]) => compareNames(a, b))
-    .map(([each, group]) => ({ path: each, ...statusOfPath(each, group, servers, facts, names) }));
+    .map(([each, group]) => ({ path: each, ...statusOfPath(each, group, servers, view, names) }));
   const rows = paths.flatMap((each) => each.rows);
   const findings = [
     ...describeProblems(responding, names),
     ...describeOutdated(paths, names),
-    ...describeSilent(
+    ...describeUnresponsiveServers(
       servers.filter(({ answered }) => !answered),
       names,
       nowMs,
@@ -77,7 +82,7 @@ export function renderStatus(facts: StatusFacts, terminalColumns: number): reado
               ? "The server is up to date."
               : `All ${servers.length} servers are up to date.`,
           ];
-  const reachable = `${responding.length} of ${counted(servers.length, "server")} reachable`;
+  const reachable = `${responding.length} of ${pluralise(servers.length, "server")} reachable`;
   return [
     `Cluster: ${reachable}${mode === null ? "" : `, ${ENCRYPTION[mode]}`}`,
     "",
@@ -97,9 +102,9 @@ function describeEmpty(path: VPath | null, isConfigured: boolean): string {
 
 function statusOfPath(
   path: VPath,
-  copies: readonly Copy[],
+  copies: readonly ImageReplica[],
   servers: readonly SurveyedServer[],
-  { signers, configured, nowMs }: StatusFacts,
+  { signers, configured, nowMs }: StatusView,
   names: ServerNames,
 ): PathStatus {
   const holders = new Set(copies.map(({ server }) => server));
@@ -120,7 +125,7 @@ function statusOfPath(
       group.filter(({ state }) => state !== "complete"),
       ({ hold }) => describeHold(hold, names),
     );
-    const listOf = (some: readonly Copy[]): string => names.list(some.map(({ server }) => server));
+    const listOf = (some: readonly ImageReplica[]): string => names.list(some.map(({ server }) => server));
     const states = [
       ...(versions.length > 1 && live.length > 0 ? [`live on ${listOf(live)}`] : []),
       ...[...pending].map(([state, some]) => `${listOf(some)}: ${state}`),
@@ -140,7 +145,7 @@ function statusOfPath(
   return { rows, outdated: expected.filter((server) => server.answered && !current.has(server)) };
 }
 
-function describeHold(hold: Hold | undefined, names: ServerNames): string {
+function describeHold(hold: CommitHold | undefined, names: ServerNames): string {
   if (hold === undefined) return "downloading";
   if (hold.isChecked) return "running the check hook";
   const step = hold.step === null ? "" : ` (canary step ${hold.step} of ${hold.steps})`;
@@ -162,13 +167,16 @@ function describeOutdated(
 function describeProblems(servers: readonly SurveyedServer[], names: ServerNames): readonly string[] {
   const problems = servers.flatMap((server) => {
     const reported = server.problems.map(({ about, what }) => printable(`${about}: ${what}`));
-    const unheard = server.isHeard ? null : unusualSilence(server);
-    return [...(unheard === null ? [] : [unheard]), ...reported].map((text) => ({ server, text }));
+    const connectivityProblem = server.isHeard ? null : describeUnusualOutage(server);
+    return [...(connectivityProblem === null ? [] : [connectivityProblem]), ...reported].map((text) => ({
+      server,
+      text,
+    }));
   });
   const lines = [...groupBy(problems, ({ text }) => text)].map(
     ([text, group]) => `Problem on ${names.list(group.map(({ server }) => server))}: ${text}`,
   );
   const omitted = lines.length - PROBLEMS_MAX;
   if (omitted <= 0) return lines;
-  return [...lines.slice(0, PROBLEMS_MAX), `The dashboard lists ${counted(omitted, "more problem")}.`];
+  return [...lines.slice(0, PROBLEMS_MAX), `The dashboard lists ${pluralise(omitted, "more problem")}.`];
 }

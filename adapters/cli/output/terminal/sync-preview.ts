@@ -1,9 +1,9 @@
 /** The concise output of `ciruela sync --dry-run` for one upload to one cluster. */
-import { shownBy } from "../../../../kernel/client/releases.ts";
+import { servedImageOf } from "../../../../kernel/client/releases.ts";
 import type { ImageId } from "../../../../kernel/ids.ts";
-import { counted } from "../../../plural.ts";
-import { formatBytes, shellWord, shortId } from "../text.ts";
-import { denialWords } from "../unreachable.ts";
+import { pluralise } from "../../../plural.ts";
+import { formatBytes, shellQuote, shortId } from "../text.ts";
+import { describeDenial } from "../unreachable.ts";
 import { alignColumns, compareNames, groupBy } from "./format.ts";
 import { createServerNames } from "./server-names.ts";
 import type { SurveyedServer } from "./server-state.ts";
@@ -32,16 +32,16 @@ export function renderSyncPreview(preview: SyncPreview): readonly string[] {
     ? `deploying ${shortId(image)} would delete every file in ${label}, which requires --allow-empty`
     : `would deploy ${shortId(image)} to ${label}`;
   return [
-    `Scanned ${shellWord(source)}: ${counted(files, "file")}, ${formatBytes(bytes)} (${upload}).`,
+    `Scanned ${shellQuote(source)}: ${pluralise(files, "file")}, ${formatBytes(bytes)} (${upload}).`,
     ...alignColumns(rows).map((row) => `  ${row}`),
     `Dry run: ${outcome}. Nothing was changed.`,
   ];
 }
 
 function stateOf(server: SurveyedServer, image: ImageId): string {
-  if (!server.answered) return server.denial === null ? "unreachable" : denialWords(server.denial);
+  if (!server.answered) return server.denial === null ? "unreachable" : describeDenial(server.denial);
   if (server.isConfigured === false) return "not configured for this path";
-  const live = shownBy(server);
+  const live = servedImageOf(server);
   if (live === null) return "no version yet";
   return live === image ? "already serving this version" : `serving ${shortId(live, [image])}`;
 }

@@ -9,28 +9,28 @@
  * this format, so its wording is not frozen. Every line is escaped here, where it is written, because most lines
  * contain remote text.
  */
-import type { Report, ServerName } from "../../../../kernel/report.ts";
-import { counted } from "../../../plural.ts";
-import { escaped } from "../../../printable.ts";
-import { createFacts, learn, tellOnce, type UploadFacts } from "../facts.ts";
+import type { UploaderReport, ServerName } from "../../../../kernel/report.ts";
+import { pluralise } from "../../../plural.ts";
+import { escapeForTerminal } from "../../../printable.ts";
+import { createOutputState, applyReport, shouldPrintOnce, type UploadStatus } from "../facts.ts";
 import { createLiveRegion } from "../live-region.ts";
 import type { Output } from "../output.ts";
-import { fit, GREEN, paint, RED, type Screen, YELLOW } from "../picture.ts";
-import { rescanSentence } from "../rescan.ts";
+import { truncateToWidth, GREEN, colourise, RED, type Screen, YELLOW } from "../picture.ts";
+import { formatRescanWarning } from "../rescan.ts";
 import {
-  clocksSentence,
+  formatClockSkewWarning,
   NO_KEY_WARNING,
-  slowClockSentence,
-  sourceSentence,
-  sourceWarnings,
+  formatSlowClockWarning,
+  formatSourceError,
+  formatSourceWarnings,
 } from "../sentences.ts";
-import { formatBytes, printable, shellWord, shortId } from "../text.ts";
-import { type Voice, withFail } from "../voice.ts";
-import { membershipSentence, shortfallSentence } from "../waiting.ts";
+import { formatBytes, printable, shellQuote, shortId } from "../text.ts";
+import { type Reporter, withFail } from "../voice.ts";
+import { formatMembershipChange, formatServerShortfall } from "../waiting.ts";
 import { capitalise, joinNames, keyName } from "./format.ts";
-import { describeStart, type Operation } from "./operation.ts";
-import { drawProgress, type Scan } from "./progress.ts";
-import { type CommandError, type ConnectionFailure, summariseRun } from "./run-summary.ts";
+import { describeStart, type ReleaseOperation } from "./operation.ts";
+import { drawProgress, type ScanProgress } from "./progress.ts";
+import { type CommandError, type ConnectionFailure, summariseCommand } from "./run-summary.ts";
 import { createServerNames } from "./server-names.ts";
 import type { SurveyedServer } from "./server-state.ts";
 import { hasFailedHook, SERVER_ROWS_MAX, type UploadContext } from "./upload-summary.ts";
@@ -43,7 +43,7 @@ const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [
   [/^(?:Deployed|Rolled back|Stopped)\b/, GREEN],
 ];
 
-export type TerminalOptions = {
+export type TerminalReporterOptions = {
   readonly stdout: Output;
   readonly stderr: Output;
   readonly progressMs: number;
@@ -58,23 +58,25 @@ export type TerminalOptions = {
   /**
    * Surveys the cluster after a failed upload. With `awaitsRevert`, it first gives canary servers time to roll back.
    */
-  readonly surveyAfter: (upload: UploadFacts, awaitsRevert: boolean) => Promise<readonly SurveyedServer[]>;
+  readonly surveyAfter: (upload: UploadStatus, awaitsRevert: boolean) => Promise<readonly SurveyedServer[]>;
   /** Looks up host names for the servers, and returns only the servers for which it found a better name. */
-  readonly lookUpNames: (servers: Pick<UploadFacts, "holders" | "missing">) => Promise<readonly ServerName[]>;
+  readonly lookUpNames: (
+    servers: Pick<UploadStatus, "holders" | "missing">,
+  ) => Promise<readonly ServerName[]>;
 };
 
-export function createTerminalVoice(options: TerminalOptions): Voice {
+export function createTerminalReporter(options: TerminalReporterOptions): Reporter {
   const { screen, canRedraw, isCanary, now } = options;
-  const facts = createFacts();
+  const state = createOutputState();
   const region = createLiveRegion(options.stderr);
   const [stdout, stderr] = [region.above(options.stdout), region.above(options.stderr)];
-  const scans = new Map<string, Scan>();
-  const surveys = new Map<UploadFacts, readonly SurveyedServer[]>();
+  const scans = new Map<string, ScanProgress>();
+  const surveys = new Map<UploadStatus, readonly SurveyedServer[]>();
   const errors: CommandError[] = [];
   const connectionFailures: ConnectionFailure[] = [];
   let publicKeys: readonly string[] = [];
   let signedBy = "";
-  let operation: Operation | null = null;
+  let operation: ReleaseOperation | null = null;
   let conclusion: readonly string[] = [];
   let ownNames: readonly ServerName[] = [];
   let isInterrupted = false;
@@ -82,10 +84,11 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
   function write(output: Output, lines: readonly string[]): void {
     const highlight = (line: string): string =>
       HIGHLIGHTS.reduce(
-        (text, [start, color]) => text.replace(start, (word) => paint(word, color, screen())),
+        (text, [start, color]) => text.replace(start, (word) => colourise(word, color, screen())),
         line,
       );
-    if (lines.length > 0) output.write(lines.map((line) => `${highlight(escaped(line))}\n`).join(""));
+    if (lines.length > 0)
+      output.write(lines.map((line) => `${highlight(escapeForTerminal(line))}\n`).join(""));
   }
 
   /** Prints a note, capitalising the lower-case "warning:" or "note:" prefix that it has for the plain format. */
@@ -93,40 +96,41 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
     write(stderr, [/^(?:warning|note): /.test(line) ? capitalise(line) : line]);
   }
 
-  function labelOfUpload({ cluster, path }: Pick<UploadFacts, "cluster" | "path">): string {
+  function labelOfUpload({ cluster, path }: Pick<UploadStatus, "cluster" | "path">): string {
     const [first = cluster] = cluster.split(" ");
     return printable(options.hasSeveralClusters ? `${first}:${path}` : path);
   }
 
-  function printScan(report: Extract<Report, { type: "scanned" }>): void {
+  function printScan(report: Extract<UploaderReport, { type: "scanned" }>): void {
     const { source, files, bytes } = report;
     if (options.showsScan)
-      note(`Scanned ${shellWord(source)}: ${counted(files, "file")}, ${formatBytes(bytes)}.${signedBy}`);
-    for (const warning of sourceWarnings(report)) note(warning);
+      note(`Scanned ${shellQuote(source)}: ${pluralise(files, "file")}, ${formatBytes(bytes)}.${signedBy}`);
+    for (const warning of formatSourceWarnings(report)) note(warning);
   }
 
   /** Prints urgent reports immediately, and records the others for the final summary. */
-  function handle(report: Report): void {
+  function handle(report: UploaderReport): void {
     if (report.type === "scan") scans.set(report.source, report);
     else if (report.type === "scanned") {
       scans.delete(report.source);
-      if (tellOnce(facts, `scanned ${report.source}`)) printScan(report);
+      if (shouldPrintOnce(state, `scanned ${report.source}`)) printScan(report);
     } else if (report.type === "error") {
       scans.clear();
-      errors.push({ reason: report.code, message: sourceSentence(report) });
+      errors.push({ reason: report.code, message: formatSourceError(report) });
     } else if (report.type === "unreachable") connectionFailures.push(report);
-    else if (report.type === "rescan") note(`warning: ${rescanSentence(report)}`);
-    else if (report.type === "clocks") note(clocksSentence(report));
-    else if (report.type === "slow_clock" && tellOnce(facts, report.type)) note(slowClockSentence(report));
+    else if (report.type === "rescan") note(`warning: ${formatRescanWarning(report)}`);
+    else if (report.type === "clocks") note(formatClockSkewWarning(report));
+    else if (report.type === "slow_clock" && shouldPrintOnce(state, report.type))
+      note(formatSlowClockWarning(report));
     else if (report.type === "membership")
-      note(`note: ${membershipSentence(report, createServerNames([]).of(report.server))}`);
+      note(`note: ${formatMembershipChange(report, createServerNames([]).of(report.server))}`);
     else if (report.type === "waiting" && report.shortfall !== null)
-      note(`warning: ${shortfallSentence(report.shortfall)}`);
+      note(`warning: ${formatServerShortfall(report.shortfall)}`);
   }
 
-  function showProgress(report: Report, upload: UploadFacts | null): void {
+  function showProgress(report: UploaderReport, upload: UploadStatus | null): void {
     if (canRedraw)
-      region.show(drawProgress([...scans.values()], [...facts.uploads.values()], screen(), now()));
+      region.show(drawProgress([...scans.values()], [...state.uploads.values()], screen(), now()));
     else if (report.type === "scan" || report.type === "progress" || report.type === "waiting") {
       const lines = drawProgress(
         report.type === "scan" ? [report] : [],
@@ -138,9 +142,9 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
     }
   }
 
-  function contextOf(upload: UploadFacts): UploadContext {
+  function contextOf(upload: UploadStatus): UploadContext {
     const survey = surveys.get(upload) ?? [];
-    const isBrief = facts.uploads.size > 1;
+    const isBrief = state.uploads.size > 1;
     return {
       label: labelOfUpload(upload),
       operation,
@@ -167,16 +171,16 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
         conclusion = [...conclusion, ...lines];
       },
       async prepareSummary() {
-        const [first, second] = facts.uploads.values();
+        const [first, second] = state.uploads.values();
         if (first?.finished?.ok === true && second === undefined && first.holders.length <= SERVER_ROWS_MAX)
           ownNames = await options.lookUpNames(first);
-        const failed = [...facts.uploads.values()].filter(
+        const failed = [...state.uploads.values()].filter(
           ({ finished }) =>
             finished?.ok === false && finished.why !== "unreachable" && finished.why !== "may_not_read",
         );
         if (failed.length === 0) return;
-        if (canRedraw) region.show([fit("Checking which version is live...", screen().columns)]);
-        const survey = async (upload: UploadFacts): Promise<void> =>
+        if (canRedraw) region.show([truncateToWidth("Checking which version is live...", screen().columns)]);
+        const survey = async (upload: UploadStatus): Promise<void> =>
           void surveys.set(upload, await options.surveyAfter(upload, isCanary && hasFailedHook(upload)));
         await Promise.all(failed.slice(0, SURVEYS_MAX).map(survey));
       },
@@ -189,7 +193,7 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
       if (keys.length === 0) note(NO_KEY_WARNING);
     },
     report(report) {
-      const upload = learn(facts, report);
+      const upload = applyReport(state, report);
       handle(report);
       showProgress(report, upload);
     },
@@ -209,9 +213,9 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
       stderr.write(canRedraw ? "\r\u001b[K" : "\n");
     },
     result(status) {
-      const uploads = [...facts.uploads.values()];
-      const hasScanned = facts.sizes.size > 0;
-      const summary = summariseRun({
+      const uploads = [...state.uploads.values()];
+      const hasScanned = state.sizes.size > 0;
+      const summary = summariseCommand({
         status,
         isInterrupted,
         hasScanned,

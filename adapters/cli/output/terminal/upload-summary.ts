@@ -4,18 +4,18 @@
  */
 import { unreachable } from "../../../../kernel/assert.ts";
 import { isConflict } from "../../../../kernel/client/settle.ts";
-import type { Missing, ServerName, Why } from "../../../../kernel/report.ts";
-import { counted } from "../../../plural.ts";
-import { outstandingOf, type UploadFacts } from "../facts.ts";
+import type { OutstandingServer, ServerName, UploadEndReason } from "../../../../kernel/report.ts";
+import { pluralise } from "../../../plural.ts";
+import { outstandingServersOf, type UploadStatus } from "../facts.ts";
 import { uncheckedServers } from "../sentences.ts";
-import { formatBytes, printable, shellWord, shortId } from "../text.ts";
-import { refusalAt } from "../unreachable.ts";
-import { CANARY_FAILED, describeCauses, rejectionsOf, TAKEN_BACK } from "./failure-causes.ts";
+import { formatBytes, printable, shellQuote, shortId } from "../text.ts";
+import { authFailureAt } from "../unreachable.ts";
+import { CANARY_FAILED, describeFailureCauses, rejectionsOf, TAKEN_BACK } from "./failure-causes.ts";
 import { alignColumns, compareNames, formatDuration, groupBy, joinNames } from "./format.ts";
 import { describeLiveVersion } from "./live-version.ts";
-import { adviseAfter, describeSuccess, type Operation } from "./operation.ts";
+import { followUpAdvice, describeSuccess, type ReleaseOperation } from "./operation.ts";
 import { createServerNames, type NamedServer, type ServerNames } from "./server-names.ts";
-import { describeMissing, type SurveyedServer, unusualSilence } from "./server-state.ts";
+import { describeMissingServer, type SurveyedServer, describeUnusualOutage } from "./server-state.ts";
 
 /** Maximum number of servers listed one per row. In a larger cluster, servers in the same state share a row. */
 export const SERVER_ROWS_MAX = 10;
@@ -24,7 +24,7 @@ const LIVE = "live";
 export type UploadContext = {
   /** The destination path, prefixed with the cluster name if the command addresses several clusters. */
   readonly label: string;
-  readonly operation: Operation | null;
+  readonly operation: ReleaseOperation | null;
   readonly isCanary: boolean;
   /** The state of the servers after a failed upload. Empty if no survey was made. */
   readonly survey: readonly SurveyedServer[];
@@ -42,15 +42,15 @@ export type UploadSummary = {
   readonly outcome: string;
 };
 
-export function summariseUpload(upload: UploadFacts, context: UploadContext): UploadSummary {
+export function summariseUpload(upload: UploadStatus, context: UploadContext): UploadSummary {
   const { finished } = upload;
   const { operation, survey, publicKeys } = context;
-  const names = namesIn(upload, [...survey, ...context.ownNames]);
+  const names = serverNamesOf(upload, [...survey, ...context.ownNames]);
   if (finished?.ok === true && holderCount(upload) === 0) {
     const outcome = `Skipped ${shortId(upload.image)}: ${context.label} already has another version (--append-weak).`;
     return { details: [], outcome };
   }
-  const details = [serverRows(upload, context, names), ...describeCauses(upload, names, publicKeys)];
+  const details = [serverRows(upload, context, names), ...describeFailureCauses(upload, names, publicKeys)];
   if (finished === null) return { details, outcome: describeInterruption(upload, context, names) };
   if (!finished.ok) {
     const advice = finished.why === "deadline" ? adviseFewerServers(upload) : [];
@@ -61,29 +61,30 @@ export function summariseUpload(upload: UploadFacts, context: UploadContext): Up
   const unchecked = operation === null ? uncheckedServers(upload) : [];
   if (unchecked.length > 0)
     details.push([`Note: ${names.list(unchecked)} ran no check hook, or ran it before a restart.`]);
-  if (operation !== null && outstandingOf(upload).length === 0) details.push(adviseAfter(operation));
+  if (operation !== null && outstandingServersOf(upload).length === 0)
+    details.push(followUpAdvice(operation));
   return { details, outcome: describeDeployment(upload, finished.elapsedMs, context) };
 }
 
-export function namesIn(upload: UploadFacts, preferred: readonly NamedServer[] = []): ServerNames {
+export function serverNamesOf(upload: UploadStatus, preferred: readonly NamedServer[] = []): ServerNames {
   return createServerNames([...preferred, ...upload.holders, ...upload.missing]);
 }
 
 /** Suggests `--confirm N` when only unreachable servers keep an upload from succeeding. */
-export function adviseFewerServers(upload: UploadFacts): readonly string[] {
+export function adviseFewerServers(upload: UploadStatus): readonly string[] {
   const { holders, missing, unmet } = upload;
   const isBlocked = missing.length > 0 && missing.every(({ cause }) => cause === "unreachable");
   if (!isBlocked || unmet.length === 0) return [];
-  return [`Use --confirm ${holders.length} to succeed with ${counted(holders.length, "server")}.`];
+  return [`Use --confirm ${holders.length} to succeed with ${pluralise(holders.length, "server")}.`];
 }
 
-function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNames): readonly string[] {
+function serverRows(upload: UploadStatus, context: UploadContext, names: ServerNames): readonly string[] {
   const { finished, holders } = upload;
   const { survey, isBrief, nowMs } = context;
   const isSuccess = finished?.ok === true;
   // After a rejection, the outcome line names the live version, so only unreachable servers need their own row.
   const isRejected = finished !== null && !finished.ok && finished.why !== "deadline";
-  const outstanding = outstandingOf(upload)
+  const outstanding = outstandingServersOf(upload)
     .filter(({ refusal }) => refusal === null)
     .map((server) => withSurvey(server, survey))
     .filter(({ cause }) => !isRejected || cause === "unreachable");
@@ -99,10 +100,11 @@ function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNa
       const willCatchUp =
         isSuccess &&
         server.cause === "unreachable" &&
-        unusualSilence(server) === null &&
-        refusalAt(server.address) === null;
+        describeUnusualOutage(server) === null &&
+        authFailureAt(server.address) === null;
       const state =
-        describeMissing(server, names, nowMs) + (willCatchUp ? "; it will catch up when it returns" : "");
+        describeMissingServer(server, names, nowMs) +
+        (willCatchUp ? "; it will catch up when it returns" : "");
       return { name: names.of(server), state };
     }),
   ].toSorted((a, b) => compareNames(a.name, b.name));
@@ -113,7 +115,7 @@ function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNa
           group.length === 1
             ? [group[0]?.name ?? "", group[0]?.state ?? ""]
             : [
-                counted(group.length, "server"),
+                pluralise(group.length, "server"),
                 state === LIVE ? state : `${state}: ${joinNames(group.map(({ name }) => name))}`,
               ],
         );
@@ -121,24 +123,27 @@ function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNa
 }
 
 /** Marks a server as unreachable if the later survey found it down, since the upload may have ended before noticing. */
-function withSurvey(server: Missing, survey: readonly SurveyedServer[]): Missing {
-  const seen = survey.find(({ addresses }) => server.address !== null && addresses.includes(server.address));
-  if (seen === undefined || seen.answered || seen.denial !== null) return server;
-  return { ...server, cause: "unreachable", silence: seen.silence ?? server.silence };
+function withSurvey(server: OutstandingServer, survey: readonly SurveyedServer[]): OutstandingServer {
+  const surveyedServer = survey.find(
+    ({ addresses }) => server.address !== null && addresses.includes(server.address),
+  );
+  if (surveyedServer === undefined || surveyedServer.answered || surveyedServer.denial !== null)
+    return server;
+  return { ...server, cause: "unreachable", silence: surveyedServer.silence ?? server.silence };
 }
 
-function holderCount({ holders, received }: UploadFacts): number {
+function holderCount({ holders, received }: UploadStatus): number {
   return holders.length === 0 ? received.length : holders.length;
 }
 
 /** Formats how many servers have the image, such as "2 of 3 servers". */
-function coverageOf(upload: UploadFacts): string {
+function coverageOf(upload: UploadStatus): string {
   const holders = holderCount(upload);
   const total = Math.max(upload.finished?.known ?? 0, holders + upload.missing.length);
-  return `${holders} of ${counted(total, "server")}`;
+  return `${holders} of ${pluralise(total, "server")}`;
 }
 
-function describeDeployment(upload: UploadFacts, elapsedMs: number, context: UploadContext): string {
+function describeDeployment(upload: UploadStatus, elapsedMs: number, context: UploadContext): string {
   const { label, operation } = context;
   const id = shortId(upload.image);
   const result = `on ${coverageOf(upload)} in ${formatDuration(elapsedMs)}`;
@@ -147,7 +152,12 @@ function describeDeployment(upload: UploadFacts, elapsedMs: number, context: Upl
   return `Deployed ${id} to ${label} ${result} (${sent}).`;
 }
 
-function describeFailure(upload: UploadFacts, why: Why, context: UploadContext, names: ServerNames): string {
+function describeFailure(
+  upload: UploadStatus,
+  why: UploadEndReason,
+  context: UploadContext,
+  names: ServerNames,
+): string {
   const { label, survey, isCanary } = context;
   const id = shortId(upload.image);
   const reasons = rejectionsOf(upload).map(({ reason }) => reason);
@@ -165,7 +175,7 @@ function describeFailure(upload: UploadFacts, why: Why, context: UploadContext, 
         return `Error: ${id} conflicts with another deployment. ${live}`;
       return holderCount(upload) === 0
         ? `Error: ${id} was rejected. ${live}`
-        : `Error: ${id} was rejected by ${counted(reasons.length, "server")}. ${live}`;
+        : `Error: ${id} was rejected by ${pluralise(reasons.length, "server")}. ${live}`;
     case "hook":
       return `Error: ${id} was deployed, but its after hook failed. ${live}`;
     case "deadline":
@@ -185,21 +195,21 @@ function describeFailure(upload: UploadFacts, why: Why, context: UploadContext, 
   }
 }
 
-export function hasFailedHook({ hooks }: UploadFacts): boolean {
+export function hasFailedHook({ hooks }: UploadStatus): boolean {
   return [...hooks.values()].some(({ how }) => how !== "");
 }
 
-function describeInterruption(upload: UploadFacts, { label }: UploadContext, names: ServerNames): string {
+function describeInterruption(upload: UploadStatus, { label }: UploadContext, names: ServerNames): string {
   const id = shortId(upload.image);
   const holders = holderCount(upload);
   if (holders > 0) {
     const total = Math.max(upload.missing.length, upload.waitingFor.length) + holders;
-    return `Interrupted: ${label} has ${id} on ${holders} of ${counted(total, "server")}. The deployment continues without this client.`;
+    return `Interrupted: ${label} has ${id} on ${holders} of ${pluralise(total, "server")}. The deployment continues without this client.`;
   }
   const complete = [...upload.whole].filter((address) => !upload.rejected.has(address));
   if (complete.length > 0) {
     const servers = names.list(complete.map((address) => ({ machine: null, address, hostname: null })));
-    return `Interrupted: ${id} was uploaded to ${servers}, so the deployment continues without this client. To cancel it, run \`ciruela release stop -d ${shellWord(upload.path)} HOST\`.`;
+    return `Interrupted: ${id} was uploaded to ${servers}, so the deployment continues without this client. To cancel it, run \`ciruela release stop -d ${shellQuote(upload.path)} HOST\`.`;
   }
   return `Interrupted: no server has confirmed ${id} for ${label} yet. Check \`ciruela status\`, or run the command again.`;
 }
