@@ -1,48 +1,68 @@
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
-import { BUNDLE_V8_FLAGS } from "./sim/cli/pack.ts";
+import { BUNDLE_V8_FLAGS } from "./sim/cli/workers/bundle.ts";
 
-// Each program of a test would read them at its start, which takes longer than the rest of it; nothing here speaks TLS.
+// Every child process would load these certificates at start-up, which takes longer than most tests. No test needs them.
 delete process.env["NODE_EXTRA_CA_CERTS"];
 
-/** `npm run test:long`: clusters of real servers, searches of the simulator, and other tests that start many programs or draw many cases. */
+/** The tests of `npm run test:long`: real clusters, simulator searches, and others that start many processes or generate many cases. */
 const LONG = [
-  "test/adapters/{code-cache,keys-private,storage-threads}.test.ts",
-  "test/adapters/mount/{commit-random,tree-model}.test.ts",
-  "test/cli/{client,disk,keys,never-answered,patch-put,pipes,raw-words,sources}.test.ts",
-  "test/e2e/!(typed).test.ts",
-  "test/kernel/{catalog/full-listing,index/merge}.test.ts",
-  "test/mutants/{by-test,mutants}.test.ts",
-  "test/packed.test.ts",
-  "test/programs/{conflicts,fuzz,interop}/*.test.ts",
-  "test/readers/*.test.ts",
-  "test/recording/!(kept).test.ts",
-  "test/sim/!(scripts).test.ts",
+  "test/fuzz/**/*.test.ts",
+  "test/integration/e2e/**/!(install-guide-commands).test.ts",
+  "test/integration/interop/*.test.ts",
+  "test/integration/npm-package.test.ts",
+  "test/integration/recording/!(crash-regressions).test.ts",
+  "test/simulation/!(regression-scripts).test.ts",
+  "test/simulation/!(mutants)/**/*.test.ts",
+  "test/simulation/mutants/{mutant-detection,mutation-runner}.test.ts",
+  "test/unit/adapters/cli/**/{client-process,empty-event-loop,local-write-errors,patch-put,pipes-and-signals,raw-argv,source-warnings}.test.ts",
+  "test/unit/adapters/crypto/ssh-keys/{agent-and-passphrases,private-keys}.test.ts",
+  "test/unit/adapters/mount/**/{concurrent-commits,reference-model}.test.ts",
+  "test/unit/adapters/**/{code-cache,storage-threads}.test.ts",
+  "test/unit/kernel/**/{listing-size-limits,three-way-merge}.test.ts",
+  "test/unit/readers/*.test.ts",
 ];
 
-/** Each needs a process of its own: it replaces a module of Node, or counts all connections of the process. */
-const ALONE = ["test/adapters/{key-files,sockets,admission,stranger-limit}.test.ts", "test/os-errors/*.test.ts"];
-
-/** They take longest or wait most, whatever their size: a run that ended with one of them would leave a processor idle. */
-const FIRST = [
-  ...["sim/scripts", "adapters/sockets", "sim/kernel", "programs/interop/interop", "mutants/mutants"],
-  ...["mount", "mount-overlaps", "edit", "cleanup", "confirm", "arriving", "closed-keys", "last-run", "demo"].map((name) => `e2e/${name}`),
+/** Tests that need their own process, because they replace a Node.js module or count all connections of the process. */
+const ALONE = [
+  "test/integration/os-errors/*.test.ts",
+  "test/unit/adapters/**/{connection-limiter,datagram-rate-limit,key-files,websocket-and-udp}.test.ts",
 ];
 
-class LongestFirst extends BaseSequencer {
+/** The slowest test files. They start first, because a run that ended with one of them would leave a CPU idle. */
+const SLOWEST = [
+  "regression-scripts",
+  "websocket-and-udp",
+  "kernel-properties",
+  "interop",
+  "mutant-detection",
+  "fuse-mount",
+  "interrupted-commands",
+  "edit-and-put-file",
+  "storage/auto-clean",
+  "confirm-option",
+  "upload-in-progress",
+  "passphrases-and-ssh-agent",
+  "unclean-shutdown",
+  "demo",
+];
+
+class SlowestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const isFirst = ({ moduleId }: TestSpecification): boolean =>
-      FIRST.some((name) => moduleId.endsWith(`/test/${name}.test.ts`));
+    const isSlow = ({ moduleId }: TestSpecification): boolean =>
+      SLOWEST.some((name) => moduleId.endsWith(`/${name}.test.ts`));
     const sorted = await super.sort(files);
-    return [...sorted.filter(isFirst), ...sorted.filter((each) => !isFirst(each))];
+    return [...sorted.filter(isSlow), ...sorted.filter((each) => !isSlow(each))];
   }
 }
 
-/** A file of stories is a test file like others. */
+/** Loads each `.story` file as a test file. */
 const STORIES = {
   name: "stories",
   load: (id: string) =>
-    id.endsWith(".story") ? `import { tell } from "/test/kernel/story/tell.ts"; tell(${JSON.stringify(id)});` : null,
+    id.endsWith(".story")
+      ? `import { tell } from "/test/support/story/register-tests.ts"; tell(${JSON.stringify(id)});`
+      : null,
 };
 
 export default defineConfig({
@@ -52,11 +72,11 @@ export default defineConfig({
     hookTimeout: 60_000,
     pool: "forks",
     execArgv: [...BUNDLE_V8_FLAGS],
-    isolate: false, // a process reads the kernel once, not for each file
-    maxWorkers: 3, // tests with real servers wait a third of their time
-    sequence: { sequencer: LongestFirst },
-    // Node loads all but the test files itself. In Vitest's modules each use of an import is a call, and loops take several times as long.
-    setupFiles: ["test/typescript.setup.ts"],
+    isolate: false, // Each worker loads the kernel once, instead of once per file.
+    maxWorkers: 3, // Tests with real servers spend a third of their time waiting.
+    sequence: { sequencer: SlowestFirst },
+    // Node.js loads everything except the test files. Vitest turns each use of an import into a call, which makes loops several times slower.
+    setupFiles: ["test/support/typescript.setup.ts"],
     server: { deps: { external: [/(?<!\.test|\.setup)\.ts$/] } },
     projects: [
       { extends: true, test: { name: "quick", include: ["test/**/*.{test.ts,story}"], exclude: [...LONG, ...ALONE] } },

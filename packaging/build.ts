@@ -1,6 +1,6 @@
 /**
  * Builds `dist/`. Each executable is bundled with all its imports into one file in `dist/code/`, which
- * `adapters/start.ts` runs with V8's code cache. The only dependency that users install is the native one.
+ * `adapters/process/start.ts` runs with V8's code cache. The only dependency that users install is the native one.
  */
 import { createHash } from "node:crypto";
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
@@ -55,7 +55,7 @@ const noEval: Plugin = {
  * own server.
  */
 async function buildDashboard(): Promise<string> {
-  const directory = join(ROOT, "adapters/page/browser");
+  const directory = join(ROOT, "adapters/daemon/dashboard/browser");
   const { outputFiles } = await build({
     entryPoints: [join(directory, "page.ts"), join(directory, "page.css")],
     bundle: true,
@@ -115,14 +115,17 @@ const { metafile } = await build({
   sourcemap: true,
   sourcesContent: false,
   external: NATIVE,
-  alias: { bufferutil: join(ROOT, "adapters/net/mask.ts"), "hash-wasm": "hash-wasm/dist/blake2b.umd.min.js" },
+  alias: {
+    bufferutil: join(ROOT, "adapters/net/websocket/frame-masking.ts"),
+    "hash-wasm": "hash-wasm/dist/blake2b.umd.min.js",
+  },
   metafile: true,
   banner: { js: BUNDLE_BANNER },
   plugins: [rewriteImportMeta, noEval],
 });
 await build({
   ...shared,
-  entryPoints: [join(ROOT, "adapters/start.ts")],
+  entryPoints: [join(ROOT, "adapters/process/start.ts")],
   outfile: join(staging, "start.js"),
 });
 for (const [entry, code] of Object.entries(ENTRIES)) {
@@ -139,8 +142,8 @@ for (const [entry, code] of Object.entries(ENTRIES)) {
 const own = await readPackageInfo(ROOT);
 const { version } = own;
 await writeFile(join(staging, "package.json"), `${JSON.stringify({ version, type: "commonjs" })}\n`);
-await mkdir(join(staging, "adapters/page"), { recursive: true });
-await writeFile(join(staging, "adapters/page/page.html"), await buildDashboard());
+await mkdir(join(staging, "adapters/daemon/dashboard"), { recursive: true });
+await writeFile(join(staging, "adapters/daemon/dashboard/page.html"), await buildDashboard());
 const bundled = await packagesIn(ROOT, Object.keys(metafile.inputs));
 const external = await packagesIn(
   ROOT,

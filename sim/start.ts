@@ -1,7 +1,7 @@
 /** Entry point of `npm run sim`: bundles the simulator, then runs the bundle in this process. */
 import { exitOnClosedPipe } from "./cli/closed-pipe.ts";
-import { EXIT } from "./cli/command.ts";
-import { createBundle } from "./cli/pack.ts";
+import { EXIT } from "./cli/command-spec.ts";
+import { createBundle } from "./cli/workers/bundle.ts";
 
 const removePipeHandler = exitOnClosedPipe();
 if (process.argv.length === 2) {

@@ -3,12 +3,12 @@
  * default, and `command-list.ts` registers them all.
  */
 import type { Argument } from "commander";
-import type { Result } from "../../kernel/result.ts";
-import type { ExitStatusMap, ErrorClass } from "./exit.ts";
-import type { Reporter } from "./output/voice.ts";
-import type { CommandHelp } from "./words/help.ts";
-import type { CommandModel } from "./words/option-table.ts";
-import type { GlobalOptions, OptionSpecs, OptionValues } from "./words/options.ts";
+import type { Result } from "../../kernel/core/base/result.ts";
+import type { ExitStatusMap, ErrorClass } from "./session/exit-status.ts";
+import type { Reporter } from "./output/reporter.ts";
+import type { CommandHelp } from "./args/help.ts";
+import type { CommandModel } from "./args/help-model.ts";
+import type { GlobalOptions, OptionSpecs, OptionValues } from "./args/options.ts";
 
 export type ClientCommand<OwnOptions extends OptionSpecs = OptionSpecs, Parsed = object> = CommandHelp & {
   /** The text after the command name in the usage line of `--help`. The default shows options and hosts. */

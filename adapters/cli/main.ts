@@ -1,4 +1,4 @@
 /** Entry point of the `ciruela` executable. */
-import { runCli } from "./run.ts";
+import { runCli } from "./run-command-line.ts";
 
 void runCli(process.argv.slice(2)).then((status) => process.exit(status));

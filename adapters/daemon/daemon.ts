@@ -6,7 +6,7 @@ import { randomBytes } from "node:crypto";
 import { availableParallelism, hostname } from "node:os";
 import { join } from "node:path";
 import { setFlagsFromString } from "node:v8";
-import type { Config } from "../../kernel/config.ts";
+import type { Config } from "../../kernel/boundary/config.ts";
 import {
   createNode,
   mayConnect,
@@ -14,10 +14,14 @@ import {
   requiresTls,
   step,
   wakeAt,
-} from "../../kernel/node.ts";
-import { lastSeenWallTime, overviewOf, pathsAfter } from "../../kernel/overview.ts";
-import { describeOsError, errnoOf, osErrorName } from "../os-error.ts";
-import { withVersionSigners } from "./version-keys.ts";
+} from "../../kernel/server/dispatch/step.ts";
+import {
+  lastSeenWallTime,
+  overviewOf,
+  pathsAfter,
+} from "../../kernel/server/monitoring/status/dashboard-data.ts";
+import { describeOsError, errnoOf, osErrorName } from "../process/io/os-error.ts";
+import { withVersionSigners } from "./monitoring/version-signers.ts";
 import {
   healthOf,
   formatHealthSummary,
@@ -25,20 +29,20 @@ import {
   planRelay,
   authorisationQueryFor,
   statusPage,
-} from "../../kernel/status.ts";
-import type { RootName } from "../../kernel/storage/call.ts";
-import { now } from "../clock.ts";
-import { createLineSink } from "../line-sink.ts";
-import { createLog, logLevel } from "../log.ts";
-import { openChangeLog } from "../page/change-log-file.ts";
-import { type Recording, openRecording } from "../recording/recording.ts";
-import type { Keyring } from "../trust/keyring.ts";
-import type { LiveConfig } from "./live-folder.ts";
+} from "../../kernel/server/monitoring/status/status.ts";
+import type { RootName } from "../../kernel/storage/io/syscall-types.ts";
+import { now } from "../runtime/clock.ts";
+import { createLineSink } from "../process/io/line-sink.ts";
+import { createLog, logLevel } from "../process/io/log.ts";
+import { openChangeLog } from "./dashboard/change-log-file.ts";
+import { type Recording, openRecording } from "./recording/triggers.ts";
+import type { Keyring } from "../crypto/auth/keyring.ts";
+import type { LiveConfig } from "./watchers/live-config.ts";
 import { isThreadRefused } from "../disk/storage-threads.ts";
 import { type ServerOutcome, type RunningServer, serve } from "./serve.ts";
-import { restrictLockFile } from "./database-folder.ts";
-import { createServiceNotifier } from "./service-manager.ts";
-import type { OnHangup } from "./signals.ts";
+import { restrictLockFile } from "./lifecycle/database-directory.ts";
+import { createServiceNotifier } from "./lifecycle/systemd-notify.ts";
+import type { OnHangup } from "./lifecycle/signals.ts";
 
 /** Exit statuses from sysexits(3). `docs/reference/cli.md` has the full table. */
 export const EXIT = { ok: 0, usage: 64, software: 70, io: 74, tryAgain: 75, config: 78 } as const;

@@ -4,15 +4,15 @@
  */
 import { existsSync, statSync, writeSync } from "node:fs";
 import { resolve } from "node:path";
-import { featuresWithout } from "../../kernel/features/feature.ts";
-import type { RootName } from "../../kernel/storage/call.ts";
-import { formatConfigProblem, type ConfigProblem, fileProblem } from "../config/problem.ts";
-import { EXIT_CONFIG, parseServerOptions, type ServerOptions } from "../config/server-options.ts";
-import { describeOsError, errnoOf } from "../os-error.ts";
-import { readVersion } from "../version.ts";
-import { createOffsetClock, readClockOffset } from "./clock-file.ts";
-import { connectionLimitFor, readOpenFilesLimit } from "./open-files.ts";
-import { installEarlySignalHandlers } from "./signals.ts";
+import { featuresWithout } from "../../kernel/core/features/feature.ts";
+import type { RootName } from "../../kernel/storage/io/syscall-types.ts";
+import { formatConfigProblem, type ConfigProblem, fileProblem } from "./config/values/config-problem.ts";
+import { EXIT_CONFIG, parseServerOptions, type ServerOptions } from "./config/command-line/server-options.ts";
+import { describeOsError, errnoOf } from "../process/io/os-error.ts";
+import { readVersion } from "../process/package-version.ts";
+import { createOffsetClock, readClockOffset } from "./lifecycle/clock-override.ts";
+import { connectionLimitFor, readOpenFilesLimit } from "./lifecycle/descriptor-limit.ts";
+import { installEarlySignalHandlers } from "./lifecycle/signals.ts";
 
 const EXIT_OK = 0;
 const EXIT_IO = 74;
@@ -39,7 +39,7 @@ async function main(args: readonly string[]): Promise<number> {
     return EXIT_CONFIG;
   }
   if (command.kind === "run") return start(command.options, version);
-  const { runKeyCommand } = await import("./key-commands.ts");
+  const { runKeyCommand } = await import("./commands/key-commands.ts");
   const { out, err, exit } = runKeyCommand(command);
   print(STDOUT, out);
   print(STDERR, err);
@@ -67,12 +67,12 @@ async function start(options: ServerOptions, version: string, hasVerdict = true)
       fileProblem(clockFile, "not a number of milliseconds", "write one whole number, such as -60000"),
     );
   if (preflightProblems.length > 0) return failWithProblems(preflightProblems);
-  const { loadConfigDirectory } = await import("../config/folder.ts");
-  const { hookWarnings } = await import("../config/hook-warnings.ts");
-  const { baseDirectoryWarnings } = await import("../config/roots.ts");
-  const { readSavedMode } = await import("./mode-file.ts");
+  const { loadConfigDirectory } = await import("./config/load-config.ts");
+  const { hookWarnings } = await import("./config/warnings/hook-warnings.ts");
+  const { baseDirectoryWarnings } = await import("./config/warnings/directory-warnings.ts");
+  const { readSavedMode } = await import("./lifecycle/security-mode-file.ts");
   const { fatalSecurityProblems, loadSecurity, toKernelSecurity, toCredentials } = await import(
-    "./security.ts"
+    "./lifecycle/security-mode.ts"
   );
   const read = loadConfigDirectory(path, options.dbDir);
   const wall = clockFile === null ? Date.now : createOffsetClock(clockFile);
@@ -84,7 +84,7 @@ async function start(options: ServerOptions, version: string, hasVerdict = true)
   const { config } = read;
   const warnings = [...read.warnings, ...baseDirectoryWarnings(path, config), ...hookWarnings(path, config)];
   if (options.checkConfig) {
-    const { checkConfig } = await import("./check-config.ts");
+    const { checkConfig } = await import("./commands/check-config.ts");
     const { keys, certificate } = security;
     const securityWarnings = [...keys.warnings, ...certificate.problems, ...certificate.warnings];
     const allWarnings = [...warnings, ...read.toleratedProblems, ...securityWarnings];
@@ -94,10 +94,10 @@ async function start(options: ServerOptions, version: string, hasVerdict = true)
     print(STDOUT, `${(hasVerdict ? lines : lines.slice(0, -1)).join("\n")}\n`);
     return EXIT_OK;
   }
-  const { DEFAULT_LIMITS } = await import("../../kernel/config.ts");
-  const { createKeyring } = await import("../trust/keyring.ts");
-  const { createLiveConfig } = await import("./live-folder.ts");
-  const { createLiveSecurity } = await import("./live-security.ts");
+  const { DEFAULT_LIMITS } = await import("../../kernel/boundary/config.ts");
+  const { createKeyring } = await import("../crypto/auth/keyring.ts");
+  const { createLiveConfig } = await import("./watchers/live-config.ts");
+  const { createLiveSecurity } = await import("./watchers/live-security.ts");
   const { runDaemon } = await import("./daemon.ts");
   const keyring = createKeyring(toCredentials(security));
   const live = createLiveSecurity({ ...sources, db: options.dbDir, keyring, wall });
@@ -170,7 +170,7 @@ function directoryProblems(path: string, option: string): readonly ConfigProblem
 async function dbProblems(path: string): Promise<readonly ConfigProblem[]> {
   const problems = directoryProblems(path, "--db-dir DIR");
   if (problems.length > 0 || !existsSync(PROC_SELF_FD)) return problems;
-  const { databaseProblems } = await import("./database-folder.ts");
+  const { databaseProblems } = await import("./lifecycle/database-directory.ts");
   return databaseProblems(path);
 }
 

@@ -8,54 +8,58 @@
  * UDP is bound before anything on disk is touched, so that a port conflict is detected first. TCP is opened only after
  * recovery, so that clients and peers never reach a server that does not yet know its images.
  */
-import type { Event } from "../../kernel/event.ts";
-import type { Features } from "../../kernel/features/feature.ts";
-import type { Address, MachineId } from "../../kernel/ids.ts";
-import type { LogFieldsOf } from "../../kernel/log-events.ts";
-import type { PeerListUpdate } from "../../kernel/peer-list.ts";
-import type { AuthProof } from "../../kernel/security.ts";
-import { type Health, type Metric, renderFilteredPage } from "../../kernel/status.ts";
+import type { Event } from "../../kernel/boundary/event.ts";
+import type { Features } from "../../kernel/core/features/feature.ts";
+import type { Address, MachineId } from "../../kernel/core/model/ids.ts";
+import type { LogFieldsOf } from "../../kernel/boundary/log-events.ts";
+import type { PeerListUpdate } from "../../kernel/gossip/peer-list.ts";
+import type { AuthProof } from "../../kernel/boundary/security-mode.ts";
+import {
+  type Health,
+  type Metric,
+  renderFilteredPage,
+} from "../../kernel/server/monitoring/status/status.ts";
 import { formatAddress, splitAddress } from "../net/address.ts";
-import { createClock } from "../clock.ts";
-import { createDigester } from "../digester.ts";
-import { createDriver } from "../driver.ts";
-import { createHookRunner } from "../hooks/runner.ts";
-import { type HttpServer, openHttpServer } from "../net/http-server.ts";
-import type { RootName } from "../../kernel/storage/call.ts";
-import type { Log } from "../log.ts";
-import { createHostResolver } from "../net/names.ts";
-import { type AccessOptions, clusterKeyHeaders } from "../net/access.ts";
-import { createPageClient } from "../net/pages.ts";
-import type { Machine, HttpPort, Tracer } from "../port.ts";
-import { createProcessStats } from "../process-stats.ts";
+import { createClock } from "../runtime/clock.ts";
+import { createDigester } from "../crypto/primitives/digester.ts";
+import { createDriver } from "../runtime/driver.ts";
+import { createHookRunner } from "./hook-runner.ts";
+import { type HttpServer, openHttpServer } from "../net/http/http-server.ts";
+import type { RootName } from "../../kernel/storage/io/syscall-types.ts";
+import type { Log } from "../process/io/log.ts";
+import { createHostResolver } from "../net/dns/host-lookup.ts";
+import { type AccessOptions, clusterKeyHeaders } from "../net/http/access-control.ts";
+import { createPageClient } from "../net/http/page-client.ts";
+import type { Machine, HttpPort, Tracer } from "../runtime/ports.ts";
+import { createProcessStats } from "../process/process-stats.ts";
 import type { StorageThreadOptions } from "../disk/storage-message.ts";
 import { openStorageThreadPool } from "../disk/storage-threads.ts";
-import { createSealedDatagrams } from "../net/sealed-datagrams.ts";
-import { openUdp } from "../net/udp.ts";
-import type { SavedChangeLog } from "../page/change-log-file.ts";
+import { createSealedDatagrams } from "../net/udp/encrypted-datagrams.ts";
+import { openUdp } from "../net/udp/socket.ts";
+import type { SavedChangeLog } from "./dashboard/change-log-file.ts";
 import {
   createDashboardEndpoints,
   withDashboardEndpoints,
   type DashboardEndpointsOptions,
-} from "../page/pages.ts";
-import { createPeerListingCache, LONG_PAGE_BYTES_MAX } from "../page/long-pages.ts";
-import { createRemoteAccessQuery, type RemoteAccessQuery } from "../page/read-elsewhere.ts";
-import { createPeerPoller, OVERVIEW_BYTES_MAX, type PeerPollerOptions } from "../page/relay.ts";
-import { createStatusRelay, type StatusRelayOptions } from "../page/status-relay.ts";
-import { createCertificateStore } from "../trust/kept-certificate.ts";
-import { createKeyring, type Keyring } from "../trust/keyring.ts";
-import { createPeerDialler } from "../trust/peer-dialler.ts";
-import { createVerifier } from "../verifier.ts";
-import { createWebSocketLinks } from "../net/websocket.ts";
-import { createCantalWatch } from "./cantal-watch.ts";
-import { createFileWatch } from "./file-watch.ts";
-import { createMemoryRelease } from "./memory-release.ts";
-import type { LiveConfig, ConfigChanges } from "./live-folder.ts";
-import { metricsPage, processMetrics } from "./process-metrics.ts";
-import { securityMetrics } from "./security-metrics.ts";
-import type { ServiceNotifier } from "./service-manager.ts";
-import { createSpaceWatch } from "./space-watch.ts";
-import { createPeerWatch } from "./peer-watch.ts";
+} from "./dashboard/endpoints.ts";
+import { createPeerListingCache, LONG_PAGE_BYTES_MAX } from "./dashboard/peer-listing-cache.ts";
+import { createRemoteAccessQuery, type RemoteAccessQuery } from "./dashboard/remote-read-access.ts";
+import { createPeerPoller, OVERVIEW_BYTES_MAX, type PeerPollerOptions } from "./dashboard/peer-poller.ts";
+import { createStatusRelay, type StatusRelayOptions } from "./dashboard/status-relay.ts";
+import { createCertificateStore } from "../crypto/tls/stored-certificate.ts";
+import { createKeyring, type Keyring } from "../crypto/auth/keyring.ts";
+import { createPeerDialler } from "../crypto/tls/peer-dialler.ts";
+import { createVerifier } from "../crypto/primitives/signature-verifier.ts";
+import { createWebSocketLinks } from "../net/websocket/transport.ts";
+import { createCantalWatch } from "./watchers/cantal-poller.ts";
+import { createFileWatch } from "./watchers/file-watch.ts";
+import { createMemoryRelease } from "./lifecycle/memory-release.ts";
+import type { LiveConfig, ConfigChanges } from "./watchers/live-config.ts";
+import { metricsPage, processMetrics } from "./monitoring/process-metrics.ts";
+import { securityMetrics } from "./monitoring/security-metrics.ts";
+import type { ServiceNotifier } from "./lifecycle/systemd-notify.ts";
+import { createSpaceWatch } from "./watchers/disk-space-poller.ts";
+import { createPeerWatch } from "./watchers/peer-resolver.ts";
 
 const lowerCase = (name: string): string => name.toLowerCase();
 
@@ -68,7 +72,7 @@ export type ServeOptions = {
   readonly wall: () => number;
   /** Returns the host names that HTTP requests may use, besides those in the peer list. A reload may change them. */
   readonly names: () => readonly string[];
-  /** If true, peers come from the local cantal agent instead of `peers.txt`. */
+  /** If true, peers come from the local cantal agent instead of `etc/peers.txt`. */
   readonly cantal: boolean;
   /** If true, datagrams are accepted from addresses that are not in the peer list. */
   readonly acceptUnlisted: boolean;

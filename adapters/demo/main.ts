@@ -14,8 +14,8 @@ import {
 } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { type DemoCluster, createDemoCluster, pause } from "./cluster.ts";
-import { digestTree } from "./tree.ts";
+import { type DemoCluster, createDemoCluster, pause } from "./local-cluster.ts";
+import { digestTree } from "./tree-digest.ts";
 
 const CATCH_UP_MS_MAX = 60_000;
 const DEFAULT_SOURCE = fileURLToPath(new URL("../../../docs", import.meta.url)); // This package's own documentation.

@@ -6,7 +6,7 @@
 import { existsSync, readdirSync, realpathSync, rmSync } from "node:fs";
 import { constants } from "node:os";
 import { basename, dirname, join } from "node:path";
-import { readMountTable } from "./mount-table.ts";
+import { readMountTable } from "./linux/mount-table.ts";
 
 /** Removes a file or directory. If it contains mount points, removes everything else and throws EBUSY. */
 export function removeRecursively(path: string): void {

@@ -5,14 +5,14 @@
  * costs the garbage collector more than writing the block. Other buffers are transferred, so the sender loses access to
  * them. An index is therefore copied once before it is sent, and the bytes of a result belong to the receiver alone.
  */
-import type { OpId } from "../../kernel/ids.ts";
-import type { StorageRoutine } from "../../kernel/storage/call.ts";
-import type { CachedIndex } from "../../kernel/storage/parsed-indexes.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
-import { exclusiveBufferOf } from "../net/own-frame.ts";
-import type { PoolAllocation } from "./shared-room.ts";
+import type { OpId } from "../../kernel/core/model/ids.ts";
+import type { StorageRoutine } from "../../kernel/storage/io/syscall-types.ts";
+import type { CachedIndex } from "../../kernel/storage/database/parsed-index-cache.ts";
+import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+import { exclusiveBufferOf } from "../net/websocket/frame-transfer.ts";
+import type { PoolAllocation } from "./buffer-pool.ts";
 
-/** The interface of `kernel/storage/program.ts`: a module that turns a disk request into a storage routine. */
+/** The interface of `kernel/storage/request-table.ts`: a module that turns a disk request into a storage routine. */
 export type StorageRoutineModule = {
   programOf(request: DiskRequest, context: unknown): StorageRoutine<DiskResult>;
 };

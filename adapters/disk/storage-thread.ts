@@ -7,23 +7,23 @@
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 import { type MessagePort, parentPort, workerData } from "node:worker_threads";
-import { assert } from "../../kernel/assert.ts";
-import type { OpId } from "../../kernel/ids.ts";
-import type { FileSystem, FlattenedRoutine } from "../../kernel/storage/call.ts";
+import { assert } from "../../kernel/core/base/assert.ts";
+import type { OpId } from "../../kernel/core/model/ids.ts";
+import type { FileSystem, FlattenedRoutine } from "../../kernel/storage/io/syscall-types.ts";
 import {
   borrowIndex,
   returnBorrowedIndex,
   type CachedIndex,
   setIndexSharer,
-} from "../../kernel/storage/parsed-indexes.ts";
-import { routineFor, type StorageContext } from "../../kernel/storage/program.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
-import { flattenRoutine, resumeRoutine } from "../../kernel/storage/run.ts";
-import { createBufferReleaser, type TrackedBuffer } from "../garbage.ts";
-import { createFileSystem } from "./file-system.ts";
-import { indexSizeBytes, shareIndex } from "./lent-indexes.ts";
-import { freeBuffer } from "../net/own-frame.ts";
-import { viewOfAllocation } from "./shared-room.ts";
+} from "../../kernel/storage/database/parsed-index-cache.ts";
+import { routineFor, type StorageContext } from "../../kernel/storage/request-table.ts";
+import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+import { flattenRoutine, resumeRoutine } from "../../kernel/storage/io/interpreter.ts";
+import { createBufferReleaser, type TrackedBuffer } from "../process/buffer-release.ts";
+import { createFileSystem } from "./port/file-system.ts";
+import { indexSizeBytes, shareIndex } from "./shared-index-cache.ts";
+import { freeBuffer } from "../net/websocket/frame-transfer.ts";
+import { viewOfAllocation } from "./buffer-pool.ts";
 import {
   detachResult,
   type StorageResultBatch,

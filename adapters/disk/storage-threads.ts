@@ -15,24 +15,24 @@
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { Worker } from "node:worker_threads";
-import { assert } from "../../kernel/assert.ts";
-import type { OpId } from "../../kernel/ids.ts";
+import { assert } from "../../kernel/core/base/assert.ts";
+import type { OpId } from "../../kernel/core/model/ids.ts";
 import {
   createDispatch,
   enqueueRequest,
   finishRequest,
   startNextRequest,
-} from "../../kernel/storage/dispatch.ts";
-import { requestSpecOf } from "../../kernel/storage/program.ts";
-import type { DiskResult } from "../../kernel/storage/request.ts";
-import { compiledUrl } from "../compiled.ts";
-import { limitYoungGeneration } from "../engine.ts";
-import { createBufferReleaser } from "../garbage.ts";
-import { errnoOf } from "../os-error.ts";
-import { indexSizeBytes, createSharedIndexCache } from "./lent-indexes.ts";
-import type { Storage } from "../port.ts";
-import { createSharedBufferPool, type PoolAllocation } from "./shared-room.ts";
-import { prepare } from "../start.ts";
+} from "../../kernel/storage/lock-scheduler.ts";
+import { requestSpecOf } from "../../kernel/storage/request-table.ts";
+import type { DiskResult } from "../../kernel/storage/disk-requests.ts";
+import { compiledUrl } from "../process/worker-url.ts";
+import { limitYoungGeneration } from "../process/v8-flags.ts";
+import { createBufferReleaser } from "../process/buffer-release.ts";
+import { errnoOf } from "../process/io/os-error.ts";
+import { indexSizeBytes, createSharedIndexCache } from "./shared-index-cache.ts";
+import type { Storage } from "../runtime/ports.ts";
+import { createSharedBufferPool, type PoolAllocation } from "./buffer-pool.ts";
+import { prepare } from "../process/start.ts";
 import {
   detachRequest,
   type StorageResultBatch,
@@ -41,7 +41,7 @@ import {
   type StorageThreadOptions,
   type StorageRequestBatch,
 } from "./storage-message.ts";
-import { SYNC_WATCH_TABLE_BYTES } from "./watches.ts";
+import { SYNC_WATCH_TABLE_BYTES } from "./port/sync-watches.ts";
 
 const QUICK_PER_THREAD_MAX = 16; // About 0.5 ms of block writes, which is enough to hide the latency of a message.
 /** Twice the bytes that one image can have in flight. The pool uses no physical memory on an idle server. */

@@ -3,7 +3,7 @@
  * in brackets and spelt as sockets report it, and IPv4-mapped IPv6 as plain IPv4.
  */
 import { isIPv4, isIPv6 as matchesIPv6, SocketAddress as SystemAddress } from "node:net";
-import type { Address } from "../../kernel/ids.ts";
+import type { Address } from "../../kernel/core/model/ids.ts";
 
 export type SocketAddress = { readonly host: string; readonly port: number };
 

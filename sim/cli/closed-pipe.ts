@@ -1,6 +1,6 @@
 /** Exits quietly when the reader of the simulator's output closes the pipe, as `head` does. */
-import { EXIT } from "./command.ts";
-import { afterBuilds } from "./pack.ts";
+import { EXIT } from "./command-spec.ts";
+import { afterBuilds } from "./workers/bundle.ts";
 
 /**
  * Installs the EPIPE handler. It exits with a non-zero status, because the run is unfinished.

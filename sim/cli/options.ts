@@ -1,6 +1,6 @@
 /** Value parsers and option definitions that several simulator commands share. */
-import { parseTime } from "../script/parse-words.ts";
-import { optional, type OptionParser, SimUsageError, type OptionValues } from "./command.ts";
+import { parseTime } from "../scenarios/script/word-parsers.ts";
+import { optional, type OptionParser, SimUsageError, type OptionValues } from "./command-spec.ts";
 
 export type SeedRange = { readonly kind: "seeds"; readonly from: number; readonly to: number };
 /**
@@ -81,7 +81,11 @@ export const JOBS_OPTION = {
   "--jobs": optional("N", asInteger(1, JOBS_MAX), "number of worker processes; does not affect results"),
 };
 export const MUTANT_OPTION = {
-  "--mutant": optional("NAME", asText, "plant the bug test/mutants/NAME.mutant in a copy of the kernel"),
+  "--mutant": optional(
+    "NAME",
+    asText,
+    "plant the bug NAME.mutant from test/simulation/mutants/ in a copy of the kernel",
+  ),
 };
 export const PROTOCOL_OPTIONS = {
   ...MUTANT_OPTION,

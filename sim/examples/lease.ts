@@ -4,16 +4,16 @@
  *
  *   ask ROUND (broadcast) -> yes ROUND (a vote, valid for LEASE_MS) -> majority: leader until LEASE_MS after the request
  */
-import type { Effect } from "../../kernel/effect.ts";
-import type { Event } from "../../kernel/event.ts";
-import type { Address, MonoMs, Now } from "../../kernel/ids.ts";
-import { randomBelow, keyedPrng } from "../../kernel/prng.ts";
-import { utf8Decode, utf8Encode } from "../../kernel/text.ts";
-import { mark, type CustomProtocol } from "../run/own-cast.ts";
-import type { Check } from "../run/own-promises.ts";
-import type { NodeSpec } from "../run/participants.ts";
-import { deedOf, type Line, type Script } from "../script/script.ts";
-import type { Start } from "../world/host-types.ts";
+import type { Effect } from "../../kernel/boundary/effect.ts";
+import type { Event } from "../../kernel/boundary/event.ts";
+import type { Address, MonoMs, Now } from "../../kernel/core/model/ids.ts";
+import { randomBelow, keyedPrng } from "../../kernel/core/base/prng.ts";
+import { utf8Decode, utf8Encode } from "../../kernel/core/base/text.ts";
+import { mark, type CustomProtocol } from "../runner/protocols/custom-protocol.ts";
+import type { Check } from "../runner/protocols/custom-invariants.ts";
+import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
+import { deedOf, type Line, type Script } from "../scenarios/script/script.ts";
+import type { Start } from "../world/hosts/host-types.ts";
 
 const LEASE_MS = 3_000;
 const DRIFT_MS = 30; // safety margin for clock drift between servers

@@ -6,19 +6,19 @@
  * its upload until every server has responded with `have`. Once a second, each server sends all the uploads that it
  * knows to its peers. If two uploads have the same path, the later signature wins.
  */
-import type { Effect } from "../../kernel/effect.ts";
-import type { TraceFields } from "../../kernel/log-events.ts";
-import type { Event } from "../../kernel/event.ts";
-import type { ConnId, ImageId, MonoMs, Now, OpId } from "../../kernel/ids.ts";
-import type { FileName, Handle, RootName, StorageRoutine } from "../../kernel/storage/call.ts";
-import * as calls from "../../kernel/storage/calls.ts";
-import { removeTree } from "../../kernel/storage/remove-tree.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
-import { utf8Decode, utf8Encode } from "../../kernel/text.ts";
-import { contentOf, plantEntry } from "../disk/content.ts";
-import { deedOf, type Line, type Script } from "../script/script.ts";
-import type { ProtocolUnderTest, ClientSpec, NodeSpec } from "../run/participants.ts";
-import { readWhole } from "../disk/whole-file.ts";
+import type { Effect } from "../../kernel/boundary/effect.ts";
+import type { TraceFields } from "../../kernel/boundary/log-events.ts";
+import type { Event } from "../../kernel/boundary/event.ts";
+import type { ConnId, ImageId, MonoMs, Now, OpId } from "../../kernel/core/model/ids.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../../kernel/storage/io/syscall-types.ts";
+import * as calls from "../../kernel/storage/io/syscalls.ts";
+import { removeTree } from "../../kernel/storage/io/remove-tree.ts";
+import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+import { utf8Decode, utf8Encode } from "../../kernel/core/base/text.ts";
+import { contentOf, plantEntry } from "../world/disk/content/generated-trees.ts";
+import { deedOf, type Line, type Script } from "../scenarios/script/script.ts";
+import type { ProtocolUnderTest, ClientSpec, NodeSpec } from "../runner/protocols/protocol-interface.ts";
+import { readWhole } from "../world/disk/calls/whole-file.ts";
 
 export type ToyBug = "none" | "no_sync" | "no_winner" | "in_place" | "forgets" | "no_gossip" | "asserts";
 

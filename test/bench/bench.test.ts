@@ -4,10 +4,10 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { expect, test } from "vitest";
-import { buildTorrent } from "./lines/torrent.ts";
+import { buildTorrent } from "./lines/bittorrent-baseline.ts";
 import { parseOptions } from "./options.ts";
-import { formatResultsSection, replaceResultsSection } from "./page.ts";
-import { formatHeadlineTable, formatTargetsTable } from "./print.ts";
+import { formatResultsSection, replaceResultsSection } from "./performance-doc.ts";
+import { formatHeadlineTable, formatTargetsTable } from "./result-tables.ts";
 import {
   type TargetCheck,
   CostsByTool,
@@ -15,7 +15,7 @@ import {
   aggregateValue,
   CIRUELA_TOOL,
   type BenchmarkResult,
-} from "./row.ts";
+} from "./results.ts";
 
 const cost = (seconds: number) => ({
   seconds,

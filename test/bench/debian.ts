@@ -8,10 +8,10 @@
 import { createHash, randomFillSync } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { build } from "../adapters/built.ts";
-import { pause, until } from "../rig/process.ts";
-import { parseJsonResult, ClusterRig } from "../rig/rig.ts";
-import { openCountingRelay } from "./relay.ts";
+import { build } from "../support/ensure-built.ts";
+import { pause, until } from "../support/rig/child-processes.ts";
+import { parseJsonResult, ClusterRig } from "../support/rig/cluster-rig.ts";
+import { openCountingRelay } from "./harness/byte-counting-relay.ts";
 
 const [packages = 50_000, meanBytes = 24_000] = process.argv.slice(2).map(Number);
 const PACKAGES_FILE = "dists/stable/main/binary-amd64/Packages";

@@ -10,9 +10,9 @@ import { spawn } from "node:child_process";
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
-import { build } from "../adapters/built.ts";
-import { type ProcessResult } from "../rig/process.ts";
-import { writeFileTree, ClusterRig } from "../rig/rig.ts";
+import { build } from "../support/ensure-built.ts";
+import { type ProcessResult } from "../support/rig/child-processes.ts";
+import { writeFileTree, ClusterRig } from "../support/rig/cluster-rig.ts";
 
 const [imagesArgument = "200"] = process.argv.slice(2);
 if (!/^[1-9][0-9]{0,4}$/.test(imagesArgument)) {

@@ -9,9 +9,9 @@
 import { spawn } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { cpus, loadavg } from "node:os";
-import { build } from "../adapters/built.ts";
-import { pause, until } from "../rig/process.ts";
-import { writeFileTree, ClusterRig } from "../rig/rig.ts";
+import { build } from "../support/ensure-built.ts";
+import { pause, until } from "../support/rig/child-processes.ts";
+import { writeFileTree, ClusterRig } from "../support/rig/cluster-rig.ts";
 
 const SERVERS = [1, 2, 3];
 const IMAGES = 10;

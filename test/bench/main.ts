@@ -4,9 +4,9 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { reportUsageError } from "../usage.ts";
-import { BENCHMARK_GROUPS } from "./groups.ts";
-import { describeMachine, missingPrograms } from "./machine.ts";
+import { reportUsageError } from "../support/script-arguments.ts";
+import { BENCHMARK_GROUPS } from "./workload-list.ts";
+import { describeMachine, missingPrograms } from "./machine-description.ts";
 import {
   HELP,
   TIME_BUDGET_MINUTES,
@@ -15,10 +15,10 @@ import {
   DEFAULT_ROUNDS,
   MIN_ROUNDS,
 } from "./options.ts";
-import { formatResultsSection, writePerformanceDoc } from "./page.ts";
-import { formatCostsTable, formatHeadlineTable, resultsToJson, formatTargetsTable } from "./print.ts";
-import type { BenchmarkGroup, BenchmarkResult } from "./row.ts";
-import { createWorkDirectory } from "./workplace.ts";
+import { formatResultsSection, writePerformanceDoc } from "./performance-doc.ts";
+import { formatCostsTable, formatHeadlineTable, resultsToJson, formatTargetsTable } from "./result-tables.ts";
+import type { BenchmarkGroup, BenchmarkResult } from "./results.ts";
+import { createWorkDirectory } from "./harness/work-directory.ts";
 
 process.exitCode = await main();
 

@@ -3,10 +3,10 @@ import { existsSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { BENCHMARK_GROUPS } from "./groups.ts";
-import { HEADLINE_ROUNDS, HEADLINE_ROWS } from "./page.ts";
-import { SWARM_MEGABYTES } from "./rows/swarm.ts";
-import { UPDATE_FILES } from "./rows/update.ts";
+import { BENCHMARK_GROUPS } from "./workload-list.ts";
+import { HEADLINE_ROUNDS, HEADLINE_ROWS } from "./performance-doc.ts";
+import { SWARM_MEGABYTES } from "./rows/swarm-cpu.ts";
+import { UPDATE_FILES } from "./rows/incremental-update.ts";
 
 export const DEFAULT_ROUNDS = 5;
 export const MIN_ROUNDS = 3;

@@ -9,16 +9,20 @@ import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as letOthersRun } from "node:timers/promises";
 import { inflateRawSync } from "node:zlib";
-import { createRecorder } from "../../adapters/recording/recorder.ts";
-import type { Machine } from "../../adapters/port.ts";
-import { createNode, type NodeState, step, wakeAt } from "../../kernel/node.ts";
-import { type RecordingItem, createRecordingReadState, readItems } from "../../kernel/recording.ts";
-import { parseRecording } from "../../sim/cli/recorded.ts";
-import { build } from "../adapters/built.ts";
-import { BenchCluster } from "./cluster.ts";
-import { median } from "./row.ts";
-import { makeLargeFile, makeSmallFiles } from "./tree.ts";
-import { createWorkDirectory } from "./workplace.ts";
+import { createRecorder } from "../../adapters/daemon/recording/flight-recorder.ts";
+import type { Machine } from "../../adapters/runtime/ports.ts";
+import { createNode, type NodeState, step, wakeAt } from "../../kernel/server/dispatch/step.ts";
+import {
+  type RecordingItem,
+  createRecordingReadState,
+  readItems,
+} from "../../kernel/server/recording/recording.ts";
+import { parseRecording } from "../../sim/cli/commands/replay-recording.ts";
+import { build } from "../support/ensure-built.ts";
+import { BenchCluster } from "./harness/cluster.ts";
+import { median } from "./results.ts";
+import { makeLargeFile, makeSmallFiles } from "./harness/source-trees.ts";
+import { createWorkDirectory } from "./harness/work-directory.ts";
 
 const FILES = 10_000;
 const LARGE_BYTES = 300 * 1024 * 1024;

@@ -6,7 +6,7 @@
  */
 import { spawnSync } from "node:child_process";
 import { loadavg } from "node:os";
-import { build } from "../adapters/built.ts";
+import { build } from "../support/ensure-built.ts";
 
 const [rounds = 40] = process.argv.slice(2).map(Number);
 const COMMANDS: Readonly<Record<string, readonly string[]>> = {

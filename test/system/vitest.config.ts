@@ -11,7 +11,7 @@ delete process.env["NODE_EXTRA_CA_CERTS"];
  */
 export default defineConfig({
   test: {
-    include: ["test/system/**/*.system.ts", "test/hostile/*.system.ts"],
+    include: ["test/system/**/*.system.ts"],
     testTimeout: 120_000,
     hookTimeout: 180_000,
     pool: "forks",

@@ -12,19 +12,19 @@ import {
   reasonNothingToAudit,
   resultForRelayedServer,
   stalledImageOf,
-} from "../../../kernel/client/audit.ts";
-import type { ReadResult } from "../../../kernel/client/reader.ts";
-import { isIsolationProblem } from "../../../kernel/client/survey.ts";
-import { formatConnectivityError } from "../../../kernel/contact.ts";
-import { type ImageId, parseImageId, type VPath } from "../../../kernel/ids.ts";
-import { entryOf } from "../../../kernel/index/view.ts";
-import { okResult, errorResult, type Result } from "../../../kernel/result.ts";
-import { errnoOf } from "../../os-error.ts";
+} from "../../../kernel/client/survey/audit.ts";
+import type { ReadResult } from "../../../kernel/client/read/reader.ts";
+import { isIsolationProblem } from "../../../kernel/client/survey/survey.ts";
+import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
+import { type ImageId, parseImageId, type VPath } from "../../../kernel/core/model/ids.ts";
+import { entryOf } from "../../../kernel/core/index/accessors.ts";
+import { okResult, errorResult, type Result } from "../../../kernel/core/base/result.ts";
+import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { DEFAULT_STATUSES, SYSEXIT } from "../exit.ts";
-import { withTrustedKeys } from "../opening.ts";
-import { jsonObject } from "../output/objects.ts";
-import { originToJson, formatOrigin } from "../output/origin.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
+import { withTrustedKeys } from "../session/setup.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import { originToJson, formatOrigin } from "../output/notices/version-origin.ts";
 import {
   formatServerName,
   serverToJson,
@@ -32,18 +32,24 @@ import {
   connectivityToJson,
   describeConnectivity,
   noteIncompleteServerList,
-} from "../output/servers.ts";
-import { printable, quoted, textOfPath } from "../output/text.ts";
-import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../output/unreachable.ts";
-import type { Reporter } from "../output/voice.ts";
-import { combineResults, parseDirOption } from "../words/arguments.ts";
-import { parseEntryPoints, parseClusters } from "../words/entry-points.ts";
-import { DIR_OPTION, flag, optional, readOptions, repeated, type OptionValues } from "../words/options.ts";
-import { isReadAccessDenied, type SurveyedServerAccess } from "../steps/denials.ts";
-import { readIndexFile, scanDirectoryIndex } from "../steps/local-index.ts";
-import { formatEntryLine, entryToJson } from "../steps/look.ts";
-import { failRead, READ_ACCESS_DENIED, surveyWithRetry, readImage, formatReadError } from "../steps/read.ts";
-import type { TrustPolicy } from "../steps/trust.ts";
+} from "../output/notices/server-descriptions.ts";
+import { printable, quoted, textOfPath } from "../output/text-formatting.ts";
+import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../output/notices/auth-failures.ts";
+import type { Reporter } from "../output/reporter.ts";
+import { combineResults, parseDirOption } from "../args/path-arguments.ts";
+import { parseEntryPoints, parseClusters } from "../args/hosts.ts";
+import { DIR_OPTION, flag, optional, readOptions, repeated, type OptionValues } from "../args/options.ts";
+import { isReadAccessDenied, type SurveyedServerAccess } from "../workflows/cluster/access-denials.ts";
+import { readIndexFile, scanDirectoryIndex } from "../workflows/local/local-index.ts";
+import { formatEntryLine, entryToJson } from "../workflows/read/entry-output.ts";
+import {
+  failRead,
+  READ_ACCESS_DENIED,
+  surveyWithRetry,
+  readImage,
+  formatReadError,
+} from "../workflows/read/read-image.ts";
+import type { TrustPolicy } from "../workflows/trust/trusted-keys.ts";
 
 const CONCURRENT_SERVERS_MAX = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.
 /** Time limit for reading one server. A server that still sends a different image than it lists is then reported. */

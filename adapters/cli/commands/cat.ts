@@ -1,15 +1,15 @@
 /** `ciruela cat`: writes one file of a deployed image to stdout. */
-import { errorResult } from "../../../kernel/result.ts";
+import { errorResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
-import { SYSEXIT } from "../exit.ts";
-import { withTrustedKeys } from "../opening.ts";
-import { jsonObject } from "../output/objects.ts";
-import { quoted, textOfPath } from "../output/text.ts";
-import { combineResults, parseDirOption, parseFileOption } from "../words/arguments.ts";
-import { parseEntryPoints } from "../words/entry-points.ts";
-import { DIR_OPTION, readOptions, required, type OptionValues } from "../words/options.ts";
-import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../steps/look.ts";
-import { failRead, readImage } from "../steps/read.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { withTrustedKeys } from "../session/setup.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import { quoted, textOfPath } from "../output/text-formatting.ts";
+import { combineResults, parseDirOption, parseFileOption } from "../args/path-arguments.ts";
+import { parseEntryPoints } from "../args/hosts.ts";
+import { DIR_OPTION, readOptions, required, type OptionValues } from "../args/options.ts";
+import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../workflows/read/entry-output.ts";
+import { failRead, readImage } from "../workflows/read/read-image.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),

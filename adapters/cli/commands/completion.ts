@@ -3,14 +3,14 @@
  * `--help` definitions.
  */
 import { Argument } from "commander";
-import { okResult } from "../../../kernel/result.ts";
-import { defineServerCommand } from "../../config/server-options.ts";
+import { okResult } from "../../../kernel/core/base/result.ts";
+import { defineServerCommand } from "../../daemon/config/command-line/server-options.ts";
 import { defineCommand } from "../command.ts";
 import { generateBashCompletion } from "../completion/bash.ts";
 import { generateFishCompletion } from "../completion/fish.ts";
 import { generateZshCompletion } from "../completion/zsh.ts";
-import { SYSEXIT } from "../exit.ts";
-import { type CommandModel, buildHelpModel } from "../words/option-table.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { type CommandModel, buildHelpModel } from "../args/help-model.ts";
 
 export const SHELLS = ["bash", "zsh", "fish"] as const;
 export type Shell = (typeof SHELLS)[number];

@@ -1,13 +1,13 @@
 /** `ciruela diff`: lists the entries that differ between two versions of a path. */
-import { findPredecessor } from "../../../kernel/client/releases.ts";
-import { okResult, errorResult } from "../../../kernel/result.ts";
+import { findPredecessor } from "../../../kernel/client/survey/release-history.ts";
+import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
-import { SYSEXIT } from "../exit.ts";
-import { withTrustedKeys } from "../opening.ts";
-import { parseReadArguments } from "../words/arguments.ts";
-import { DIR_OPTION, optional, readOptions, parseImageIdPrefix } from "../words/options.ts";
-import { changesBetween, printEntryChanges } from "../steps/changes.ts";
-import { failRead } from "../steps/read.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { withTrustedKeys } from "../session/setup.ts";
+import { parseReadArguments } from "../args/path-arguments.ts";
+import { DIR_OPTION, optional, readOptions, parseImageIdPrefix } from "../args/options.ts";
+import { changesBetween, printEntryChanges } from "../workflows/read/version-diff.ts";
+import { failRead } from "../workflows/read/read-image.ts";
 import {
   filterTrustedVersions,
   findVersionByPrefix,
@@ -18,7 +18,7 @@ import {
   incompleteHistoryError,
   VERSION_STATUSES,
   fetchVersionHistory,
-} from "../steps/versions.ts";
+} from "../workflows/read/version-history.ts";
 
 export default defineCommand({
   options: {

@@ -4,13 +4,13 @@
  */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { isPipe } from "../../keys/piped.ts";
+import { isPipe } from "../../crypto/ssh-keys/piped-keys.ts";
 import { defineCommand } from "../command.ts";
-import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../exit.ts";
-import { withSigningKeys } from "../opening.ts";
-import { quoted, shellQuote } from "../output/text.ts";
-import type { Reporter } from "../output/voice.ts";
-import { formatHostArguments } from "../words/entry-points.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
+import { withSigningKeys } from "../session/setup.ts";
+import { quoted, shellQuote } from "../output/text-formatting.ts";
+import type { Reporter } from "../output/reporter.ts";
+import { formatHostArguments } from "../args/hosts.ts";
 import {
   CONDITIONAL_REMARK,
   DIR_OPTION,
@@ -22,15 +22,20 @@ import {
   required,
   TRUSTED_BASE_OPTION,
   UPLOAD_OPTIONS,
-} from "../words/options.ts";
+} from "../args/options.ts";
 import {
   changeFile,
   type FileCommand,
   parseFileCommand,
   type StagingPaths,
   type FileChangeStrategy,
-} from "../steps/change-file.ts";
-import { promptYesNo, renderFileDiff, editFile, isInteractive } from "../steps/editor.ts";
+} from "../workflows/update/change-file.ts";
+import {
+  promptYesNo,
+  renderFileDiff,
+  editFile,
+  isInteractive,
+} from "../workflows/local/editor-and-prompts.ts";
 
 /** If the editor exits this quickly without changes, it has probably opened a window and not waited for it to close. */
 const QUICK_EXIT_MS = 3_000;

@@ -2,20 +2,20 @@
 import { randomBytes } from "node:crypto";
 import { existsSync, statSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
-import { IMAGE_NAME_BYTES_MAX } from "../../../kernel/catalog/image-name.ts";
-import type { RootName } from "../../../kernel/storage/call.ts";
-import { errnoOf } from "../../os-error.ts";
+import { IMAGE_NAME_BYTES_MAX } from "../../../kernel/reconciliation/image-name.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand } from "../command.ts";
-import { SYSEXIT } from "../exit.ts";
-import { withTrustedKeys } from "../opening.ts";
-import { createFetchProgress } from "../output/fetch-progress.ts";
-import { jsonObject } from "../output/objects.ts";
-import { formatBytes, quoted } from "../output/text.ts";
-import { parseReadArguments } from "../words/arguments.ts";
-import { DIR_OPTION, readOptions, required } from "../words/options.ts";
-import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../steps/look.ts";
-import { failRead, readImage } from "../steps/read.ts";
-import { isInRemovedWorkingDirectory } from "../steps/working-directory.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { withTrustedKeys } from "../session/setup.ts";
+import { createFetchProgress } from "../output/plain/download-progress.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import { formatBytes, quoted } from "../output/text-formatting.ts";
+import { parseReadArguments } from "../args/path-arguments.ts";
+import { DIR_OPTION, readOptions, required } from "../args/options.ts";
+import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../workflows/read/entry-output.ts";
+import { failRead, readImage } from "../workflows/read/read-image.ts";
+import { isInRemovedWorkingDirectory } from "../workflows/local/working-directory.ts";
 import { pluralise } from "../../plural.ts";
 
 export default defineCommand({

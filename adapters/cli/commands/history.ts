@@ -1,20 +1,20 @@
 /** `ciruela history`: lists the current and retained versions of a path. */
-import { findPredecessor, RELEASE_END_OFFSET_MS } from "../../../kernel/client/releases.ts";
-import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import type { PackedIndex } from "../../../kernel/index/packed.ts";
-import { printPublicKey } from "../../keys/public.ts";
+import { findPredecessor, RELEASE_END_OFFSET_MS } from "../../../kernel/client/survey/release-history.ts";
+import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
+import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { defineCommand } from "../command.ts";
-import { SYSEXIT } from "../exit.ts";
-import { withTrustedKeys } from "../opening.ts";
-import { jsonObject } from "../output/objects.ts";
-import { formatServerNames } from "../output/servers.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { withTrustedKeys } from "../session/setup.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import { formatServerNames } from "../output/notices/server-descriptions.ts";
 import { type HistoryEntry, renderHistory } from "../output/terminal/history-table.ts";
-import type { Reporter } from "../output/voice.ts";
-import { parseReadArguments } from "../words/arguments.ts";
-import { DIR_OPTION, PLAIN_OPTION, readOptions, type ReadOptions } from "../words/options.ts";
-import { changeTotalsOf, formatChangeTotals, changesBetween } from "../steps/changes.ts";
-import { groupByFailureCause } from "../steps/denials.ts";
-import type { TrustPolicy } from "../steps/trust.ts";
+import type { Reporter } from "../output/reporter.ts";
+import { parseReadArguments } from "../args/path-arguments.ts";
+import { DIR_OPTION, PLAIN_OPTION, readOptions, type ReadOptions } from "../args/options.ts";
+import { changeTotalsOf, formatChangeTotals, changesBetween } from "../workflows/read/version-diff.ts";
+import { groupByFailureCause } from "../workflows/cluster/access-denials.ts";
+import type { TrustPolicy } from "../workflows/trust/trusted-keys.ts";
 import {
   filterTrustedVersions,
   failVersionLookup,
@@ -27,7 +27,7 @@ import {
   VERSION_STATUSES,
   type VersionHistory,
   fetchVersionHistory,
-} from "../steps/versions.ts";
+} from "../workflows/read/version-history.ts";
 
 export default defineCommand({
   options: { ...readOptions("60s"), dir: DIR_OPTION, plain: PLAIN_OPTION },

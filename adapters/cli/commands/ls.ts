@@ -1,21 +1,21 @@
 /** `ciruela ls`: lists the files, directories and symbolic links of a deployed image. */
-import { entryOf } from "../../../kernel/index/view.ts";
-import { okResult, errorResult } from "../../../kernel/result.ts";
+import { entryOf } from "../../../kernel/core/index/accessors.ts";
+import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
-import { SYSEXIT } from "../exit.ts";
-import { withTrustedKeys } from "../opening.ts";
-import { quoted, textOfPath } from "../output/text.ts";
-import { combineResults, parseDirOption, parseFileOption } from "../words/arguments.ts";
-import { parseEntryPoints } from "../words/entry-points.ts";
-import { DIR_OPTION, optional, readOptions, type OptionValues } from "../words/options.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { withTrustedKeys } from "../session/setup.ts";
+import { quoted, textOfPath } from "../output/text-formatting.ts";
+import { combineResults, parseDirOption, parseFileOption } from "../args/path-arguments.ts";
+import { parseEntryPoints } from "../args/hosts.ts";
+import { DIR_OPTION, optional, readOptions, type OptionValues } from "../args/options.ts";
 import {
   formatEntryLine,
   entryToJson,
   READ_STATUSES,
   printOrigin,
   VERIFICATION_REMARK,
-} from "../steps/look.ts";
-import { failRead, readImage } from "../steps/read.ts";
+} from "../workflows/read/entry-output.ts";
+import { failRead, readImage } from "../workflows/read/read-image.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),

@@ -3,15 +3,15 @@
  * subcommands are implemented in `../mount/`.
  */
 import { InvalidArgumentError } from "commander";
-import type { ClusterJob } from "../../../kernel/client/uploader.ts";
-import { okResult, errorResult } from "../../../kernel/result.ts";
-import { parseSize } from "../../config/size.ts";
+import type { ClusterJob } from "../../../kernel/client/upload/uploader.ts";
+import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { parseSize } from "../../daemon/config/values/integer.ts";
 import { defineCommand } from "../command.ts";
-import { DEFAULT_STATUSES, SYSEXIT } from "../exit.ts";
-import { type MountRequest, MOUNT_SUBCOMMANDS } from "../mount/command.ts";
-import { quoted } from "../output/text.ts";
-import { parseDirOption } from "../words/arguments.ts";
-import { parseClusters } from "../words/entry-points.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
+import { type MountRequest, MOUNT_SUBCOMMANDS } from "../mount/options.ts";
+import { quoted } from "../output/text-formatting.ts";
+import { parseDirOption } from "../args/path-arguments.ts";
+import { parseClusters } from "../args/hosts.ts";
 import {
   CONDITIONAL_REMARK,
   accessOptions,
@@ -22,7 +22,7 @@ import {
   withDefault,
   type OptionValues,
   parseDurationOption,
-} from "../words/options.ts";
+} from "../args/options.ts";
 
 /** Success criteria for uploading a mount's changes. They match the option defaults of the other upload commands. */
 const UPLOAD_DEFAULTS = {
@@ -100,11 +100,11 @@ export default defineCommand({
     context.behaviour.keepsStatusOnSignal = true;
     context.behaviour.reportsUploads = wanted.kind === "commit" || wanted.kind === "end";
     if (wanted.kind === "begin")
-      return (await import("../mount/begin.ts")).startMount(command, wanted, context);
+      return (await import("../mount/prepare.ts")).startMount(command, wanted, context);
     if (wanted.kind === "list") return (await import("../mount/list.ts")).printMountList(context);
     if (wanted.kind === "status")
       return (await import("../mount/list.ts")).printMountStatus(wanted.directory, context);
-    return (await import("../mount/later.ts")).runMountSubcommand(command, wanted, context);
+    return (await import("../mount/control-commands.ts")).runMountSubcommand(command, wanted, context);
   },
 });
 

@@ -8,31 +8,31 @@
  */
 import { buffer } from "node:stream/consumers";
 import { Option } from "commander";
-import { unreachable } from "../../../kernel/assert.ts";
-import { differencesBetween } from "../../../kernel/index/difference.ts";
-import { applyEdits, type EditResult } from "../../../kernel/index/edit.ts";
-import { overlay } from "../../../kernel/index/overlay.ts";
-import { BLOCK_BYTES } from "../../../kernel/index/packed.ts";
-import { legacyRequestsOf } from "../../../kernel/index/requested.ts";
-import type { UploaderReport } from "../../../kernel/report.ts";
-import { okResult, errorResult, type ErrorResult } from "../../../kernel/result.ts";
-import type { RootName } from "../../../kernel/storage/call.ts";
-import { byteString, byteStringOfText } from "../../../kernel/text.ts";
-import { openReadStream } from "../../byte-stream.ts";
-import type { SigningKey } from "../../keys/private.ts";
-import { errnoOf, removeQuietly } from "../../os-error.ts";
+import { unreachable } from "../../../kernel/core/base/assert.ts";
+import { differencesBetween } from "../../../kernel/core/index/trees/difference.ts";
+import { applyEdits, type EditResult } from "../../../kernel/core/index/trees/edit.ts";
+import { overlay } from "../../../kernel/core/index/trees/overlay.ts";
+import { BLOCK_BYTES } from "../../../kernel/core/index/packed.ts";
+import { legacyRequestsOf } from "../../../kernel/core/index/blocks/legacy-requests.ts";
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { okResult, errorResult, type ErrorResult } from "../../../kernel/core/base/result.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { byteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
+import { openReadStream } from "../../process/io/open-read-stream.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { errnoOf, removeQuietly } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { DEFAULT_STATUSES, SYSEXIT } from "../exit.ts";
-import { withSigningKeys } from "../opening.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
+import { withSigningKeys } from "../session/setup.ts";
 import { pluralise } from "../../plural.ts";
-import { jsonObject } from "../output/objects.ts";
-import { newestTimestampOf } from "../output/origin.ts";
-import { CHANGE_REASONS, READ_REASONS, formatReasonText } from "../output/reasons.ts";
-import { formatDeployedThenReplaced, formatSuperseded } from "../output/sentences.ts";
-import { formatBytes, quoted, shortId, textOfPath } from "../output/text.ts";
-import { displayId, type Reporter } from "../output/voice.ts";
-import { combineResults, parseDirOption } from "../words/arguments.ts";
-import { parseSingleCluster } from "../words/entry-points.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import { newestTimestampOf } from "../output/notices/version-origin.ts";
+import { CHANGE_REASONS, READ_REASONS, formatReasonText } from "../output/reason-codes.ts";
+import { formatDeployedThenReplaced, formatSuperseded } from "../output/plain/messages.ts";
+import { formatBytes, quoted, shortId, textOfPath } from "../output/text-formatting.ts";
+import { displayId, type Reporter } from "../output/reporter.ts";
+import { combineResults, parseDirOption } from "../args/path-arguments.ts";
+import { parseSingleCluster } from "../args/hosts.ts";
 import {
   CONDITIONAL_REMARK,
   flag,
@@ -44,41 +44,45 @@ import {
   type OptionSpec,
   TRUSTED_BASE_OPTION,
   type OptionValues,
-} from "../words/options.ts";
-import { parseDestination } from "../words/upload-argument.ts";
-import { checkSignerOfRead } from "../steps/build-on.ts";
-import { printDifferences } from "../steps/changes.ts";
-import { scanDirectoryIndex, buildIndex } from "../steps/local-index.ts";
-import { awaitRescan } from "../steps/local-snapshot.ts";
+} from "../args/options.ts";
+import { parseDestination } from "../args/upload-argument.ts";
+import { checkSignerOfRead } from "../workflows/trust/check-base-signer.ts";
+import { printDifferences } from "../workflows/read/version-diff.ts";
+import { scanDirectoryIndex, buildIndex } from "../workflows/local/local-index.ts";
+import { awaitRescan } from "../workflows/update/local-snapshot.ts";
 import {
   type PatchChange,
   PATCH_DIRECTIVES,
   parsePatchChange,
   parseChangesFile,
-} from "../steps/patch-changes.ts";
+} from "../workflows/update/patch-changes.ts";
 import {
   expandPatch,
   type ExpandedPatch,
   stagePatchFiles,
   stageRequestedFiles,
-} from "../steps/patch-files.ts";
-import { suspiciousNameHint, findSuspiciousSource, findSuspiciousTarget } from "../steps/patch-notes.ts";
+} from "../workflows/update/patch-staging.ts";
+import {
+  suspiciousNameHint,
+  findSuspiciousSource,
+  findSuspiciousTarget,
+} from "../workflows/update/suspicious-names.ts";
 import {
   withEntryPoints,
   failRead,
   type BaseVersionRead,
   checkOldImage,
   readBaseVersion,
-} from "../steps/read.ts";
-import { replaceVersion } from "../steps/replace-version.ts";
+} from "../workflows/read/read-image.ts";
+import { replaceVersion } from "../workflows/update/conditional-replace.ts";
 import {
   isWriteError,
   runWithCleanup,
   createTemporaryDirectory,
   formatTemporaryFileError,
-} from "../steps/temporary.ts";
-import { trustScopeOf, loadTrustPolicy } from "../steps/trust.ts";
-import { areAllServersLegacy, copyFromVersion } from "../steps/version-blocks.ts";
+} from "../workflows/local/temporary-directory.ts";
+import { trustScopeOf, loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
+import { areAllServersLegacy, copyFromVersion } from "../workflows/upload/legacy-block-prefetch.ts";
 
 const PRIVATE_NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 

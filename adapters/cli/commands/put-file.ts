@@ -1,12 +1,12 @@
 /** `ciruela put-file`: adds one local file to a deployed image, or replaces an existing file. */
 import { chmodSync, statSync } from "node:fs";
-import type { UploaderReport } from "../../../kernel/report.ts";
-import { errnoOf } from "../../os-error.ts";
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand } from "../command.ts";
-import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../exit.ts";
-import { withSigningKeys } from "../opening.ts";
-import { quoted } from "../output/text.ts";
-import type { Reporter } from "../output/voice.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
+import { withSigningKeys } from "../session/setup.ts";
+import { quoted } from "../output/text-formatting.ts";
+import type { Reporter } from "../output/reporter.ts";
 import {
   CONDITIONAL_REMARK,
   DIR_OPTION,
@@ -17,21 +17,21 @@ import {
   required,
   TRUSTED_BASE_OPTION,
   UPLOAD_OPTIONS,
-} from "../words/options.ts";
+} from "../args/options.ts";
 import {
   type FileChangeResult,
   changeFile,
   parseFileCommand,
   describeStagingError,
-} from "../steps/change-file.ts";
-import { isPrivateEntry } from "../steps/closed.ts";
-import { copyContent } from "../steps/copy-content.ts";
+} from "../workflows/update/change-file.ts";
+import { isPrivateEntry } from "../workflows/local/private-files.ts";
+import { copyContent } from "../workflows/update/copy-content.ts";
 import {
   awaitRescan,
   awaitSettling,
   hasLocalEntryChanged,
   observeLocalEntry,
-} from "../steps/local-snapshot.ts";
+} from "../workflows/update/local-snapshot.ts";
 
 const SOURCE_OPTION = required("-s, --source <FILE>", "local file to upload");
 

@@ -8,20 +8,20 @@ import {
   newestReleaseIn,
   findVersionRolledBackBy,
   rollbackTimestampOf,
-} from "../../../kernel/client/releases.ts";
-import type { UploadJob } from "../../../kernel/client/uploader.ts";
-import { okResult, errorResult } from "../../../kernel/result.ts";
-import type { RootName } from "../../../kernel/storage/call.ts";
-import type { SigningKey } from "../../keys/private.ts";
+} from "../../../kernel/client/survey/release-history.ts";
+import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
+import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../exit.ts";
-import { withSigningKeys } from "../opening.ts";
-import { formatServerNames } from "../output/servers.ts";
-import { printable } from "../output/text.ts";
-import { displayId, type Reporter } from "../output/voice.ts";
-import { combineResults, parseDirOption } from "../words/arguments.ts";
-import { parseCanarySteps } from "../words/canary-steps.ts";
-import { parseSingleCluster } from "../words/entry-points.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
+import { withSigningKeys } from "../session/setup.ts";
+import { formatServerNames } from "../output/notices/server-descriptions.ts";
+import { printable } from "../output/text-formatting.ts";
+import { displayId, type Reporter } from "../output/reporter.ts";
+import { combineResults, parseDirOption } from "../args/path-arguments.ts";
+import { parseCanarySteps } from "../args/canary-steps.ts";
+import { parseSingleCluster } from "../args/hosts.ts";
 import {
   flag,
   ONE_CLUSTER_OPTIONS,
@@ -30,8 +30,8 @@ import {
   trustedKeysOption,
   type OptionValues,
   parseImageIdPrefix,
-} from "../words/options.ts";
-import { canaryExitStatusOf, planCanaryRollout } from "../steps/canary.ts";
+} from "../args/options.ts";
+import { canaryExitStatusOf, planCanaryRollout } from "../workflows/upload/canary.ts";
 import {
   announcePlan,
   createPathFailer,
@@ -42,9 +42,13 @@ import {
   type ReleaseState,
   fetchReleaseState,
   printDryRun,
-} from "../steps/sign-again.ts";
-import { UNKNOWN_SIGNER } from "../steps/signer.ts";
-import { findVersionByPrefix, formatSignedBy, formatHistoryError } from "../steps/versions.ts";
+} from "../workflows/upload/re-sign-version.ts";
+import { UNKNOWN_SIGNER } from "../workflows/trust/identify-signer.ts";
+import {
+  findVersionByPrefix,
+  formatSignedBy,
+  formatHistoryError,
+} from "../workflows/read/version-history.ts";
 
 const SUBCOMMANDS = ["stop", "retry"] as const;
 const OPTIONS = {

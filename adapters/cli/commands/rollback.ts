@@ -9,18 +9,18 @@ import {
   findRollbackTarget,
   findVersionSkippedForHook,
   rollbackTimestampOf,
-} from "../../../kernel/client/releases.ts";
-import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import type { SigningKey } from "../../keys/private.ts";
+} from "../../../kernel/client/survey/release-history.ts";
+import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../exit.ts";
-import { withSigningKeys } from "../opening.ts";
-import { formatServerNames } from "../output/servers.ts";
-import { printable, shortId } from "../output/text.ts";
-import type { ReleaseOperation } from "../output/terminal/operation.ts";
-import { displayId, type Reporter } from "../output/voice.ts";
-import { combineResults, parseDirOption } from "../words/arguments.ts";
-import { parseSingleCluster } from "../words/entry-points.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
+import { withSigningKeys } from "../session/setup.ts";
+import { formatServerNames } from "../output/notices/server-descriptions.ts";
+import { printable, shortId } from "../output/text-formatting.ts";
+import type { ReleaseOperation } from "../output/terminal/operation-messages.ts";
+import { displayId, type Reporter } from "../output/reporter.ts";
+import { combineResults, parseDirOption } from "../args/path-arguments.ts";
+import { parseSingleCluster } from "../args/hosts.ts";
 import {
   flag,
   ONE_CLUSTER_OPTIONS,
@@ -29,9 +29,14 @@ import {
   trustedKeysOption,
   type OptionValues,
   parseImageIdPrefix,
-} from "../words/options.ts";
-import { changeTotalsOf, formatChangeTotals, changesBetween, printEntryChanges } from "../steps/changes.ts";
-import { formatReadError } from "../steps/read.ts";
+} from "../args/options.ts";
+import {
+  changeTotalsOf,
+  formatChangeTotals,
+  changesBetween,
+  printEntryChanges,
+} from "../workflows/read/version-diff.ts";
+import { formatReadError } from "../workflows/read/read-image.ts";
 import {
   announcePlan,
   createPathFailer,
@@ -42,7 +47,7 @@ import {
   type ReleaseState,
   fetchReleaseState,
   printDryRun,
-} from "../steps/sign-again.ts";
+} from "../workflows/upload/re-sign-version.ts";
 import {
   filterTrustedVersions,
   findVersionByPrefix,
@@ -50,7 +55,7 @@ import {
   type HistoryVersion,
   formatSignedBy,
   formatHistoryError,
-} from "../steps/versions.ts";
+} from "../workflows/read/version-history.ts";
 
 const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,

@@ -3,14 +3,14 @@ import {
   affectsCurrentVersion,
   type CommitHold,
   type SurveyedServer,
-} from "../../../kernel/client/survey.ts";
-import { formatConnectivityError } from "../../../kernel/contact.ts";
-import { parseVPath } from "../../../kernel/ids.ts";
-import { okResult, errorResult } from "../../../kernel/result.ts";
+} from "../../../kernel/client/survey/survey.ts";
+import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
+import { parseVPath } from "../../../kernel/core/model/ids.ts";
+import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
-import { DEFAULT_STATUSES, SYSEXIT } from "../exit.ts";
-import { withTrustedKeys } from "../opening.ts";
-import { jsonObject, type JsonFields, type NestedJsonFields } from "../output/objects.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
+import { withTrustedKeys } from "../session/setup.ts";
+import { jsonObject, type JsonFields, type NestedJsonFields } from "../output/json/json-schema.ts";
 import {
   formatServerName,
   serverToJson,
@@ -19,22 +19,22 @@ import {
   describeConnectivity,
   noteFeatureDifferences,
   noteIncompleteServerList,
-} from "../output/servers.ts";
+} from "../output/notices/server-descriptions.ts";
 import { renderStatus } from "../output/terminal/status-table.ts";
-import { printable } from "../output/text.ts";
-import { describeDenial, reasonOfDenial } from "../output/unreachable.ts";
-import type { Reporter } from "../output/voice.ts";
-import { combineResults, invalidDirError } from "../words/arguments.ts";
-import { parseEntryPoints } from "../words/entry-points.ts";
+import { printable } from "../output/text-formatting.ts";
+import { describeDenial, reasonOfDenial } from "../output/notices/auth-failures.ts";
+import type { Reporter } from "../output/reporter.ts";
+import { combineResults, invalidDirError } from "../args/path-arguments.ts";
+import { parseEntryPoints } from "../args/hosts.ts";
 import {
   optional,
   PLAIN_OPTION,
   readOptions,
   trustedKeysOption,
   type OptionValues,
-} from "../words/options.ts";
-import { isReadAccessDenied, type SurveyedServerAccess } from "../steps/denials.ts";
-import { failRead, READ_ACCESS_DENIED, surveyWithRetry } from "../steps/read.ts";
+} from "../args/options.ts";
+import { isReadAccessDenied, type SurveyedServerAccess } from "../workflows/cluster/access-denials.ts";
+import { failRead, READ_ACCESS_DENIED, surveyWithRetry } from "../workflows/read/read-image.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),
@@ -69,7 +69,7 @@ export default defineCommand({
       const newest = latestSignatureTimes(servers);
       for (const server of servers) printServer(server, newest, reporter);
     } else {
-      const { fetchClusterDetails } = await import("../steps/cluster-details.ts");
+      const { fetchClusterDetails } = await import("../workflows/cluster/cluster-details.ts");
       const details = await fetchClusterDetails(servers, command.port);
       const facts = { ...details, servers, path: command.path, nowMs: Date.now() };
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));

@@ -1,16 +1,16 @@
 /** `ciruela sync`: deploys local directories to one or more clusters. */
-import type { UploadJob } from "../../../kernel/client/uploader.ts";
-import type { VPath } from "../../../kernel/ids.ts";
-import { okResult, errorResult } from "../../../kernel/result.ts";
-import type { SigningKey } from "../../keys/private.ts";
+import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../exit.ts";
-import { setUpUploadAccess, withSigningKeys } from "../opening.ts";
-import { quoted } from "../output/text.ts";
-import { sameClusterHint } from "../steps/same-cluster.ts";
-import type { Reporter } from "../output/voice.ts";
-import { parseCanarySteps } from "../words/canary-steps.ts";
-import { parseClusters } from "../words/entry-points.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
+import { setUpUploadAccess, withSigningKeys } from "../session/setup.ts";
+import { quoted } from "../output/text-formatting.ts";
+import { sameClusterHint } from "../workflows/cluster/duplicate-cluster-hint.ts";
+import type { Reporter } from "../output/reporter.ts";
+import { parseCanarySteps } from "../args/canary-steps.ts";
+import { parseClusters } from "../args/hosts.ts";
 import {
   ALLOW_EMPTY_OPTION,
   CACHE_OPTION,
@@ -21,8 +21,8 @@ import {
   trustedKeysOption,
   UPLOAD_OPTIONS,
   type OptionValues,
-} from "../words/options.ts";
-import { checkMisplacedUpload, parseUploadArgument } from "../words/upload-argument.ts";
+} from "../args/options.ts";
+import { checkMisplacedUpload, parseUploadArgument } from "../args/upload-argument.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -77,7 +77,7 @@ export default defineCommand({
   parse,
   async run(command, context) {
     if (!command.dryRun) return withSigningKeys(sync)(command, context);
-    const { previewSync } = await import("../steps/dry-run.ts");
+    const { previewSync } = await import("../workflows/upload/dry-run.ts");
     return (await setUpUploadAccess(command, context, null)) ?? previewSync(command, context.reporter);
   },
 });
@@ -112,18 +112,18 @@ function parse(values: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
 }
 
 async function sync(command: SyncCommand, reporter: Reporter, keys: readonly SigningKey[]): Promise<number> {
-  const { uploadExitStatusOf, uploadSources } = await import("../steps/upload.ts");
+  const { uploadExitStatusOf, uploadSources } = await import("../workflows/upload/run-upload.ts");
   if (command.canary === null) {
     const result = await uploadSources(command.uploads, command, keys, reporter);
     const hint = sameClusterHint(result.transfers ?? []);
     if (hint !== null) reporter.note(`note: ${hint}`);
     return uploadExitStatusOf(result);
   }
-  const { canaryExitStatusOf, planCanaryRollout } = await import("../steps/canary.ts");
+  const { canaryExitStatusOf, planCanaryRollout } = await import("../workflows/upload/canary.ts");
   const jobs = await planCanaryRollout(command, command.canary, keys, reporter);
   if (!jobs.ok) return reporter.fail(jobs.code, jobs.detail, canaryExitStatusOf(jobs.code));
   const rollout = await uploadSources(jobs.value, command, keys, reporter);
-  const { finaliseCanaryRollouts } = await import("../steps/end-release.ts");
+  const { finaliseCanaryRollouts } = await import("../workflows/upload/finalise-canary.ts");
   await finaliseCanaryRollouts(rollout, command, keys, reporter);
   return uploadExitStatusOf(rollout);
 }

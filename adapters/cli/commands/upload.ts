@@ -2,14 +2,14 @@
  * `ciruela upload`: uploads one directory to several `HOST:/PATH` destinations. Deprecated since 0.6.12 in favour of
  * `ciruela sync`.
  */
-import type { ClusterJob, UploadJob, UploadMode } from "../../../kernel/client/uploader.ts";
-import { okResult, errorResult } from "../../../kernel/result.ts";
-import type { RootName } from "../../../kernel/storage/call.ts";
+import type { ClusterJob, UploadJob, UploadMode } from "../../../kernel/client/upload/uploader.ts";
+import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../exit.ts";
-import { withSigningKeys } from "../opening.ts";
-import { quoted } from "../output/text.ts";
-import { parseClusters } from "../words/entry-points.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
+import { withSigningKeys } from "../session/setup.ts";
+import { quoted } from "../output/text-formatting.ts";
+import { parseClusters } from "../args/hosts.ts";
 import {
   ALLOW_EMPTY_OPTION,
   CACHE_OPTION,
@@ -17,8 +17,8 @@ import {
   optional,
   UPLOAD_OPTIONS,
   type OptionValues,
-} from "../words/options.ts";
-import { parseDestination } from "../words/upload-argument.ts";
+} from "../args/options.ts";
+import { parseDestination } from "../args/upload-argument.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -57,7 +57,7 @@ export default defineCommand({
   exits: EXIT_BY_ERROR,
   parse,
   run: withSigningKeys(async (command: ParsedCommand<typeof OPTIONS, typeof parse>, reporter, keys) => {
-    const { uploadSources } = await import("../steps/upload.ts");
+    const { uploadSources } = await import("../workflows/upload/run-upload.ts");
     const statuses: number[] = [];
     for (const { job, clusters } of command.parts) {
       const result = await uploadSources([job], { ...command, clusters }, keys, reporter);

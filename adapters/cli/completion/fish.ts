@@ -1,6 +1,6 @@
 /** Generates the completion script for fish 3, to be installed as `completions/ciruela.fish`. */
-import { unreachable } from "../../../kernel/assert.ts";
-import type { OptionModel, CommandModel, CompletionKind } from "../words/option-table.ts";
+import { unreachable } from "../../../kernel/core/base/assert.ts";
+import type { OptionModel, CommandModel, CompletionKind } from "../args/help-model.ts";
 
 export function generateFishCompletion(programs: readonly CommandModel[]): string {
   const lines = programs.flatMap((program) => {

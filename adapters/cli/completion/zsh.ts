@@ -2,8 +2,8 @@
  * Generates the completion script for zsh 5. Install it as `_ciruela` in `$fpath`, or run
  * `source <(ciruela completion zsh)`.
  */
-import { unreachable } from "../../../kernel/assert.ts";
-import type { OptionModel, CommandModel, CompletionKind } from "../words/option-table.ts";
+import { unreachable } from "../../../kernel/core/base/assert.ts";
+import type { OptionModel, CommandModel, CompletionKind } from "../args/help-model.ts";
 
 export function generateZshCompletion(programs: readonly CommandModel[]): string {
   const names = programs.map(({ name }) => name).join(" ");

@@ -3,13 +3,13 @@
  * unmounted.
  */
 import { setTimeout } from "node:timers/promises";
-import type { ReadErrorCode } from "../../../kernel/client/reader.ts";
-import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import type { Result } from "../../../kernel/result.ts";
-import type { VersionReader } from "../../mount/version.ts";
-import type { Reporter } from "../output/voice.ts";
-import type { MountCommand } from "./command.ts";
-import { createVersionPoller } from "../steps/ask-version.ts";
+import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
+import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { Result } from "../../../kernel/core/base/result.ts";
+import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import type { Reporter } from "../output/reporter.ts";
+import type { MountCommand } from "./options.ts";
+import { createVersionPoller } from "../workflows/read/poll-version.ts";
 
 export type FollowOptions = {
   readonly command: MountCommand;

@@ -2,15 +2,15 @@
  * Implements `ciruela mount list` and `ciruela mount status`, which show the user's mounts and their uncommitted
  * changes.
  */
-import { type TreeDifference, differencesBetween } from "../../../kernel/index/difference.ts";
-import { computeChangedTree } from "../../mount/changed-tree.ts";
-import { listStateDirectories } from "../../mount/folder.ts";
+import { type TreeDifference, differencesBetween } from "../../../kernel/core/index/trees/difference.ts";
+import { computeChangedTree } from "../../mount/commit/changed-tree.ts";
+import { listStateDirectories } from "../../mount/lifecycle/state-directory.ts";
 import type { CommandContext } from "../command.ts";
-import { SYSEXIT } from "../exit.ts";
-import { jsonObject } from "../output/objects.ts";
-import { printable, quoted } from "../output/text.ts";
-import { printDifferences } from "../steps/changes.ts";
-import { failNotMounted, isMounted, locateMount } from "./run.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import { printable, quoted } from "../output/text-formatting.ts";
+import { printDifferences } from "../workflows/read/version-diff.ts";
+import { failNotMounted, isMounted, locateMount } from "./context.ts";
 import { readUncommittedChanges, failDamagedChanges, type UncommittedChanges } from "./upload.ts";
 
 export async function printMountList({ reporter }: CommandContext): Promise<number> {

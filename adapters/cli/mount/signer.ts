@@ -2,13 +2,13 @@
  * Checks that a trusted key signed the mounted version. A commit may run days later in another process, so the
  * signatures are stored in the mount record.
  */
-import type { MountRecord } from "../../mount/folder.ts";
-import type { VersionReader } from "../../mount/version.ts";
-import type { Reporter } from "../output/voice.ts";
-import type { MountCommand } from "./command.ts";
-import { checkBaseSigner } from "../steps/build-on.ts";
-import { lookUpSigner } from "../steps/signer.ts";
-import { trustScopeOf, type TrustPolicy } from "../steps/trust.ts";
+import type { MountRecord } from "../../mount/lifecycle/state-directory.ts";
+import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import type { Reporter } from "../output/reporter.ts";
+import type { MountCommand } from "./options.ts";
+import { checkBaseSigner } from "../workflows/trust/check-base-signer.ts";
+import { lookUpSigner } from "../workflows/trust/identify-signer.ts";
+import { trustScopeOf, type TrustPolicy } from "../workflows/trust/trusted-keys.ts";
 
 export type MountSignature = Pick<MountRecord, "signedMs" | "unproved">;
 

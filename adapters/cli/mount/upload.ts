@@ -1,22 +1,22 @@
 /** Reads a mount's uncommitted changes from its state directory, and uploads them. */
-import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import type { PackedIndex } from "../../../kernel/index/packed.ts";
-import type { SigningKey } from "../../keys/private.ts";
-import { type CommitOutcome, commitChanges } from "../../mount/commit.ts";
-import type { Draft } from "../../mount/draft.ts";
-import type { MountStateDirectory, MountRecord } from "../../mount/folder.ts";
-import { readJournal } from "../../mount/tree/journal.ts";
-import { readDraft } from "../../mount/tree/read-draft.ts";
-import type { VersionReader } from "../../mount/version.ts";
-import { SYSEXIT } from "../exit.ts";
-import type { ClientErrorCode } from "../output/reasons.ts";
-import type { Reporter } from "../output/voice.ts";
-import { quoted } from "../output/text.ts";
-import type { MountCommand } from "./command.ts";
-import { parseTrustedIndex } from "../steps/local-index.ts";
-import type { MountLocation } from "./run.ts";
+import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { type CommitOutcome, commitChanges } from "../../mount/commit/commit.ts";
+import type { Draft } from "../../mount/commit/draft.ts";
+import type { MountStateDirectory, MountRecord } from "../../mount/lifecycle/state-directory.ts";
+import { readJournal } from "../../mount/tree/journal/journal.ts";
+import { readDraft } from "../../mount/tree/journal/read-draft.ts";
+import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import type { ClientErrorCode } from "../output/reason-codes.ts";
+import type { Reporter } from "../output/reporter.ts";
+import { quoted } from "../output/text-formatting.ts";
+import type { MountCommand } from "./options.ts";
+import { parseTrustedIndex } from "../workflows/local/local-index.ts";
+import type { MountLocation } from "./context.ts";
 import { checkMountedSigner } from "./signer.ts";
-import { loadTrustPolicy } from "../steps/trust.ts";
+import { loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
 
 export type UncommittedChanges = {
   readonly record: MountRecord;

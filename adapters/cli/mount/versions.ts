@@ -1,16 +1,16 @@
 /** Opens versions of a mounted path, and rebases the mounted tree onto a new version after a commit. */
 import { setTimeout } from "node:timers/promises";
-import type { ReadErrorCode } from "../../../kernel/client/reader.ts";
-import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import { errorResult, type Result } from "../../../kernel/result.ts";
-import type { MountStateDirectory } from "../../mount/folder.ts";
-import { type MtimeCache, openMtimeCache } from "../../mount/kept-times.ts";
-import { openVersion } from "../../mount/open-version.ts";
-import type { StaleEntries } from "../../mount/tree/move-on.ts";
-import type { OverlayTree } from "../../mount/tree/tree.ts";
-import type { VersionReader } from "../../mount/version.ts";
-import type { MountCommand } from "./command.ts";
-import { NO_TRUST, type TrustPolicy } from "../steps/trust.ts";
+import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
+import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import { errorResult, type Result } from "../../../kernel/core/base/result.ts";
+import type { MountStateDirectory } from "../../mount/lifecycle/state-directory.ts";
+import { type MtimeCache, openMtimeCache } from "../../mount/cache/mtime-cache.ts";
+import { openVersion } from "../../mount/reader/open-version.ts";
+import type { StaleEntries } from "../../mount/tree/versions/switch-version.ts";
+import type { OverlayTree } from "../../mount/tree/overlay-tree.ts";
+import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import type { MountCommand } from "./options.ts";
+import { NO_TRUST, type TrustPolicy } from "../workflows/trust/trusted-keys.ts";
 
 const READ_TIMEOUT_MS = 60_000;
 const SHORT_READ_TIMEOUT_MS = 10_000;

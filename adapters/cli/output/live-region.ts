@@ -1,5 +1,5 @@
 /** The last lines of a terminal, which are redrawn in place to show progress. Permanent lines are written above them. */
-import type { Output } from "./output.ts";
+import type { Output } from "./sync-writer.ts";
 
 export type LiveRegion = {
   /** Replaces the region's lines. Each must fit the width of the terminal, because a wrapped line cannot be erased. */

@@ -19,9 +19,9 @@ import {
   utimes,
 } from "node:fs";
 import { join } from "node:path";
-import { equalBytes } from "../../../kernel/text.ts";
-import type { Blake2b } from "../../blake2b.ts";
-import { type CacheLocation, createCacheTable, HASH_BYTES } from "./table.ts";
+import { equalBytes } from "../../../kernel/core/base/text.ts";
+import type { Blake2b } from "../../crypto/primitives/blake2b.ts";
+import { type CacheLocation, createCacheTable, HASH_BYTES } from "./block-location-table.ts";
 
 /** Receives a cached block, or null if the block is missing or corrupted on disk. */
 export type CachedBlockCallback = (bytes: Uint8Array | null) => void;

@@ -2,9 +2,9 @@
  * Encodes and decodes messages of the FUSE protocol, version 7.31, which Linux has supported since 5.4. All integers
  * are little-endian, and the 64-bit values that we use are below 2^53.
  */
-import type { ByteString } from "../../../kernel/text.ts";
-import { clampedTime } from "../nanoseconds.ts";
-import type { InodeAttributes } from "../file-system.ts";
+import type { ByteString } from "../../../kernel/core/base/text.ts";
+import { clampedTime } from "../timestamps.ts";
+import type { InodeAttributes } from "../file-system-interface.ts";
 
 export const OPERATION = {
   lookup: 1,

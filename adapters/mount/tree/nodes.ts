@@ -5,17 +5,17 @@
  * is created when an entry is modified, or when it must outlive its version. Every ancestor directory of a node is also
  * a node.
  */
-import { assert } from "../../../kernel/assert.ts";
-import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../kernel/index/packed.ts";
-import { kindOf, sizeOf } from "../../../kernel/index/view.ts";
-import { type ByteString, byteString } from "../../../kernel/text.ts";
-import { ErrnoError } from "../../disk/libc.ts";
-import type { DataRange } from "../draft.ts";
-import { type InodeAttributes, type Ino, ROOT_INO } from "../file-system.ts";
-import type { VersionReader } from "../version.ts";
-import { DIRECTORY_MODE, modeOfKind } from "./modes.ts";
-import { createNameTable, type NameTable } from "./names.ts";
-import { totalRangeBytes } from "./pieces.ts";
+import { assert } from "../../../kernel/core/base/assert.ts";
+import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../kernel/core/index/packed.ts";
+import { kindOf, sizeOf } from "../../../kernel/core/index/accessors.ts";
+import { type ByteString, byteString } from "../../../kernel/core/base/text.ts";
+import { ErrnoError } from "../../disk/linux/libc.ts";
+import type { DataRange } from "../commit/draft.ts";
+import { type InodeAttributes, type Ino, ROOT_INO } from "../file-system-interface.ts";
+import type { VersionReader } from "../reader/version-reader.ts";
+import { DIRECTORY_MODE, modeOfKind } from "./file-modes.ts";
+import { createNameTable, type NameTable } from "./name-table.ts";
+import { totalRangeBytes } from "./byte-ranges.ts";
 
 /** A version as the tree serves it, with the inode numbers and mtimes of its entries. */
 export type MountedVersion = {

@@ -5,10 +5,15 @@
  * network, and a load balancer picks a server for each connection. Every page is therefore checked against the machine
  * ID that is expected at its address.
  */
-import type { Event } from "../../event.ts";
-import type { Address, MachineId, MonoMs, Now, UnixMs, VPath } from "../../ids.ts";
-import { HISTORY_ROUTE, machineIdFieldOf, type JsonPage, parseJsonPage } from "../../page.ts";
-import { type PageResponse, parseRelayResponse } from "../../relay.ts";
+import type { Event } from "../../boundary/event.ts";
+import type { Address, MachineId, MonoMs, Now, UnixMs, VPath } from "../../core/model/ids.ts";
+import {
+  HISTORY_ROUTE,
+  machineIdFieldOf,
+  type JsonPage,
+  parseJsonPage,
+} from "../../boundary/status/status-page-parser.ts";
+import { type PageResponse, parseRelayResponse } from "../../boundary/status/relay.ts";
 import { createRoute, expectedMachine, isOptionalPage, relaysFor } from "./routing.ts";
 import type { SurveyPageRequest, SurveyRoute, SurveyTarget, SurveyState } from "./state.ts";
 

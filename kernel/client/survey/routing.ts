@@ -7,11 +7,11 @@
  * The retry and the relayed request run in parallel, so that a firewall that drops packets costs one timeout in total,
  * not one per page or attempt. `responses.ts` records the results.
  */
-import type { Effect } from "../../effect.ts";
-import type { Address, MachineId, Now } from "../../ids.ts";
-import { registerOperation } from "../../operations.ts";
-import { HISTORY_ROUTE } from "../../page.ts";
-import { firstBatch, printRelayRequest, type RelayTarget } from "../../relay.ts";
+import type { Effect } from "../../boundary/effect.ts";
+import type { Address, MachineId, Now } from "../../core/model/ids.ts";
+import { registerOperation } from "../../boundary/pending-operations.ts";
+import { HISTORY_ROUTE } from "../../boundary/status/status-page-parser.ts";
+import { firstBatch, printRelayRequest, type RelayTarget } from "../../boundary/status/relay.ts";
 import type { PeerSighting, SurveyRoute, SurveyTarget, SurveyState } from "./state.ts";
 
 const ATTEMPTS_MAX = 2;

@@ -1,10 +1,15 @@
 /** The state and result types of a survey: the servers that it has queried, and their reports about each other. */
-import type { Address, ImageId, MachineId, MonoMs, OpId, UnixMs, VPath } from "../../ids.ts";
-import type { JsonPage } from "../../page.ts";
-import type { PageResponse, RelayTarget } from "../../relay.ts";
-import type { CommitHold } from "../arriving.ts";
-import type { ListedVersion, RefusedVersion } from "./versions.ts";
-import type { PendingHook, ReportedProblem, ServerStatus, SilenceReport } from "../server-page.ts";
+import type { Address, ImageId, MachineId, MonoMs, OpId, UnixMs, VPath } from "../../core/model/ids.ts";
+import type { JsonPage } from "../../boundary/status/status-page-parser.ts";
+import type { PageResponse, RelayTarget } from "../../boundary/status/relay.ts";
+import type { CommitHold } from "./download-status.ts";
+import type { ListedVersion, RefusedVersion } from "./history-page.ts";
+import type {
+  PendingHook,
+  ReportedProblem,
+  ServerStatus,
+  SilenceReport,
+} from "../../boundary/status/server-status.ts";
 
 export type SurveyConfig = {
   /** The image or base directory to report on, or null for all of them. */
@@ -143,7 +148,7 @@ export type SurveyTarget = {
 export type PeerSighting = {
   readonly machine: MachineId | null;
   readonly hostname: string | null;
-  /** This peer's entry in `peers.txt`, as the operator wrote it. */
+  /** This peer's entry in `etc/peers.txt`, as the operator wrote it. */
   readonly name: string;
   readonly lastHeard: string | null;
   /** The number of servers that have seen this peer recently. */
@@ -156,7 +161,7 @@ export type PeerSighting = {
 
 /** The merged reports of the servers that list an address but receive no gossip from it. */
 export type SilentPeerReport = {
-  /** This peer's entry in `peers.txt`, as the operator wrote it. */
+  /** This peer's entry in `etc/peers.txt`, as the operator wrote it. */
   readonly name: string;
   /** When any reporting server last saw the peer, in RFC 3339. Null if none has seen it since starting. */
   readonly since: string | null;

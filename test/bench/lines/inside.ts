@@ -1,5 +1,5 @@
 /**
- * Runs one round of the rate-limited network benchmark (`rows/lines.ts`). It runs in its own PID, mount and network
+ * Runs one round of the rate-limited network benchmark (`rows/rate-limited-links.ts`). It runs in its own PID, mount and network
  * namespaces, so that Linux cleans up everything when it exits.
  *
  *   inside.ts SOURCE DIRECTORY RESULT [CHECKOUT]
@@ -7,15 +7,15 @@
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { pause } from "../../rig/process.ts";
-import { BenchCluster } from "../cluster.ts";
-import { isProgramOnPath, runMeasured, type ResourceUsage } from "../process.ts";
-import { BASELINE_CHECKOUT, type RunCost, CIRUELA_TOOL } from "../row.ts";
-import { expectSameTree, makeLargeFile, flushAndWarmCache } from "../tree.ts";
-import { LINK_BITS_PER_SECOND, createRateLimitedNetwork } from "./network.ts";
-import { distributeWithRsync } from "./rsync.ts";
-import { type DistributionTask, waitForPaths } from "./spread.ts";
-import { distributeWithTorrent } from "./torrent.ts";
+import { pause } from "../../support/rig/child-processes.ts";
+import { BenchCluster } from "../harness/cluster.ts";
+import { isProgramOnPath, runMeasured, type ResourceUsage } from "../harness/process-usage.ts";
+import { BASELINE_CHECKOUT, type RunCost, CIRUELA_TOOL } from "../results.ts";
+import { expectSameTree, makeLargeFile, flushAndWarmCache } from "../harness/source-trees.ts";
+import { LINK_BITS_PER_SECOND, createRateLimitedNetwork } from "./rate-limited-network.ts";
+import { distributeWithRsync } from "./rsync-baseline.ts";
+import { type DistributionTask, waitForPaths } from "./distribution-task.ts";
+import { distributeWithTorrent } from "./bittorrent-baseline.ts";
 
 const SERVERS = [1, 2, 3, 4, 5, 6, 7, 8];
 const URGENT_BYTES = 100_000;

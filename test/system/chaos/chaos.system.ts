@@ -6,9 +6,9 @@ import { spawn, spawnSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
-import { type ProcessResult, collectOutput, until } from "../../rig/process.ts";
+import { type ProcessResult, collectOutput, until } from "../../support/rig/child-processes.ts";
 
-const CHAOS_ARGS = ["--import", "tsx", "test/programs/chaos/main.ts"];
+const CHAOS_ARGS = ["--import", "tsx", "test/system/chaos/main.ts"];
 const RUN_TIMEOUT_MS = 600_000;
 
 function runChaos(...args: readonly string[]): Promise<ProcessResult> {

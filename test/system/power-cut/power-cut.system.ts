@@ -6,16 +6,16 @@
  * without clients or peers, and after a second restart, which must change nothing.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { JournalFate } from "../rig/disk.ts";
-import { expectPrerequisites } from "../rig/needs.ts";
-import { type FaultPoint, findFaultPoints } from "../rig/places.ts";
-import { runScenario, restartUnlessStable, restartAndInspect } from "../rig/play.ts";
-import { findOutsideChanges, type CrashObservations, findViolations } from "../rig/promises.ts";
-import type { CrashFixture } from "../rig/scene.ts";
-import { inspectDisk } from "../rig/seen.ts";
-import { createCrashFixture } from "../rig/starts.ts";
-import { type CrashScenario, CRASH_SCENARIOS } from "../rig/stories.ts";
-import { forEachConcurrently } from "../rig/turns.ts";
+import type { JournalFate } from "../rig/loopback-disk.ts";
+import { expectPrerequisites } from "../rig/prerequisites.ts";
+import { type FaultPoint, findFaultPoints } from "../rig/strace/fault-points.ts";
+import { runScenario, restartUnlessStable, restartAndInspect } from "../rig/scenarios/runner.ts";
+import { findOutsideChanges, type CrashObservations, findViolations } from "../rig/disk-invariants.ts";
+import type { CrashFixture } from "../rig/scenarios/fixture.ts";
+import { inspectDisk } from "../rig/disk-inspection.ts";
+import { createCrashFixture } from "../rig/scenarios/initial-disks.ts";
+import { type CrashScenario, CRASH_SCENARIOS } from "../rig/scenarios/definitions.ts";
+import { forEachConcurrently } from "../rig/worker-pool.ts";
 import { buildNoSyncLibrary } from "./no-sync.ts";
 
 const WORKERS = 6; // Scenarios spend most of their time waiting, so many can run in parallel.

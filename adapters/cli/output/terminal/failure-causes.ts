@@ -5,12 +5,12 @@ import {
   CHECK_FAILED,
   CHECK_REFUSED,
   failedEvent,
-} from "../../../../kernel/hook-report.ts";
-import type { Address } from "../../../../kernel/ids.ts";
+} from "../../../../kernel/core/model/hook-report.ts";
+import type { Address } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
-import type { UploadStatus } from "../facts.ts";
-import { explainUploadReason } from "../reasons.ts";
-import { printable } from "../text.ts";
+import type { UploadStatus } from "../upload-state.ts";
+import { explainUploadReason } from "../reason-codes.ts";
+import { printable } from "../text-formatting.ts";
 import { compareNames, groupBy } from "./format.ts";
 import type { NamedServer, ServerNames } from "./server-names.ts";
 

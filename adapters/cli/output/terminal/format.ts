@@ -1,8 +1,8 @@
 /** Building blocks of the concise terminal format: relative times, lists and tables. */
-import type { PublicKey } from "../../../../kernel/signature/public-key.ts";
-import { printFingerprint } from "../../../keys/public.ts";
+import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
+import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../../plural.ts";
-import { printable, displayWidthOf } from "../text.ts";
+import { printable, displayWidthOf } from "../text-formatting.ts";
 
 const LISTED_NAMES_MAX = 5;
 const KEY_NAME_LENGTH_MAX = 40;

@@ -1,9 +1,9 @@
 /** The concise output of `ciruela history`: a table of versions, newest first, and a last line that names the current one. */
-import type { ImageId, VPath } from "../../../../kernel/ids.ts";
+import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
-import { formatBytes, printable, shortId } from "../text.ts";
+import { formatBytes, printable, shortId } from "../text-formatting.ts";
 import { keyName, relativeTime, renderTable } from "./format.ts";
-import type { SignedVersion } from "./operation.ts";
+import type { SignedVersion } from "./operation-messages.ts";
 import { createServerNames } from "./server-names.ts";
 import { describeUnresponsiveServers, type SurveyedServer } from "./server-state.ts";
 

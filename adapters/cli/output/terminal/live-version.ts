@@ -2,11 +2,11 @@
  * Describes which version a path serves after a failed deployment. The upload protocol does not report this, so the
  * description relies on a later survey and covers only the servers that responded.
  */
-import { servedImageOf } from "../../../../kernel/client/releases.ts";
-import type { SurveyedServer } from "../../../../kernel/client/survey.ts";
-import type { ImageId } from "../../../../kernel/ids.ts";
+import { servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
+import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
+import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
-import { shortId } from "../text.ts";
+import { shortId } from "../text-formatting.ts";
 import { compareNames, groupBy, joinWithAnd } from "./format.ts";
 import type { ServerNames } from "./server-names.ts";
 

@@ -1,8 +1,8 @@
 /** The progress display of the concise format: a bar for each upload, the state of its servers, and the reasons for a wait. */
-import type { OutstandingServer, UploaderReport } from "../../../../kernel/report.ts";
-import type { UploadStatus } from "../facts.ts";
-import { drawScan, drawUploads, truncateToWidth, type Screen } from "../picture.ts";
-import { UPLOAD_IN_PROGRESS } from "../sentences.ts";
+import type { OutstandingServer, UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import type { UploadStatus } from "../upload-state.ts";
+import { drawScan, drawUploads, truncateToWidth, type Screen } from "../plain/progress-view.ts";
+import { UPLOAD_IN_PROGRESS } from "../plain/messages.ts";
 import { compareNames, groupBy } from "./format.ts";
 import { describeMissingServer } from "./server-state.ts";
 import { adviseFewerServers, serverNamesOf } from "./upload-summary.ts";

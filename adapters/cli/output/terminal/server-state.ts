@@ -1,9 +1,9 @@
 /** Describes servers that are unreachable or do not have a version yet. */
-import { unreachable } from "../../../../kernel/assert.ts";
-import type { SilenceReport, SurveyedServer as Surveyed } from "../../../../kernel/client/survey.ts";
-import type { OutstandingServer } from "../../../../kernel/report.ts";
-import { formatServerProblems, describeConnectivity } from "../servers.ts";
-import { type AccessDenial, describeDenial, authFailureAt } from "../unreachable.ts";
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
+import type { SilenceReport, SurveyedServer as Surveyed } from "../../../../kernel/client/survey/survey.ts";
+import type { OutstandingServer } from "../../../../kernel/boundary/upload-events.ts";
+import { formatServerProblems, describeConnectivity } from "../notices/server-descriptions.ts";
+import { type AccessDenial, describeDenial, authFailureAt } from "../notices/auth-failures.ts";
 import { groupBy, relativeTime } from "./format.ts";
 import type { NamedServer, ServerNames } from "./server-names.ts";
 

@@ -1,9 +1,9 @@
 /** The concise output of `ciruela status`: a table with a row for each version of each path, followed by whatever needs attention. */
-import type { CommitHold, ServerHolding } from "../../../../kernel/client/survey.ts";
-import { keyOf, type VPath } from "../../../../kernel/ids.ts";
-import type { SecurityMode } from "../../../../kernel/security.ts";
+import type { CommitHold, ServerHolding } from "../../../../kernel/client/survey/survey.ts";
+import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
+import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import { pluralise } from "../../../plural.ts";
-import { printable, shortId } from "../text.ts";
+import { printable, shortId } from "../text-formatting.ts";
 import { compareNames, groupBy, joinNames, relativeTime, renderTable } from "./format.ts";
 import { createServerNames, type ServerNames } from "./server-names.ts";
 import {

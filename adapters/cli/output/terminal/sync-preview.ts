@@ -1,9 +1,9 @@
 /** The concise output of `ciruela sync --dry-run` for one upload to one cluster. */
-import { servedImageOf } from "../../../../kernel/client/releases.ts";
-import type { ImageId } from "../../../../kernel/ids.ts";
+import { servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
+import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
-import { formatBytes, shellQuote, shortId } from "../text.ts";
-import { describeDenial } from "../unreachable.ts";
+import { formatBytes, shellQuote, shortId } from "../text-formatting.ts";
+import { describeDenial } from "../notices/auth-failures.ts";
 import { alignColumns, compareNames, groupBy } from "./format.ts";
 import { createServerNames } from "./server-names.ts";
 import type { SurveyedServer } from "./server-state.ts";

@@ -2,18 +2,22 @@
  * Renders the summary of one upload to one cluster: the state of each server, the causes of a failure, and a one-line
  * outcome. The summary is a pure function of the collected state, and must not claim more than that state shows.
  */
-import { unreachable } from "../../../../kernel/assert.ts";
-import { isConflict } from "../../../../kernel/client/settle.ts";
-import type { OutstandingServer, ServerName, UploadEndReason } from "../../../../kernel/report.ts";
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
+import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
+import type {
+  OutstandingServer,
+  ServerName,
+  UploadEndReason,
+} from "../../../../kernel/boundary/upload-events.ts";
 import { pluralise } from "../../../plural.ts";
-import { outstandingServersOf, type UploadStatus } from "../facts.ts";
-import { uncheckedServers } from "../sentences.ts";
-import { formatBytes, printable, shellQuote, shortId } from "../text.ts";
-import { authFailureAt } from "../unreachable.ts";
+import { outstandingServersOf, type UploadStatus } from "../upload-state.ts";
+import { uncheckedServers } from "../plain/messages.ts";
+import { formatBytes, printable, shellQuote, shortId } from "../text-formatting.ts";
+import { authFailureAt } from "../notices/auth-failures.ts";
 import { CANARY_FAILED, describeFailureCauses, rejectionsOf, TAKEN_BACK } from "./failure-causes.ts";
 import { alignColumns, compareNames, formatDuration, groupBy, joinNames } from "./format.ts";
 import { describeLiveVersion } from "./live-version.ts";
-import { followUpAdvice, describeSuccess, type ReleaseOperation } from "./operation.ts";
+import { followUpAdvice, describeSuccess, type ReleaseOperation } from "./operation-messages.ts";
 import { createServerNames, type NamedServer, type ServerNames } from "./server-names.ts";
 import { describeMissingServer, type SurveyedServer, describeUnusualOutage } from "./server-state.ts";
 

@@ -1,0 +1,307 @@
+/**
+ * Declarative command-line options. One spec defines an option's parser, its `--help` line and the type of its value.
+ * This file also defines the options that commands share.
+ */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { assert } from "../../../kernel/core/base/assert.ts";
+import type { ClusterJob, ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
+import type { Features } from "../../../kernel/core/features/feature.ts";
+import { parseDuration } from "../../daemon/config/values/duration.ts";
+
+/** Declares one value and the flags that set it. `absent` is the value if no flag is given and there is no default. */
+export type OptionSpec<Value> = { readonly options: readonly Option[]; readonly absent?: Value };
+export type OptionSpecs = Readonly<Record<string, OptionSpec<unknown>>>;
+export type OptionValues<OwnOptions extends OptionSpecs> = {
+  readonly [Name in keyof OwnOptions]: OwnOptions[Name] extends OptionSpec<infer Value> ? Value : never;
+};
+type Parser<Value> = (text: string) => Value;
+
+/** Registers options on a commander command. `common` holds the long flags that `--help` lists first, in that order. */
+export function addOptions(command: Command, specs: OptionSpecs, common: readonly string[] = []): Command {
+  const all = Object.entries(specs).flatMap(([name, { options }]) =>
+    options.map(
+      (option): Option => Object.assign(Object.create(option) as Option, { attributeName: () => name }),
+    ),
+  );
+  const first = common.flatMap((wanted) => all.filter(({ long }) => long === wanted));
+  assert(first.length === common.length, "every common option is an option of the command");
+  for (const option of first) command.addOption(option.helpGroup("Common options:"));
+  for (const option of all) if (!first.includes(option)) command.addOption(option);
+  return command;
+}
+
+export function readOptionValues<OwnOptions extends OptionSpecs>(
+  command: Command,
+  specs: OwnOptions,
+): OptionValues<OwnOptions> {
+  const values = Object.entries(specs).map(([name, spec]) => [
+    name,
+    command.getOptionValue(name) ?? spec.absent,
+  ]);
+  return Object.fromEntries(values) as OptionValues<OwnOptions>;
+}
+
+/** Declares a boolean option. For a flag that starts with `--no-`, the value is true unless the flag is given. */
+export function flag(flags: string, description: string): OptionSpec<boolean> {
+  return { options: [new Option(flags, description)], absent: false };
+}
+
+export function optional<Value = string>(
+  flags: string,
+  description: string,
+  parse?: Parser<Value>,
+): OptionSpec<NoInfer<Value> | null> {
+  return {
+    options: [new Option(flags, description).argParser((text) => parse?.(text) ?? text)],
+    absent: null,
+  };
+}
+
+export function required(flags: string, description: string): OptionSpec<string> {
+  return { options: [new Option(flags, description).makeOptionMandatory()] };
+}
+
+/** Declares an option with a default value, which is written as a user would type it. */
+export function withDefault<Value>(
+  defaultText: string,
+  flags: string,
+  description: string,
+  parse: Parser<Value>,
+): OptionSpec<Value> {
+  return {
+    options: [new Option(flags, description).default(parse(defaultText), defaultText).argParser(parse)],
+  };
+}
+
+export function repeated(
+  flags: string,
+  description: string,
+  defaultDescription?: string,
+): OptionSpec<readonly string[]> {
+  const add = (value: string, before: readonly string[] = []) => [...before, value];
+  const option = new Option(flags, `${description}; can be repeated`).argParser(add);
+  return {
+    options: [defaultDescription === undefined ? option : option.default([], defaultDescription)],
+    absent: [],
+  };
+}
+
+/** Declares an option that `--help` does not list, kept for scripts written for 0.6.12. */
+export function hidden(flags: string, description: string): Option {
+  return new Option(flags, description).hideHelp();
+}
+
+export function integerParser(min: number, max: number): Parser<number> {
+  return (text) => {
+    const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : Number.NaN;
+    if (value >= min && value <= max) return value;
+    throw new InvalidArgumentError(`Expected a whole number from ${min} to ${max}.`);
+  };
+}
+
+export function parseDurationOption(text: string): number {
+  const parsed = parseDuration(text);
+  if (parsed.ok) return parsed.value;
+  throw new InvalidArgumentError(parsed.detail);
+}
+
+/**
+ * Parses an image ID or a prefix of one. Four digits are enough to distinguish a path's versions, and unlikely to match
+ * by accident.
+ */
+export function parseImageIdPrefix(text: string): string {
+  if (/^[0-9a-f]{4,64}$/i.test(text)) return text.toLowerCase();
+  throw new InvalidArgumentError("Expected an image ID, or a prefix of at least 4 hexadecimal digits.");
+}
+
+/** Parses `--confirm`: the number of servers that must confirm that they have the image, or "all". */
+function parseConfirmCount(text: string): ConfirmRequirement {
+  if (text === "all") return text;
+  const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : 0;
+  if (value >= 1 && value <= HOSTS_MAX) return value;
+  throw new InvalidArgumentError(`Expected "all" or a whole number from 1 to ${HOSTS_MAX}.`);
+}
+
+/** Parses a fraction from 0 to 1 into thousandths, so that thresholds can be compared with integer arithmetic. */
+function parseThousandths(text: string): number {
+  const value = /^[0-9]*\.?[0-9]+$/.test(text) ? Number(text) : Number.NaN;
+  if (value >= 0 && value <= 1) return Math.round(value * 1_000);
+  throw new InvalidArgumentError("Expected a number from 0 to 1, such as 0.75.");
+}
+
+export const DEFAULT_PORT = 24_783;
+const THREADS_MAX = 64;
+const HOSTS_MAX = 1_000_000;
+const REDO_MAX = 100; // Upper limit for `--redo`. Each attempt downloads the index and uploads again.
+/** Help text that lists where keys are searched without `-i` and `-k`. It must match `ssh-keys/private-keys.ts`. */
+const DEFAULT_KEY_LOCATIONS =
+  "$CIRUELA_KEY, ~/.ssh/id_ed25519, ~/.ssh/id_ciruela, ~/.ciruela/id_ed25519; if none exists, the keys in ssh-agent";
+
+export const GLOBAL_OPTIONS = {
+  port: withDefault(
+    `${DEFAULT_PORT}`,
+    "--port <N>",
+    "TCP port for hosts that are given without one",
+    integerParser(1, 65_535),
+  ),
+  diskThreads: withDefault(
+    "4",
+    "--disk-threads <N>",
+    "maximum number of threads for reading large directories",
+    integerParser(0, THREADS_MAX),
+  ),
+};
+/** The values of the global options, plus the protocol features that have not been disabled. */
+export type GlobalOptions = OptionValues<typeof GLOBAL_OPTIONS> & { readonly features: Features };
+
+/**
+ * Returns the options of every command that contacts servers.
+ *
+ * @param keyUse the start of the help text for `-i` and `-k`, which says what the key is used for
+ */
+export function accessOptions(keyUse: string) {
+  return {
+    identityFiles: repeated(
+      "-i, --identity <FILE>",
+      `${keyUse} the private key in FILE`,
+      DEFAULT_KEY_LOCATIONS,
+    ),
+    identityVariables: repeated(
+      "-k, --key-from-env <VAR>",
+      `${keyUse} the private key in the environment variable VAR`,
+    ),
+    cluster: optional(
+      "--cluster <FINGERPRINT|FILE>",
+      "require TLS and the cluster key with this fingerprint, which may be read from FILE (default: $CIRUELA_CLUSTER, or the key seen on the first connection)",
+    ),
+    json: flag("--json", "print one JSON object per line on stdout; the last one has the type `result`"),
+  };
+}
+export type AccessOptions = OptionValues<ReturnType<typeof accessOptions>>;
+
+/** A command with this option uses the concise format in a terminal. */
+export const PLAIN_OPTION = flag(
+  "--plain",
+  "print the line-based output that scripts parse, even in a terminal",
+);
+
+export function trustedKeysOption(description: string): OptionSpec<string | null> {
+  return optional("--trusted-keys <FILE>", description);
+}
+
+function deadlineOption(defaultText: string): OptionSpec<number> {
+  return withDefault(
+    defaultText,
+    "-t, --deadline <DUR>",
+    "fail if the command has not finished after this time",
+    parseDurationOption,
+  );
+}
+
+export const DIR_OPTION = required("-d, --dir <PATH>", "path on the servers, such as /site/current");
+
+/**
+ * Returns the options of read-only commands. These sign nothing, but use the user's keys to recognise the user's own
+ * signatures.
+ */
+export function readOptions(defaultDeadline: string) {
+  return {
+    ...accessOptions("authenticate to closed clusters and recognise your own signatures with"),
+    trustedKeys: trustedKeysOption("accept only versions signed by a key in FILE (authorized_keys format)"),
+    deadlineMs: deadlineOption(defaultDeadline),
+  };
+}
+/** The parsed options of a read-only command, whose hosts all belong to one cluster. */
+export type ReadOptions = GlobalOptions &
+  OptionValues<ReturnType<typeof readOptions>> & { readonly entryPoints: readonly string[] };
+
+/** Options that determine when enough servers have the image for an upload to succeed. */
+export const SUCCESS_CRITERIA_OPTIONS = {
+  earlyMs: withDefault(
+    "30s",
+    "-e, --early-timeout <DUR>",
+    "after this time, succeed without the remaining servers if --early-fraction and --early-hosts are both met",
+    parseDurationOption,
+  ),
+  earlyShare: withDefault(
+    "0.75",
+    "--early-fraction <F>",
+    "fraction of the known servers that must have the version for an early success",
+    parseThousandths,
+  ),
+  earlyHosts: withDefault(
+    "3",
+    "--early-hosts <N>",
+    "number of servers that must have the version for an early success, or all servers in a smaller cluster",
+    integerParser(0, HOSTS_MAX),
+  ),
+  deadlineMs: deadlineOption("30min"),
+  confirm: optional(
+    "--confirm <all|N>",
+    "succeed only when all servers configured for the path, or N of them, confirm that they have the version; disables early success",
+    parseConfirmCount,
+  ),
+  progressMs: optional(
+    "--print-progress <DUR>",
+    "print a progress line at this interval (default: 30s)",
+    parseDurationOption,
+  ),
+};
+export const UPLOAD_OPTIONS = {
+  ...accessOptions("sign with"),
+  multiple: flag(
+    "-m, --multiple",
+    "treat the hosts as servers of one cluster instead of uploading to each separately; `--` starts another cluster",
+  ),
+  ...SUCCESS_CRITERIA_OPTIONS,
+};
+export const ONE_CLUSTER_OPTIONS = {
+  ...UPLOAD_OPTIONS,
+  multiple: flag(
+    "-m, --multiple",
+    "has no effect, because this command always treats its hosts as one cluster",
+  ),
+  dir: DIR_OPTION,
+};
+
+/** The parsed options common to all commands that upload. */
+export type ClusterOptions = GlobalOptions &
+  AccessOptions &
+  OptionValues<typeof SUCCESS_CRITERIA_OPTIONS> & {
+    readonly clusters: readonly ClusterJob[];
+    /** The `--trusted-keys` file. If set, the command builds only on versions signed by a key in that file. */
+    readonly trustedKeys: string | null;
+    /** If true, reuse the block hashes cached by the previous upload of the source, and cache the new ones. */
+    readonly cache?: boolean;
+  };
+
+export const ALLOW_EMPTY_OPTION = flag(
+  "--allow-empty",
+  "allow a source with no files to replace a version that has files; without this option, the client prompts on a terminal and otherwise fails",
+);
+/**
+ * `--no-cache` is needed for sources written through memory maps, because such writes may not update file timestamps.
+ */
+export const CACHE_OPTION = flag(
+  "--no-cache",
+  "read every file, even if its size and timestamps have not changed since the last upload",
+);
+/** The `--redo` option, which reapplies a change that lost the race against a concurrent deployment. */
+export const REDO_OPTION = withDefault(
+  "0",
+  "--redo <N>",
+  "if another change is deployed first, reapply yours on top of it, up to N times",
+  integerParser(0, REDO_MAX),
+);
+/** The `--old-image` option, for changes that were prepared from a version that an earlier command downloaded. */
+export const OLD_IMAGE_OPTION = optional(
+  "--old-image <VERSION>",
+  "fail if the server reports a current version other than this image ID or ID prefix",
+  parseImageIdPrefix,
+);
+/** A `--help` paragraph for every command whose upload is conditional on the current version. */
+export const CONDITIONAL_REMARK =
+  "A server rejects the change if its current version is not the one that the change is based on. Each server checks only its own copy, so this is not a lock: a change made through a server that is behind or cut off can overwrite one that already succeeded. See docs/guarantees.md.";
+export const TRUSTED_BASE_OPTION = trustedKeysOption(
+  "require the current version to be signed by a key in FILE (authorized_keys format)",
+);

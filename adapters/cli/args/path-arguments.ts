@@ -1,0 +1,62 @@
+/** Parses the paths given with `--dir` and `--file`, and combines the results of several argument checks. */
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { type ErrorResult, type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { type ByteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
+import { quoted } from "../output/text-formatting.ts";
+import { parseEntryPoints } from "./hosts.ts";
+import { parseImagePath } from "./upload-argument.ts";
+
+const FILE_PATH_BYTES_MAX = 3_072; // Maximum path length that the index format allows.
+
+type Check = Result<unknown, string>;
+type CheckedValues<Checks> = {
+  readonly [Name in keyof Checks]: Extract<Checks[Name], { ok: true; value: unknown }>["value"];
+};
+
+/** Combines several results into one: an object with all their values, or the first error. */
+export function combineResults<Checks extends Readonly<Record<string, Check>>>(
+  checks: Checks,
+): Result<CheckedValues<Checks>, Extract<Checks[keyof Checks], ErrorResult<string>>["code"]> {
+  const values: Record<string, unknown> = {};
+  for (const [name, check] of Object.entries(checks)) {
+    if (!check.ok) return check;
+    values[name] = check.value;
+  }
+  return okResult(values as CheckedValues<Checks>);
+}
+
+/** Parses the hosts and `--dir` path of a command that reads an image. */
+export function parseReadArguments({ dir }: { readonly dir: string }, hosts: readonly string[]) {
+  return combineResults({ entryPoints: parseEntryPoints(hosts), path: parseDirOption(dir) });
+}
+
+export function parseDirOption(text: string, parse = parseImagePath): Result<VPath, "destination"> {
+  const path = parse(text);
+  return path.ok ? path : invalidDirError(text, path.detail, path.code);
+}
+
+export function invalidDirError(text: string, problem: string, example: string): ErrorResult<"destination"> {
+  return errorResult("destination", `--dir ${quoted(text)}: ${problem}; for example: --dir ${example}`);
+}
+
+export function parseFileOption(
+  text: string,
+  problem = "is not a valid absolute path",
+): Result<ByteString, "destination"> {
+  const file = parseImageFilePath(byteStringOfText(text));
+  if (file !== null) return okResult(file);
+  return errorResult("destination", `--file ${quoted(text)} ${problem}; for example: --file /data.json`);
+}
+
+/**
+ * Returns the path if it is absolute and has only valid components, which need not be UTF-8. Otherwise returns null.
+ */
+export function parseImageFilePath(path: ByteString): ByteString | null {
+  const parts = path.split("/").slice(1);
+  const hasValidNames = parts.every(
+    (part) => part !== "" && part !== "." && part !== ".." && !part.includes("\0"),
+  );
+  return path.startsWith("/") && parts.length > 0 && hasValidNames && path.length <= FILE_PATH_BYTES_MAX
+    ? path
+    : null;
+}

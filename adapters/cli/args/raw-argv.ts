@@ -1,0 +1,31 @@
+/**
+ * Detects command-line arguments that are not valid UTF-8.
+ *
+ * Node replaces invalid bytes with U+FFFD, which would silently change a file name. Reading `/proc/self/cmdline`
+ * distinguishes such an argument from one that really contains U+FFFD.
+ */
+import { readFileSync } from "node:fs";
+import { escapeBytes } from "../../../kernel/core/index/format/escape.ts";
+import { type ByteString, textOfByteString } from "../../../kernel/core/base/text.ts";
+
+const REPLACEMENT_CHARACTER = "\ufffd";
+
+/** Returns an error message for the first argument that is not valid UTF-8, or null if all are valid. */
+export function checkArgumentEncoding(args: readonly string[]): string | null {
+  if (!args.some((arg) => arg.includes(REPLACEMENT_CHARACTER))) return null;
+  const arg = readRawArguments(args.length).find((each) => textOfByteString(each) === null);
+  if (arg === undefined) return null;
+  const advice =
+    "list such files in `patch --changes FILE`, or use `sync` or `get` on the whole directory, which preserves their names";
+  return `"${escapeBytes(arg)}" is not valid UTF-8 and cannot be passed on the command line: ${advice}`;
+}
+
+/** Returns the raw bytes of this process's last `count` arguments, or an empty list if `/proc` is unavailable. */
+function readRawArguments(count: number): readonly ByteString[] {
+  try {
+    const rawArgs = readFileSync("/proc/self/cmdline", "latin1").split("\0").slice(0, -1);
+    return rawArgs.slice(-count) as ByteString[];
+  } catch {
+    return [];
+  }
+}

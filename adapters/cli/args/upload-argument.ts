@@ -1,0 +1,125 @@
+/**
+ * Parses upload arguments of the form `SRC:DEST[:OLD_ID]`.
+ *
+ * The source may contain colons, so the destination starts at the last `:/`. Destinations that a 0.6.12 server cannot
+ * handle (too few components, `..`, a trailing slash) are rejected here, with an example of a valid argument.
+ */
+import {
+  type ImageId,
+  type VPath,
+  levelOf,
+  parseImageId,
+  parseVPath,
+} from "../../../kernel/core/model/ids.ts";
+import { checkImageName } from "../../../kernel/reconciliation/image-name.ts";
+import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import type { UploadJob, UploadMode } from "../../../kernel/client/upload/uploader.ts";
+import { quoted } from "../output/text-formatting.ts";
+import { URL_SCHEME } from "./hosts.ts";
+
+export const FLAG_BY_UPLOAD_MODE: Readonly<Record<UploadMode, string>> = {
+  append: "--append",
+  append_weak: "--append-weak",
+  replace: "--replace",
+};
+
+const OLD_ID_PATTERN = /:([0-9A-Fa-f]{64})$/;
+
+export function parseUploadArgument(mode: UploadMode, text: string): Result<UploadJob, "destination"> {
+  const invalid = (problem: string, suggestion: string) =>
+    errorResult(
+      "destination",
+      `${FLAG_BY_UPLOAD_MODE[mode]} ${quoted(text)}: ${problem}; for example: ${suggestion}`,
+    );
+  const example = `${FLAG_BY_UPLOAD_MODE[mode]} ./build:/site/current`;
+  const id = OLD_ID_PATTERN.exec(text);
+  if (id !== null && mode !== "replace") return invalid("only --replace accepts an image ID", example);
+  const pair = id === null ? text : text.slice(0, id.index);
+  const at = pair.lastIndexOf(":/");
+  if (at < 0) return invalid("the destination is missing or does not start with a slash", example);
+  const source = pair.slice(0, at);
+  const destination = pair.slice(at + 1);
+  if (source === "") return invalid("no source directory before the colon", example);
+  if (source.includes("\0")) return invalid("the source directory contains a NUL character", example);
+  if (destination.includes(":")) {
+    const image = `--replace ./build:/site/current:${"0123456789abcdef".repeat(4)}`;
+    return mode === "replace"
+      ? invalid(
+          `${quoted(destination.slice(destination.indexOf(":") + 1))} is not an image ID (use all 64 digits, which \`ciruela status --plain\` prints)`,
+          image,
+        )
+      : invalid("the destination contains a colon", example);
+  }
+  const path = parseDestination(destination);
+  if (!path.ok)
+    return invalid(path.detail, `${FLAG_BY_UPLOAD_MODE[mode]} ${exampleSource(source)}:${path.code}`);
+  return okResult({
+    source: source as RootName,
+    path: path.value,
+    mode,
+    oldImage: id === null ? null : imageOf(id[1] ?? ""),
+  });
+}
+
+/** Returns an error message if a path was passed to `ciruela sync` where a host is expected, or else null. */
+export function checkMisplacedUpload(args: readonly string[]): string | null {
+  const arg = args.find((each) => each.includes("/") && !URL_SCHEME.test(each));
+  if (arg === undefined) return null;
+  const isUpload = parseUploadArgument("replace", arg).ok && /^[\w./:-]+$/.test(arg);
+  const example = `ciruela sync --replace ${isUpload ? arg : "./build:/site/current"} HOST`;
+  return `${quoted(arg)}: not a valid host; to deploy a directory, use --replace or --append, as in \`${example}\``;
+}
+
+function imageOf(hex: string): ImageId | null {
+  return parseImageId(hex.toLowerCase());
+}
+
+/**
+ * Returns the source path if it is short and safe to paste into a shell, or else a placeholder, for use in an example.
+ */
+function exampleSource(source: string): string {
+  return /^[A-Za-z0-9._/-]{1,80}$/.test(source) ? source : "./build";
+}
+
+/**
+ * Parses the destination of an upload. Reserved names are rejected here, because 0.6.12 servers would accept them. On
+ * failure, the result's `code` field holds a valid destination to show as an example.
+ */
+export function parseDestination(text: string): Result<VPath, string> {
+  const path = parseImagePath(text);
+  const rule = path.ok ? checkImageName(path.value) : null;
+  return rule === null || rule.ok
+    ? path
+    : errorResult("/site/current", `the destination ${quoted(text)} cannot be used: ${rule.detail}`);
+}
+
+/** Parses the path of an image to read. Reserved names are allowed, because an existing image may have one. */
+export function parseImagePath(text: string): Result<VPath, string> {
+  const quote = quoted(text);
+  const parts = text.split("/").filter((part) => part !== "");
+  const normalised = parts.length >= 2 ? `/${parts.join("/")}` : "/site/current";
+  const corrected =
+    parseVPath(normalised) !== null && !normalised.includes("\\") ? examplePath(normalised) : "/site/current";
+  if (parts.includes("..") || parts.includes("."))
+    return errorResult("/site/current", `the destination ${quote} contains a "." or ".." component`);
+  if (text === "/" || parts.length === 0)
+    return errorResult("/site/current", `the destination ${quote} is the root directory`);
+  if (parts.length === 1) {
+    const [key = ""] = parts;
+    const suggestion = /^[A-Za-z0-9._-]+$/.test(key) ? `/${key}/current` : "/site/current";
+    return errorResult(suggestion, `the destination ${quote} needs at least two components`);
+  }
+  if (text.endsWith("/")) return errorResult(corrected, `the destination ${quote} ends with a slash`);
+  if (text.includes("//"))
+    return errorResult(corrected, `the destination ${quote} contains an empty component`);
+  const path = parseVPath(text);
+  if (path === null) return errorResult("/site/current", `${quote} is not a valid destination`);
+  if (levelOf(path) < 1)
+    return errorResult("/site/current", `the destination ${quote} has nothing below its base directory`);
+  return okResult(path);
+}
+
+function examplePath(path: string): string {
+  return /^[A-Za-z0-9._/-]+$/.test(path) ? path : "/site/current";
+}

@@ -1,0 +1,329 @@
+/**
+ * Implements `ciruela mount commit`, `discard` and `end`.
+ *
+ * If the mount process is running, these commands coordinate with it over its control socket. Otherwise they work
+ * directly on the changes that it left in the state directory.
+ */
+import { setTimeout } from "node:timers/promises";
+import type { ImageId } from "../../../kernel/core/model/ids.ts";
+import {
+  MOUNT_BUSY_MESSAGE,
+  type ControlRequest,
+  MOUNT_EXITED_MESSAGE,
+  type ControlResponse,
+  type ControlClient,
+  connectToMount,
+} from "../../mount/lifecycle/control-socket.ts";
+import { unmountIfStale } from "../../mount/fuse/mount-unmount.ts";
+import type { MountStateDirectory } from "../../mount/lifecycle/state-directory.ts";
+import { detectEmptiedTree, emptiedTreeMessage } from "../../mount/commit/empty-tree-guard.ts";
+import { releaseReservedSpace } from "../../mount/commit/space-reservation.ts";
+import { createOverlayTree } from "../../mount/tree/overlay-tree.ts";
+import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import type { CommandContext } from "../command.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { quoted } from "../output/text-formatting.ts";
+import type { MountCommand, MountRequest } from "./options.ts";
+import { promptYesNo, isInteractive } from "../workflows/local/editor-and-prompts.ts";
+import { failRead } from "../workflows/read/read-image.ts";
+import {
+  failNotMounted,
+  isMounted,
+  loadMountKeys,
+  type MountLocation,
+  locateMount,
+  withSavedOptions,
+} from "./context.ts";
+import {
+  readUncommittedChanges,
+  failDamagedChanges,
+  type UncommittedChanges,
+  formatChangesLocation,
+  uploadMountChanges,
+} from "./upload.ts";
+import { rebaseTree, type MountVersionSource, createMountVersionSource } from "./versions.ts";
+import { NO_TRUST } from "../workflows/trust/trusted-keys.ts";
+import { runWithCleanup } from "../workflows/local/temporary-directory.ts";
+
+const LOCK_RETRY_MS = 100;
+const SUCCESS_REPLY: ControlResponse = { trouble: null };
+const WAIT_NOTICE_DELAY_MS = 1_000; // Delay before printing that we are waiting for an upload. Most uploads finish sooner.
+const BLOCK_TIMEOUT_MS = 30_000; // Timeout for fetching a block from the servers.
+const UNDO_HINT = "check with `ciruela history`, and use `ciruela rollback` to undo it";
+const ALREADY_SENT_WARNING = `an upload of these changes had already started, and the servers may still activate it: ${UNDO_HINT}`;
+const UPLOADED_ON_UNMOUNT_WARNING = `the directory was just unmounted, which uploaded any changes to the servers: ${UNDO_HINT}`;
+
+type ControlCommand = Extract<MountRequest, { kind: "commit" | "discard" | "end" }>;
+
+/**
+ * Runs a subcommand, and restarts it if the directory is unmounted or remounted in the meantime.
+ *
+ * @param wasUnmounted true if the directory was unmounted after this command started
+ */
+export async function runMountSubcommand(
+  command: MountCommand,
+  wanted: ControlCommand,
+  context: CommandContext,
+  wasUnmounted = false,
+): Promise<number> {
+  const status = await attempt(command, wanted, context, wasUnmounted);
+  return status === MOUNT_EXITED_MESSAGE ? runMountSubcommand(command, wanted, context, true) : status;
+}
+
+/**
+ * Runs a subcommand once. Returns `MOUNT_EXITED_MESSAGE` if the directory was unmounted or remounted meanwhile, so that the caller
+ * restarts it.
+ */
+async function attempt(
+  command: MountCommand,
+  { kind, directory: mountPoint }: ControlCommand,
+  context: CommandContext,
+  wasUnmounted: boolean,
+): Promise<number | typeof MOUNT_EXITED_MESSAGE> {
+  const location = locateMount(mountPoint, context.reporter);
+  if (typeof location === "number") return location;
+  const { directory, stateDirectory } = location;
+  const control = await connectToMount(stateDirectory.path);
+  try {
+    const waited = control === null ? await waitForUpload(stateDirectory, mountPoint, context) : "no";
+    if (waited === "mounted") return MOUNT_EXITED_MESSAGE;
+    const hasWaited = control === null && (waited === "yes" || wasUnmounted);
+    const isDead = control === null && unmountIfStale(directory);
+    const leftoverChanges = control === null ? await readUncommittedChanges(stateDirectory) : null;
+    if (leftoverChanges === "damaged")
+      return kind === "discard"
+        ? await discard(stateDirectory, control, mountPoint, context)
+        : failDamagedChanges(context.reporter, mountPoint, stateDirectory);
+    const found = stateDirectory.read();
+    if (found === null || (control === null && leftoverChanges === null)) {
+      if ((hasWaited && kind !== "discard") || (isDead && kind === "end")) return SYSEXIT.ok;
+      if (hasWaited && kind === "discard") context.reporter.note(`warning: ${UPLOADED_ON_UNMOUNT_WARNING}`);
+      return failNotMounted(context.reporter, mountPoint);
+    }
+    const { isWritable, isCommitOnly = false } = found.record;
+    if (kind !== "end" && !isWritable)
+      return context.reporter.fail(
+        "usage",
+        `${quoted(mountPoint)} is mounted read-only, so it has no changes`,
+        SYSEXIT.usage,
+      );
+    if (kind === "discard") return await discard(stateDirectory, control, mountPoint, context);
+    const keepsChanges = kind === "end" && isCommitOnly;
+    const upload = (connection: ControlClient | null): Promise<number | typeof MOUNT_EXITED_MESSAGE> => {
+      const releaseLock = connection === null ? null : stateDirectory.joinLock();
+      const own = { directory: mountPoint, stateDirectory };
+      const coordination = {
+        control: connection,
+        waitsIfBusy: kind === "end",
+        sharesLock: releaseLock !== null,
+      };
+      return commit(withSavedOptions(command, found.record), own, coordination, context).finally(releaseLock);
+    };
+    const status = isWritable && !keepsChanges ? await upload(control) : SYSEXIT.ok;
+    if (
+      kind === "end" &&
+      typeof status === "number" &&
+      status !== SYSEXIT.ok &&
+      (await isMounted(stateDirectory))
+    )
+      context.reporter.note(
+        `${quoted(mountPoint)} is still mounted: run \`umount\` to retry the upload and keep the changes locally if it fails, or \`ciruela mount discard\` to discard them`,
+      );
+    const keptMessage = `the changes in ${quoted(mountPoint)} are kept on this machine: deploy them with \`ciruela mount commit\``;
+    if (keepsChanges && control === null) context.reporter.note(keptMessage);
+    if (kind === "commit" || status !== SYSEXIT.ok || control === null) return status;
+    const { trouble: error } = await requestWhenIdle(control, { ask: "end" });
+    if (error !== null && error !== MOUNT_EXITED_MESSAGE)
+      return context.reporter.fail("no_mount", `${quoted(directory)}: ${error}`, SYSEXIT.local);
+    await control.closed;
+    if (!isWritable) return status;
+    // The mount process uploads any changes made since our commit. It has no terminal to report a failure, so wait and
+    // check here.
+    if ((await waitForUpload(stateDirectory, mountPoint, context)) === "mounted") {
+      context.reporter.note(`${quoted(mountPoint)} was mounted again in the meantime`);
+      return status;
+    }
+    if ((await readUncommittedChanges(stateDirectory)) === null) return status;
+    if (!keepsChanges) return await upload(null);
+    context.reporter.note(keptMessage);
+    return status;
+  } finally {
+    control?.close();
+  }
+}
+
+/**
+ * Waits for the process of an unmounted directory to finish uploading, because only one process may upload the changes.
+ * Returns "yes" if it had to wait, "no" if not, and "mounted" if the directory has been mounted again.
+ */
+async function waitForUpload(
+  stateDirectory: MountStateDirectory,
+  mountPoint: string,
+  { reporter }: CommandContext,
+): Promise<"yes" | "no" | "mounted"> {
+  const startedAt = performance.now();
+  let hasNotified = false;
+  let hasWaited = false;
+  while (stateDirectory.read() !== null && !stateDirectory.lock()) {
+    if (await isMounted(stateDirectory)) return "mounted";
+    hasWaited = true;
+    if (!hasNotified && performance.now() - startedAt > WAIT_NOTICE_DELAY_MS) {
+      reporter.note(`waiting for the changes in ${quoted(mountPoint)} to be uploaded`);
+      hasNotified = true;
+    }
+    await setTimeout(LOCK_RETRY_MS);
+  }
+  return hasWaited ? "yes" : "no";
+}
+
+async function discard(
+  stateDirectory: MountStateDirectory,
+  control: ControlClient | null,
+  mountPoint: string,
+  context: CommandContext,
+): Promise<number | typeof MOUNT_EXITED_MESSAGE> {
+  const image = stateDirectory.read()?.record.image;
+  const wasSent = image !== undefined && stateDirectory.uploadLog.hasAttempts(image);
+  if (control === null) stateDirectory.remove();
+  const { trouble: error, note } =
+    control === null ? SUCCESS_REPLY : await control.request({ ask: "discard" });
+  if (error === MOUNT_EXITED_MESSAGE) return MOUNT_EXITED_MESSAGE;
+  if (error !== null)
+    return context.reporter.fail(
+      "no_mount",
+      `${quoted(mountPoint)}: ${error}`,
+      error === MOUNT_BUSY_MESSAGE ? SYSEXIT.again : SYSEXIT.local,
+    );
+  context.reporter.note(`the changes in ${quoted(mountPoint)} were discarded`);
+  if (wasSent) context.reporter.note(`warning: ${ALREADY_SENT_WARNING}`);
+  if (note !== undefined) context.reporter.note(`note: ${quoted(mountPoint)} shows ${note}`);
+  return SYSEXIT.ok;
+}
+
+type CommitCoordination = {
+  readonly control: ControlClient | null;
+  /** If true, wait for another command that is uploading the changes, instead of failing. */
+  readonly waitsIfBusy: boolean;
+  /** True if this command shares the state directory's lock with the mount process. */
+  readonly sharesLock: boolean;
+};
+
+async function commit(
+  command: MountCommand,
+  location: MountLocation,
+  { control, waitsIfBusy, sharesLock }: CommitCoordination,
+  context: CommandContext,
+): Promise<number | typeof MOUNT_EXITED_MESSAGE> {
+  const { stateDirectory, directory } = location;
+  const unchanged = (): number => {
+    context.reporter.note(`${quoted(directory)} has no changes: nothing was uploaded`);
+    return SYSEXIT.ok;
+  };
+  const first = await readUncommittedChanges(stateDirectory);
+  if (first === null) return unchanged();
+  // Load the keys before blocking writes, so that applications do not wait for a passphrase prompt. A closed cluster
+  // also needs the keys to serve blocks.
+  const keys = await loadMountKeys(command, context);
+  if (typeof keys === "number") return keys;
+  const allowEmpty =
+    command.allowEmpty || (first !== "damaged" && (await confirmEmptyCommit(first, directory, command)));
+  const hold = { ask: "hold" } as const;
+  const { trouble: busy } =
+    control === null
+      ? SUCCESS_REPLY
+      : await (waitsIfBusy ? requestWhenIdle(control, hold) : control.request(hold));
+  if (busy === MOUNT_EXITED_MESSAGE) return MOUNT_EXITED_MESSAGE;
+  if (busy !== null) return context.reporter.fail("no_mount", `${quoted(directory)}: ${busy}`, SYSEXIT.again);
+  const localChanges = await readUncommittedChanges(stateDirectory);
+  if (localChanges === null) return unchanged();
+  if (localChanges === "damaged") return failDamagedChanges(context.reporter, directory, stateDirectory);
+  releaseReservedSpace(stateDirectory.path);
+  const { record, text, index } = localChanges;
+  const { cacheBytes = 0 } = record;
+  const versions = createMountVersionSource(command, record.path, NO_TRUST, {
+    accessMs: BLOCK_TIMEOUT_MS,
+    cacheBytes,
+  });
+  // Open the base version, which supplies the rest of any block that was only partly overwritten.
+  const opened = await versions.byImageId(index.image, text);
+  if (!opened.ok) return failRead(context.reporter, record.path, opened);
+  const version = opened.value;
+  const uploadCommand = { ...command, path: record.path, allowEmpty };
+  const { status, image } = await runWithCleanup(
+    () => uploadMountChanges(uploadCommand, version, context.reporter, location, keys, localChanges.draft),
+    (exited) => {
+      const remedy = "run `ciruela mount commit` again to resume";
+      if (exited) context.reporter.note(`${formatChangesLocation(location, record.path)}; ${remedy}`);
+    },
+  );
+  if (status !== SYSEXIT.ok || control === null) {
+    if (status === SYSEXIT.ok)
+      await cleanUpAfterCommit(localChanges, version, image, stateDirectory, versions);
+    version.close();
+    return status;
+  }
+  const { trouble: error } = await control.request({ ask: "settle", image: image ?? index.image });
+  // The mount process was killed. Unless it had already switched to the new version, nothing was written since we
+  // blocked writes, so clean up here.
+  if (
+    error === MOUNT_EXITED_MESSAGE &&
+    sharesLock &&
+    image !== null &&
+    stateDirectory.read()?.record.image !== image
+  )
+    await cleanUpAfterCommit(localChanges, version, image, stateDirectory, versions);
+  else if (error !== null && error !== MOUNT_EXITED_MESSAGE)
+    context.reporter.note(`warning: ${quoted(directory)} still shows the previous version: ${error}`);
+  version.close();
+  return status;
+}
+
+/** Sends a request to the mount process, retrying while another command is uploading the changes. */
+async function requestWhenIdle(control: ControlClient, request: ControlRequest): Promise<ControlResponse> {
+  for (;;) {
+    const reply = await control.request(request);
+    if (reply.trouble !== MOUNT_BUSY_MESSAGE) return reply;
+    await setTimeout(LOCK_RETRY_MS);
+  }
+}
+
+/**
+ * Asks the user to confirm a commit that would remove every file. This runs before writes are blocked, so applications
+ * do not wait.
+ */
+async function confirmEmptyCommit(
+  { index, record, draft }: UncommittedChanges,
+  directory: string,
+  { json }: MountCommand,
+): Promise<boolean> {
+  const loss = detectEmptiedTree(index, draft);
+  if (loss === null || json || !isInteractive()) return false;
+  return promptYesNo(`${emptiedTreeMessage(directory, record.path, loss)}. Upload it anyway?`);
+}
+
+/**
+ * Removes the state directory after its changes were uploaded without a running mount. Only the file times are saved,
+ * for later mounts.
+ */
+async function cleanUpAfterCommit(
+  { index }: UncommittedChanges,
+  version: VersionReader,
+  image: ImageId | null,
+  stateDirectory: MountStateDirectory,
+  versions: MountVersionSource,
+): Promise<void> {
+  try {
+    if (image !== null) {
+      const tree = createOverlayTree({
+        version,
+        times: await versions.times.timesOf(version),
+        changes: stateDirectory.changes,
+      });
+      await rebaseTree(tree, index.image, image, stateDirectory, versions, () => () => undefined);
+      tree.close();
+    }
+  } catch {
+    // The local file times could not be saved, so later mounts will use the servers' modification times.
+  }
+  stateDirectory.remove();
+}

@@ -1,0 +1,210 @@
+/**
+ * Serves a version at a local mount point until it is unmounted.
+ *
+ *   mount -> report success and detach from the terminal -> unmount -> upload or keep the changes (`unmount.ts`)
+ */
+import type { ImageId } from "../../../kernel/core/model/ids.ts";
+import { detachFromTerminal } from "../../mount/lifecycle/daemonise.ts";
+import { type DiscardResult, mountTree } from "../../mount/lifecycle/mount-session.ts";
+import {
+  withSpaceReservation,
+  openSpaceReservation,
+  type SpaceReservation,
+  releaseReservedSpace,
+} from "../../mount/commit/space-reservation.ts";
+import { withPrefetchOnWrite } from "../../mount/reader/prefetch.ts";
+import type { StaleEntries } from "../../mount/tree/versions/switch-version.ts";
+import { createOverlayTree, type OverlayTree } from "../../mount/tree/overlay-tree.ts";
+import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import { osErrorName } from "../../process/io/os-error.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import { formatOrigin } from "../output/notices/version-origin.ts";
+import { READ_REASONS } from "../output/reason-codes.ts";
+import { quoted } from "../output/text-formatting.ts";
+import { recordUploadArrival } from "./await-upload.ts";
+import { followVersions, type VersionFollower } from "./follow.ts";
+import { finishUnmount } from "./unmount.ts";
+import { failStateDirectoryWrite, createMountRecord, type ActiveMount } from "./context.ts";
+import { type MountSignature, mountSignatureOf } from "./signer.ts";
+import { openNewestWithTimeout, rebaseTree } from "./versions.ts";
+
+export async function serveMount(
+  first: VersionReader,
+  signature: MountSignature,
+  mount: ActiveMount,
+): Promise<number> {
+  const { command, others, uploadCommand, wanted, context, location, versions } = mount;
+  const { reporter, stop } = context;
+  const { directory, stateDirectory } = location;
+  const { path, mode, accessMs, isShared } = wanted;
+  const isWritable = mode === "write";
+  let version = first;
+  const prepareRecord = ({ index, text }: VersionReader, signing: MountSignature): (() => void) => {
+    const own = { directory, path, isWritable, image: index.image, ...signing };
+    return stateDirectory.prepare(createMountRecord(command, wanted, others, own), text);
+  };
+  const prepareRemoteRecord = (next: VersionReader): (() => void) =>
+    prepareRecord(next, mountSignatureOf(next, command));
+  const prepareOwnRecord = (next: VersionReader): (() => void) =>
+    prepareRecord(next, { signedMs: next.origin.timestamp });
+  const times = await versions.times.timesOf(version);
+  let reserve: SpaceReservation | null = null;
+  let tree: OverlayTree;
+  try {
+    prepareRecord(version, signature)();
+    if (isWritable) reserve = openSpaceReservation(stateDirectory.path, version.text.length);
+    tree = createOverlayTree({ version, times, changes: isWritable ? stateDirectory.changes : null });
+  } catch (error) {
+    if (osErrorName(error) === null) throw error;
+    return failStateDirectoryWrite(reporter, stateDirectory, error);
+  }
+  const renewReserve = (): void => {
+    try {
+      reserve?.reset(version.text.length);
+    } catch {
+      // The disk is full, so the reserved space cannot be restored. Writes will succeed again once space is freed.
+    }
+  };
+  const settle = async (image: ImageId): Promise<StaleEntries> => {
+    const settled = await rebaseTree(
+      tree,
+      version.index.image,
+      image,
+      stateDirectory,
+      versions,
+      prepareOwnRecord,
+    );
+    version = settled.version;
+    return settled.outdated;
+  };
+  const discard = async (isAwaited: () => boolean): Promise<DiscardResult | null> => {
+    const found = await openNewestWithTimeout(versions);
+    const next = found.ok ? { ...found, times: await versions.times.timesOf(found.value) } : found;
+    // The discard command was interrupted, for example by Ctrl-C, so the user still expects the changes to exist.
+    if (!isAwaited()) {
+      if (next.ok) next.value.close();
+      return null;
+    }
+    releaseReservedSpace(stateDirectory.path); // Free the reserved space first, because a full disk is a likely reason to discard changes.
+    if (!next.ok) {
+      const outdated = tree.discard();
+      stateDirectory.uploadLog.clear();
+      const [why] = READ_REASONS[next.code];
+      return {
+        outdated,
+        note: `the version that the changes were based on, which may not be the newest: ${why}`,
+      };
+    }
+    const writeRecord = prepareRemoteRecord(next.value);
+    version = next.value;
+    const outdated = tree.discard({ version, times: next.times });
+    writeRecord();
+    stateDirectory.uploadLog.clear();
+    return { outdated };
+  };
+  const unmounted = new AbortController();
+  const watchPendingUpload = (): void => {
+    const { image } = version.index;
+    const pollOptions = { port: command.port, entryPoints: command.clusters[0]?.entryPoints ?? [] };
+    recordUploadArrival(path, pollOptions, stateDirectory.uploadLog, image, unmounted.signal).catch(
+      (error: unknown) => {
+        // An OS error is harmless here, because the next commit queries the servers itself.
+        if (osErrorName(error) === null) throw error;
+      },
+    );
+  };
+  let follower: VersionFollower | null = null;
+  const mounted = await mountTree({
+    directory,
+    isShared,
+    tree: reserve === null ? tree : withPrefetchOnWrite(withSpaceReservation(tree, reserve)),
+    stateDirectory: stateDirectory.path,
+    isPinned: mode === "pinned",
+    catchUp: mode === "follow" ? async () => follower?.catchUp() : null,
+    accessMs,
+    totalBytes: () => version.index.totalBytes,
+    settle,
+    discard,
+    released() {
+      renewReserve();
+      watchPendingUpload();
+    },
+    crashed: (error) => reporter.note(`internal error, please report it: ${String(error)}`),
+  });
+  if (!mounted.ok) {
+    tree.close();
+    const name = quoted(wanted.directory);
+    if (mounted.code === "destination")
+      return reporter.fail("destination", `${name} ${mounted.detail}`, SYSEXIT.usage);
+    return reporter.fail("no_mount", `${name} cannot be mounted: ${mounted.detail}`, SYSEXIT.local);
+  }
+  const { detach, unmounted: gone, invalidateCaches } = mounted.value;
+  let isStopped = false;
+  stop.addEventListener("abort", () => {
+    isStopped = true;
+    detach();
+  });
+  stateDirectory.writeKeepReason(null);
+  printMounted(version, mount, tree.isChanged);
+  if (!wanted.isForeground) {
+    reporter.result(SYSEXIT.ok, Math.round(performance.now()));
+    detachFromTerminal(stateDirectory.log);
+  }
+  versions.times.store(version, tree.times);
+  watchPendingUpload();
+  if (mode === "follow") {
+    const switchTo = async (opened: VersionReader): Promise<void> => {
+      const times = await versions.times.timesOf(opened);
+      version = opened;
+      try {
+        prepareRemoteRecord(version)();
+      } catch {
+        // If the disk is full, the record is not updated and `ciruela mount list` shows the previous version.
+      }
+      await invalidateCaches(tree.switchTo({ version: opened, times }));
+    };
+    follower = followVersions(version, {
+      command: uploadCommand,
+      path,
+      newest: versions.newest,
+      reporter,
+      switchTo,
+      gone,
+    });
+  }
+  await gone;
+  unmounted.abort();
+  reserve?.close();
+  releaseReservedSpace(stateDirectory.path);
+  const status = await finishUnmount(tree, version, mount, () => isStopped, prepareOwnRecord);
+  tree.close();
+  return status;
+}
+
+function printMounted(
+  { index, origin }: VersionReader,
+  { wanted, location, context: { reporter } }: ActiveMount,
+  isChanged: boolean,
+): void {
+  const { path, mode, directory: mountPoint } = wanted;
+  const { directory, stateDirectory } = location;
+  const { timestamp } = origin;
+  const description = isChanged
+    ? `${path}: ${index.image}, with your uncommitted changes`
+    : formatOrigin(path, index.image, origin);
+  reporter.note(`${quoted(mountPoint)} shows ${description}`);
+  reporter.data(
+    null,
+    jsonObject("mount", {
+      directory,
+      path,
+      image: index.image,
+      signed: timestamp === null ? null : new Date(timestamp).toISOString(),
+      writable: mode === "write",
+      mounted: true,
+      changed: isChanged,
+      folder: stateDirectory.path,
+    }),
+  );
+}

@@ -1,0 +1,84 @@
+/**
+ * Formats messages about which servers an upload is waiting for and why, and about servers that join or leave the
+ * cluster.
+ */
+import {
+  type OutstandingServer,
+  type UploaderReport,
+  WAIT_CAUSES,
+  type WaitCause,
+} from "../../../../kernel/boundary/upload-events.ts";
+import { clusterLabelOf } from "../../args/hosts.ts";
+import { formatUploadName } from "../plain/messages.ts";
+import { explainMissingServer, formatServerName } from "./server-descriptions.ts";
+import { printable } from "../text-formatting.ts";
+
+type WaitingReport = Extract<UploaderReport, { type: "waiting" }>;
+
+/** Labels for the causes of a wait, short enough for a terminal's status line. */
+export const WAIT_CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
+  unreachable: "unreachable",
+  no_response: "awaiting response",
+  fetching: "fetching",
+  no_source: "no source",
+  check: "running check",
+  canary: "waiting for canaries",
+  after: "running after",
+  unconfirmed: "not confirmed",
+  pending: "waiting for",
+};
+
+/** If more than this many servers are waiting for the same reason, they are summarised on one line. */
+const DETAILED_SERVERS_MAX = 3;
+const NAMES_MAX = 10;
+
+export function formatWaitingLines(
+  report: WaitingReport,
+  servers: readonly OutstandingServer[],
+): readonly string[] {
+  const lines = WAIT_CAUSES.flatMap((cause) => {
+    const group = servers.filter((server) => server.cause === cause);
+    if (group.length <= DETAILED_SERVERS_MAX)
+      return group.map(
+        (server) => `waiting for ${formatServerName(server)}: ${explainMissingServer(server)}`,
+      );
+    const names = group.slice(0, NAMES_MAX).map(formatServerName).join(", ");
+    const label = cause === "pending" ? "no receipt yet" : WAIT_CAUSE_LABELS[cause];
+    return [
+      `waiting for ${group.length} servers (${label}): ${names}${group.length > NAMES_MAX ? ", ..." : ""}`,
+    ];
+  });
+  if (report.shortfall !== null) lines.push(formatServerShortfall(report.shortfall));
+  return lines.map((line) => `${formatUploadName(report)}: ${line}`);
+}
+
+export function formatServerShortfall({
+  required,
+  confirmed,
+}: NonNullable<WaitingReport["shortfall"]>): string {
+  return `waiting for more servers: --confirm requires ${required}, but only ${confirmed} are known; add a server, or lower --confirm`;
+}
+
+export function formatMembershipChange(
+  { cluster, change, server }: Extract<UploaderReport, { type: "membership" }>,
+  name: string = formatServerName(server),
+): string {
+  const description =
+    change === "left"
+      ? "is no longer in the peer list of any server; no longer waiting for it"
+      : "has joined the cluster; waiting for it too";
+  return `${printable(clusterLabelOf(cluster))}: ${name} ${description}`;
+}
+
+/** Filters the reports of a command with many uploads, so that an unreachable server is reported once and not for each path. */
+export function createOutageFilter(): (report: WaitingReport) => readonly OutstandingServer[] {
+  const unreachable = new Set<string>();
+  return ({ cluster, changed }) =>
+    changed.filter(({ address, cause }) => {
+      const key = `${cluster} ${address}`;
+      if (cause !== "unreachable") unreachable.delete(key);
+      else if (unreachable.has(key)) return false;
+      else unreachable.add(key);
+      return true;
+    });
+}

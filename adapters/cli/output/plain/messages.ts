@@ -1,0 +1,406 @@
+/**
+ * Formats the progress and result messages of the plain-text output.
+ *
+ * Scripts match some lines that 0.6.12 printed, so these must keep their form (see `docs/compatibility.md`):
+ * `Ciruela VERSION: read N private keys`, `Done ID. Indexed ...`, `Progress of`, `Upload to`,
+ * `Upload error: network error:`, `fetched from` (the servers that have the image), `rejected by` and `N servers left`.
+ */
+import { join } from "node:path";
+import { failedEvent } from "../../../../kernel/core/model/hook-report.ts";
+import type { UploaderReport, ServerName } from "../../../../kernel/boundary/upload-events.ts";
+import { clusterLabelOf } from "../../args/hosts.ts";
+import { type OutputState, outstandingServersOf, type UploadStatus } from "../upload-state.ts";
+import { UPLOAD_OUTCOME_TEXTS, explainUploadReason, explainSourceReason } from "../reason-codes.ts";
+import { formatMissingServer, formatServerName } from "../notices/server-descriptions.ts";
+import {
+  formatBytes,
+  formatClock,
+  formatElapsed,
+  formatByteProgress,
+  printable,
+  quoted,
+} from "../text-formatting.ts";
+import { authFailureAdvice } from "../notices/auth-failures.ts";
+
+const NAMES_MAX = 3;
+/**
+ * Rejection code for a path with another upload in progress. With `--append-weak`, the client waits for that upload to
+ * end.
+ */
+export const UPLOAD_IN_PROGRESS = "already_uploading_different_version";
+
+export const NO_KEY_WARNING =
+  "warning: no private key was found, so servers will reject the upload: create one with `ssh-keygen -t ed25519`, or specify one with -i";
+
+export function formatUploadName({
+  cluster,
+  path,
+}: {
+  readonly cluster: string;
+  readonly path: string;
+}): string {
+  return printable(`${clusterLabelOf(cluster)}:${path}`);
+}
+
+export function formatKeyLines(
+  version: string,
+  publicKeys: readonly string[],
+  warnings: readonly string[],
+): readonly string[] {
+  const count = `${publicKeys.length} private key${publicKeys.length === 1 ? "" : "s"}`;
+  return [
+    ...warnings.map((warning) => `warning: ${printable(warning)}`),
+    ...(publicKeys.length === 0 ? [NO_KEY_WARNING] : []),
+    `Ciruela ${version}: read ${count}, listing public:`,
+    ...publicKeys.map((key) => `  ${key}`),
+  ];
+}
+
+export function formatScanResult(
+  report: Extract<UploaderReport, { type: "scanned" }>,
+  elapsedMs: number,
+): string {
+  const { image, directories, files, links, bytes } = report;
+  const counts = `${directories} dirs, ${files} files, ${links} symlinks`;
+  return `Done ${image.slice(0, 8)}. Indexed ${counts} (${formatBytes(bytes)}) in ${formatElapsed(elapsedMs)}.`;
+}
+
+/** Returns warnings about source files that are skipped, or whose permissions will differ on the servers. */
+export function formatSourceWarnings(
+  report: Extract<UploaderReport, { type: "scanned" }>,
+): readonly string[] {
+  const { source, skipped, closed, closedCount, privileged = [] } = report;
+  const warning = (
+    what: string,
+    names: readonly string[],
+    count = names.length,
+    more = ", ...",
+  ): string[] => {
+    const list = names.slice(0, NAMES_MAX).map(quoted).join(", ") + (count > NAMES_MAX ? more : "");
+    return count === 0 ? [] : [`warning: ${quoted(source)}: ${what}: ${list}`];
+  };
+  const why = "because file modes are not copied";
+  const privateWarning = `private files will be readable by all users on the servers, ${why}`;
+  return [
+    ...warning("sockets, pipes and devices are not uploaded", skipped),
+    ...warning(privateWarning, closed, closedCount, `, ... (${closedCount} in total)`),
+    ...warning(`programs will lose their setuid or setgid bit on the servers, ${why}`, privileged),
+  ];
+}
+
+export function formatScanProgress({
+  source,
+  bytes,
+  bytesTotal,
+}: Extract<UploaderReport, { type: "scan" }>): string {
+  return `Indexing ${quoted(source)}: ${formatByteProgress(bytes, bytesTotal)}`;
+}
+
+/** Formats one line that explains why a server rejected or aborted an upload, and what to do about it. */
+export function formatRejection(
+  report: Extract<UploaderReport, { type: "rejected" | "aborted" }>,
+  publicKeys: readonly string[],
+): string {
+  const verb = report.type === "rejected" ? "rejected by" : "aborted by";
+  const host =
+    report.type === "rejected"
+      ? report.host
+      : formatServerName({
+          address: report.address ?? null,
+          hostname: report.hostname ?? (report.address ? null : report.host),
+        });
+  const reason = printable(report.reason);
+  const isAwaited = report.type === "rejected" && !report.fatal && report.reason === UPLOAD_IN_PROGRESS;
+  const explanation = isAwaited
+    ? "waiting for another upload to this path to finish"
+    : report.type === "aborted" && report.detail !== undefined
+      ? printable(report.detail)
+      : explainUploadReason(report.reason);
+  const file = report.type === "aborted" && report.file !== undefined ? ` (${report.file})` : "";
+  const keys = publicKeys.length === 0 ? "none" : publicKeys.join(", ");
+  const tried = report.reason === "signature_mismatch" ? `; public keys tried: ${keys}` : "";
+  return `${formatUploadName(report)}: ${verb} ${printable(host)}: ${reason}${file}${explanation === null ? "" : `: ${explanation}`}${tried}`;
+}
+
+/** Formats the status and output of a failed hook, line by line. Returns no lines if no hook failed. */
+export function formatHookFailure(
+  report: Extract<UploaderReport, { type: "received" | "aborted" }>,
+): readonly string[] {
+  const { hooks, host, address = null, hostname = null } = report;
+  const event = hooks ? failedEvent(hooks) : null;
+  if (!hooks || event === null) return [];
+  const name = formatServerName({ address, hostname: hostname ?? (address === null ? host : null) });
+  const lines = hooks.output.split("\n").filter((line) => line.trim() !== "");
+  return [
+    `${formatUploadName(report)}: \`${event}\` on ${name}: ${printable(hooks.how)}`,
+    ...lines.map((line) => `    ${printable(line)}`),
+  ];
+}
+
+/**
+ * Returns the servers that reported no passed check hook, provided that others did. A restart makes a server forget its
+ * check result.
+ */
+export function uncheckedServers({ holders, hooks }: UploadStatus): readonly ServerName[] {
+  const isChecked = ({ machine }: (typeof holders)[number]): boolean =>
+    machine !== null && hooks.get(machine)?.check === "passed";
+  const others = holders.filter((each) => !isChecked(each));
+  return others.length === holders.length ? [] : others;
+}
+
+export function formatUncheckedNote(upload: UploadStatus): string | null {
+  const others = uncheckedServers(upload);
+  if (others.length === 0) return null;
+  return `note: ${formatUploadName(upload)}: ${formatNameList(others.map(formatServerName), ", ...")} ran no check hook, or ran it before a restart`;
+}
+
+/**
+ * Warns that the newest signature is dated in the future. Servers accept signatures a few minutes ahead, so either
+ * client's clock may be wrong.
+ */
+export function formatSlowClockWarning(
+  { behindMs, isDoubted }: Extract<UploaderReport, { type: "slow_clock" }>,
+  now: number = Date.now(),
+): string {
+  const times = `this machine ${formatUtcTime(now)}, signature ${formatUtcTime(now + behindMs)}`;
+  const ahead = `the newest signature is at least ${formatClock(behindMs)} ahead of this machine's clock (${times})`;
+  if (isDoubted === true)
+    return `warning: ${ahead}, and was not made by a key that you trust: this upload is signed with the local time, so that version takes precedence; correct this clock if it is slow`;
+  return `warning: ${ahead}: either this clock is slow, or the previous client's clock was fast; synchronise the clocks`;
+}
+
+/**
+ * Warns of clock skew between this machine and a server, and names the wrong clock if the other servers agree on the
+ * time.
+ */
+export function formatClockSkewWarning(report: Extract<UploaderReport, { type: "clocks" }>): string {
+  const { host: address, hostname, aheadMs, wall, wrong, agreeing } = report;
+  const name = formatServerName({ address, hostname });
+  const times = `its clock shows ${formatUtcTime(wall + aheadMs)}, this machine ${formatUtcTime(wall)}`;
+  const others = `${agreeing} other server${agreeing === 1 ? " agrees" : "s agree"} with`;
+  const remedy = {
+    server: `${others} this machine: correct the clock of ${name}`,
+    client: `${others} that server: correct the clock of this machine`,
+    none: "synchronise the clocks",
+  }[wrong ?? "none"];
+  return `warning: ${name}: ${times}; ${remedy}`;
+}
+
+/** Formats a time in UTC, truncated to whole seconds. */
+function formatUtcTime(ms: number): string {
+  return `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
+}
+
+const MISSING_SERVER_LINES_MAX = 10;
+
+/** Lists each server that is missing the image, with the reason. Printed when an upload ends or is interrupted. */
+export function formatMissingServers(upload: UploadStatus): readonly string[] {
+  const missing = outstandingServersOf(upload);
+  const isRejected = isRejectedByAll(upload);
+  const more = missing.slice(MISSING_SERVER_LINES_MAX).map(formatServerName);
+  return [
+    ...missing.slice(0, MISSING_SERVER_LINES_MAX).map((server) => formatMissingServer(server, isRejected)),
+    ...(more.length > 0
+      ? [`missing: ${more.length} more servers, which --json lists: ${more.join(", ")}`]
+      : []),
+  ];
+}
+
+/** Returns true if the upload has failed and every server that responded rejected or aborted it. */
+function isRejectedByAll(upload: UploadStatus): boolean {
+  const { finished, accepted, rejected, aborted, missing } = upload;
+  if (finished === null || finished.ok || holderNamesOf(upload).length > 0 || upload.whole.size > 0)
+    return false;
+  const hasRejected = (host: string): boolean =>
+    rejected.has(host) || missing.some(({ address, refusal }) => address === host && refusal !== null);
+  return rejected.size + aborted.size > 0 && accepted.every(hasRejected);
+}
+
+/** Returns the names of the servers that have the image. */
+function holderNamesOf({ holders, received }: UploadStatus): readonly string[] {
+  return holders.length === 0 ? received : holders.map(formatServerName);
+}
+
+/** Returns the names of the servers from which the client still expects a receipt. */
+function outstandingNamesOf({ missing, waitingFor }: UploadStatus): readonly string[] {
+  const outstanding = missing.filter(({ refusal }) => refusal === null);
+  return missing.length === 0 ? waitingFor : outstanding.map(formatServerName);
+}
+
+export function formatConnectionFailure(report: Extract<UploaderReport, { type: "unreachable" }>): string {
+  const remedy =
+    authFailureAdvice(report.host) ?? "check the host name and port, and that ciruela-server is running";
+  return `${printable(clusterLabelOf(report.cluster))}: cannot connect to ${printable(report.host)}: ${printable(report.reason)}; ${remedy}`;
+}
+
+export function formatSourceError({
+  source,
+  code,
+  detail,
+}: Omit<Extract<UploaderReport, { type: "error" }>, "type">): string {
+  // A missing root is probably a typo, so it gets different advice from an entry that was removed during the scan.
+  if (code === "missing" && detail.startsWith("root:"))
+    return `${quoted(source)}: no such directory: check the path`;
+  if (code === "changed_while_uploaded")
+    return `${quoted(join(source, detail))} changed during the upload: try again when nothing is writing to the source`;
+  const explanation = explainSourceReason(code) ?? printable(code);
+  return `${quoted(source)}: ${explanation} (${printable(code)}: ${printable(detail)})`;
+}
+
+/**
+ * Formats the only line that an upload prints on stdout. Scripts match it, so it says "servers" even for a single
+ * server.
+ */
+export function formatSafeToDisconnect({
+  servers,
+  image,
+}: Extract<UploaderReport, { type: "safe" }>): string {
+  return `safe to disconnect: ${servers} servers hold all blocks of ${image}`;
+}
+
+export function formatUploadProgress(upload: UploadStatus): string {
+  const { bytes, bytesTotal, held, bytesPerSecond, remainingMs } = upload;
+  const rate = bytesPerSecond > 0 ? `, ${formatBytes(bytesPerSecond)}/s` : "";
+  const remaining = remainingMs === null ? "" : `, ${formatClock(remainingMs)} left`;
+  const amount = ` (${formatByteProgress(bytes, bytesTotal)} sent${rate}${remaining})`;
+  // Prefer the percentage that the servers have, because they reuse old files and the bytes sent understate the
+  // progress.
+  const share =
+    held === null ? `${percentComplete(bytes, bytesTotal)}%` : `${held}% of the new data is on the servers`;
+  return `Progress of ${formatUploadName(upload)}: ${share}${amount}${formatRejections(upload)}${formatServersLeft(upload)}${formatThresholdHint(upload)}`;
+}
+
+/** Returns a whole percentage, capped at 100 because the same block may be sent to several servers. */
+export function percentComplete(bytes: number, total: number): number {
+  return total === 0 ? 100 : Math.min(100, Math.floor((bytes / total) * 100));
+}
+
+export function formatUploadResult(upload: UploadStatus): string {
+  const { finished, received } = upload;
+  if (finished === null) return formatUploadProgress(upload);
+  const time = ` in ${formatElapsed(finished.elapsedMs)}`;
+  if (!finished.ok) {
+    const { why } = finished;
+    const explanation = why === "received" ? UPLOAD_OUTCOME_TEXTS.rejected : UPLOAD_OUTCOME_TEXTS[why];
+    // Scripts written for 0.6.12 match "network error", so it is printed even for some failures unrelated to the
+    // network.
+    const where = ["source", "hook", "may_not_read", "canary_left"].includes(why) ? "" : "network error: ";
+    const holders = holderNamesOf(upload);
+    // The known-server count omits servers that rejected the upload immediately, so raise it to match the servers
+    // listed below.
+    const all = Math.max(finished.known, holders.length + upload.missing.length);
+    const left = isRejectedByAll(upload) ? "" : formatServersLeft(upload);
+    return `Upload error: ${where}${explanation}. Overall progress: ${formatUploadName(upload)}: fetched from ${formatHosts(holders, all)}${formatConfirmations(upload)}${formatRejections(upload)}${left}${time}${formatThresholdHint(upload)}`;
+  }
+  if (received.length === 0) {
+    // With `--append-weak`, an upload succeeds without deploying anything if the path already has a version.
+    return `Upload to ${formatUploadName(upload)}: skipped, the destination keeps its image${formatRejections(upload)}${time}`;
+  }
+  return `Upload to ${formatUploadName(upload)}: fetched from ${formatHosts(holderNamesOf(upload), finished.known)}${formatConfirmations(upload)}${formatRejections(upload)}${time}`;
+}
+
+/**
+ * Explains a failed upload in one sentence. A failed hook takes precedence over the rejections that it caused on other
+ * servers.
+ */
+export function formatUploadFailure({
+  finished,
+  hooks,
+  holders,
+  missing,
+  rejected,
+  aborted,
+}: UploadStatus): string {
+  for (const [machine, report] of hooks) {
+    const event = failedEvent(report);
+    if (event === null) continue;
+    const server = [...holders, ...missing].find((each) => each.machine === machine);
+    const last = report.output.trimEnd().split("\n").slice(-2).join("; ");
+    const outputTail = last === "" ? "" : `: ${printable(last)}`;
+    const where = server === undefined ? "a server" : formatServerName(server);
+    return `\`${event}\` on ${where}: ${printable(report.how)}${outputTail}`;
+  }
+  const [reason] = [...rejected.values(), ...aborted.values()];
+  const explanation = reason === undefined ? null : (explainUploadReason(reason) ?? reason);
+  return explanation === null ? UPLOAD_OUTCOME_TEXTS[finished?.why ?? "rejected"] : printable(explanation);
+}
+
+/** Describes the state of each upload when a signal interrupts the client. */
+export function formatInterruption(state: OutputState, signal: string): readonly string[] {
+  const uploads = [...state.uploads.values()];
+  // The request may be sent as soon as the scan ends, and it is enough to deploy an image whose blocks the servers
+  // already have.
+  const unanswered =
+    "no server has accepted the upload yet, but one may have received it: see `ciruela status`";
+  if (uploads.length === 0)
+    return [`${signal}: ${state.sizes.size === 0 ? "nothing was uploaded" : unanswered}`];
+  return uploads.map((upload) => {
+    const prefix = `${signal}: ${formatUploadName(upload)}:`;
+    const { received, finished } = upload;
+    if (finished?.ok === true)
+      return `${prefix} the upload has succeeded, fetched from ${formatHosts(holderNamesOf(upload), finished.known)}`;
+    if (received.length > 0) {
+      const one = received.length === 1;
+      const verbs = one ? ["has", "replicates"] : ["have", "replicate"];
+      return `${prefix} ${formatHosts(holderNamesOf(upload), received.length)} ${verbs[0]} all blocks of ${upload.image} and ${verbs[1]} them to the other servers`;
+    }
+    // These servers have all blocks, but are still running hooks or waiting for the canary servers.
+    const whole = [...upload.whole].filter((address) => !upload.rejected.has(address));
+    if (whole.length > 0) {
+      const has = `${formatHosts(whole, whole.length)} ${whole.length === 1 ? "has" : "have"} all blocks of ${upload.image}`;
+      return `${prefix} ${has}, and the deployment continues without this client; to cancel it, run \`ciruela release stop -d ${upload.path} HOST\``;
+    }
+    return upload.accepted.length > 0
+      ? `${prefix} no server has confirmed yet that it has all blocks of ${upload.image}: see \`ciruela status\`, or run the command again`
+      : `${prefix} ${unanswered}`;
+  });
+}
+
+function formatConfirmations({ servers, relayed }: UploadStatus): string {
+  const relays = [...new Set(relayed.values())].join(", ");
+  const how = relayed.size === 0 ? "" : ` (${relayed.size} relayed by ${relays})`;
+  return servers === 0 ? "" : `, confirmed by ${servers} hosts${how}`;
+}
+
+function formatRejections({ rejected, aborted }: UploadStatus): string {
+  return [
+    ...[...rejected].map(([host, reason]) => `, rejected by ${printable(host)}: ${printable(reason)}`),
+    ...[...aborted].map(([host, reason]) => `, aborted by ${printable(host)}: ${printable(reason)}`),
+  ].join("");
+}
+
+function formatServersLeft(upload: UploadStatus): string {
+  const names = outstandingNamesOf(upload);
+  return names.length === 0 ? "" : `, ${names.length} servers left: ${formatNameList(names, "[...]")}`;
+}
+
+/**
+ * Suggests lowering the `--early-*` thresholds for a stuck upload. By default, a three-server cluster needs all three
+ * servers.
+ */
+function formatThresholdHint({ finished, waitingFor, unmet, bytesPerSecond }: UploadStatus): string {
+  const isStuck =
+    finished === null ? bytesPerSecond === 0 && waitingFor.length > 0 : finished.why === "deadline";
+  const options = unmet.map((rule) => `--early-${rule}`).join(" and ");
+  return isStuck && unmet.length > 0 ? `; to succeed with fewer servers, lower ${options}` : "";
+}
+
+function formatHosts(names: readonly string[], known: number): string {
+  const hosts =
+    names.length > 0 && names.length <= NAMES_MAX ? names.map(printable).join(", ") : `${names.length} hosts`;
+  return known > names.length ? `${hosts} (out of ${known} hosts)` : hosts;
+}
+
+function formatNameList(names: readonly string[], more: string): string {
+  return names.slice(0, NAMES_MAX).map(printable).join(", ") + (names.length > NAMES_MAX ? more : "");
+}
+
+/** Formats the note that our change was deployed and another client has since deployed on top of it. */
+export function formatDeployedThenReplaced(path: string, winner: string): string {
+  return `note: ${printable(path)}: the change was deployed, and another deployment has been made on top of it: the servers now have ${winner}`;
+}
+
+/** Formats the error for a change that lost the race against another client's change. */
+export function formatSuperseded(path: string, winner: string): string {
+  return `${printable(path)}: superseded: another change was deployed first, and the servers now have ${winner}`;
+}

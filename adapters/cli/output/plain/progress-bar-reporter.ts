@@ -1,0 +1,49 @@
+/**
+ * A reporter that prints the plain lines of `line-reporter.ts` with progress bars below them. Used when stderr is a terminal
+ * and the concise format is off.
+ */
+import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import { createOutputState, applyReport } from "../upload-state.ts";
+import { createLineReporter, type LineReporterOptions } from "./line-reporter.ts";
+import { createLiveRegion } from "../live-region.ts";
+import { drawScan, drawUploads, type Screen } from "./progress-view.ts";
+import type { Reporter } from "../reporter.ts";
+
+export type ProgressBarOptions = LineReporterOptions & {
+  /** Returns the current terminal size, which changes when the user resizes the window. */
+  readonly screen: () => Screen;
+};
+
+export function createProgressBarReporter(options: ProgressBarOptions): Reporter {
+  const { stdout, stderr, screen } = options;
+  const state = createOutputState();
+  const region = createLiveRegion(stderr);
+  let scans = new Map<string, Extract<UploaderReport, { type: "scan" }>>();
+
+  function draw(): void {
+    const size = screen();
+    region.show([
+      ...[...scans.values()].slice(0, size.rows - 1).map((scan) => drawScan(scan, size)),
+      ...(scans.size > 0 ? [] : drawUploads([...state.uploads.values()], size)),
+    ]);
+  }
+
+  const lines = createLineReporter({
+    ...options,
+    stdout: region.above(stdout),
+    stderr: region.above(stderr),
+  });
+
+  return {
+    ...lines,
+    report(report) {
+      applyReport(state, report);
+      if (report.type === "scan") scans.set(report.source, report);
+      else if (report.type !== "progress") lines.report(report);
+      if (report.type === "scanned") scans.delete(report.source);
+      if (report.type === "error") scans = new Map();
+      draw();
+    },
+    result: () => region.erase(),
+  };
+}

@@ -1,0 +1,205 @@
+/**
+ * Renders progress bars and server states as lines that fit the terminal's width. The rendering depends only on the
+ * upload state and the screen size.
+ */
+import type { Address } from "../../../../kernel/core/model/ids.ts";
+import {
+  type UploaderReport,
+  type ServerName,
+  WAIT_CAUSES,
+} from "../../../../kernel/boundary/upload-events.ts";
+import type { UploadStatus } from "../upload-state.ts";
+import { formatUploadName, percentComplete } from "./messages.ts";
+import { formatServerName } from "../notices/server-descriptions.ts";
+import {
+  formatBytes,
+  formatClock,
+  formatByteProgress,
+  printable,
+  displayWidthOf,
+} from "../text-formatting.ts";
+import { WAIT_CAUSE_LABELS } from "../notices/waiting-messages.ts";
+
+export type Screen = { readonly columns: number; readonly rows: number; readonly color: boolean };
+
+const BAR_COLUMNS_MAX = 30;
+const BAR_COLUMNS_MIN = 8;
+export const GREEN = 32;
+export const YELLOW = 33;
+export const RED = 31;
+
+type ServerNamer = (server: ServerName) => string;
+
+/**
+ * Renders two lines for each running upload: a progress bar and the server states. Uploads that do not fit on the
+ * screen are only counted.
+ */
+export function drawUploads(
+  uploads: readonly UploadStatus[],
+  screen: Screen,
+  namerFor: (upload: UploadStatus) => ServerNamer = () => formatServerName,
+): readonly string[] {
+  const outstanding = uploads.filter(({ finished }) => finished === null);
+  const capacity = Math.max(1, Math.floor((screen.rows - 2) / 2));
+  const visible = outstanding.slice(0, capacity);
+  const more = outstanding.length - visible.length;
+  return [
+    ...visible.flatMap((upload) => [drawBar(upload, screen), drawHosts(upload, screen, namerFor(upload))]),
+    ...(more === 0 ? [] : [truncateToWidth(`and ${more} more uploads`, screen.columns)]),
+  ];
+}
+
+export function drawScan(scan: Extract<UploaderReport, { type: "scan" }>, screen: Screen): string {
+  const { source, bytes, bytesTotal } = scan;
+  return drawLine(
+    `Indexing ${printable(source)}`,
+    bytes,
+    bytesTotal,
+    formatAmount(bytes, bytesTotal),
+    screen,
+  );
+}
+
+export function drawDownload(
+  { path, bytes, bytesTotal }: Extract<UploaderReport, { type: "fetching" }>,
+  screen: Screen,
+): string {
+  return drawLine(printable(path), bytes, bytesTotal, formatAmount(bytes, bytesTotal), screen);
+}
+
+/** Returns the current size and colour support of the terminal on stderr. */
+export function currentScreen(): Screen {
+  const { columns, rows } = process.stderr;
+  const noColor = process.env["NO_COLOR"] ?? "";
+  return {
+    columns: columns > 0 ? columns : 80,
+    rows: rows > 0 ? rows : 24,
+    color: noColor === "" && process.env["TERM"] !== "dumb",
+  };
+}
+
+function drawBar(upload: UploadStatus, screen: Screen): string {
+  const { bytes, bytesTotal, held, bytesPerSecond, remainingMs } = upload;
+  const rate = bytesPerSecond > 0 ? ` ${formatBytes(bytesPerSecond)}/s` : "";
+  const remaining = remainingMs === null ? "" : ` ${formatClock(remainingMs)}`;
+  if (held === null)
+    return drawLine(
+      formatUploadName(upload),
+      bytes,
+      bytesTotal,
+      formatAmount(bytes, bytesTotal) + rate + remaining,
+      screen,
+    );
+  const numbers = `${held}% on the servers, ${formatBytes(bytes)} sent${rate}${remaining}`;
+  return drawLine(formatUploadName(upload), held, 100, numbers, screen);
+}
+
+function formatAmount(bytes: number, total: number): string {
+  return `${percentComplete(bytes, total)}% ${formatByteProgress(bytes, total)}`;
+}
+
+/**
+ * Renders a name, a progress bar and figures. On a narrow terminal the name is truncated first, then the bar is
+ * dropped.
+ */
+function drawLine(name: string, bytes: number, total: number, numbers: string, screen: Screen): string {
+  const columns = screen.columns - 1; // Some terminals wrap when the last column is written.
+  const left = columns - displayWidthOf(numbers) - 2;
+  const bar = Math.min(BAR_COLUMNS_MAX, Math.floor(left / 2) - 2);
+  if (bar < BAR_COLUMNS_MIN) return truncateToWidth(`${numbers} ${name}`, screen.columns);
+  const full = Math.floor((percentComplete(bytes, total) * bar) / 100);
+  const barText = `[${colourise("#".repeat(full), GREEN, screen)}${"-".repeat(bar - full)}]`;
+  return `${truncateToWidth(name, left - bar - 1)} ${barText} ${numbers}`;
+}
+
+type ServerGroup = { readonly label: string; readonly names: readonly string[]; readonly color: number };
+
+function drawHosts(upload: UploadStatus, screen: Screen, name: ServerNamer): string {
+  const { holders, received } = upload;
+  const groups: readonly ServerGroup[] = [
+    { label: "live", names: holders.length === 0 ? received : holders.map(name), color: GREEN },
+    ...waitingGroups(upload, name),
+    { label: "aborted", names: [...upload.aborted.keys()], color: RED },
+    { label: "rejected", names: rejectingServers(upload).map(name), color: RED },
+  ];
+  const filled = groups.filter(({ names }) => names.length > 0);
+  if (filled.length === 0) {
+    const status = upload.accepted.length > 0 ? `accepted by ${upload.accepted.join(", ")}` : "connecting";
+    return truncateToWidth(`  ${status}`, screen.columns);
+  }
+  let freeColumns = screen.columns - 3;
+  const parts: string[] = [];
+  for (const [at, { label, names, color }] of filled.entries()) {
+    // Reserve space for the counts of later groups, because an unreachable server matters more than another server's
+    // name.
+    const reservedColumns = filled
+      .slice(at + 1)
+      .reduce((sum, each) => sum + displayWidthOf(`; ${each.label}: ${each.names.length}`), 0);
+    const text =
+      formatGroup(label, names, freeColumns - reservedColumns) ?? formatGroup(label, names, freeColumns);
+    if (text === null) break;
+    parts.push(colourise(text, color, screen));
+    freeColumns -= displayWidthOf(text) + 2;
+  }
+  return parts.length === 0 ? "" : `  ${parts.join("; ")}`;
+}
+
+function rejectingServers({ rejected }: UploadStatus): readonly ServerName[] {
+  return [...rejected.keys()].map((address) => ({
+    machine: null,
+    address: address as Address,
+    hostname: null,
+  }));
+}
+
+/**
+ * Groups the outstanding servers by the cause of the wait. Before the first progress report, only their names are
+ * known.
+ */
+function waitingGroups(
+  { missing, unconfirmed, waitingFor }: UploadStatus,
+  name: ServerNamer,
+): readonly ServerGroup[] {
+  const outstanding = [...missing.filter(({ refusal }) => refusal === null), ...unconfirmed];
+  return WAIT_CAUSES.map((cause) => ({
+    label: WAIT_CAUSE_LABELS[cause],
+    names:
+      cause === "pending" && missing.length === 0
+        ? waitingFor
+        : outstanding.filter((server) => (server.cause ?? "pending") === cause).map(name),
+    color: cause === "unreachable" ? RED : YELLOW,
+  }));
+}
+
+/**
+ * Lists as many names as fit in the width, followed by a count of the rest. Returns null if not even the count fits.
+ */
+function formatGroup(label: string, names: readonly string[], width: number): string | null {
+  let best: string | null = null;
+  for (let count = 0; count <= names.length; count++) {
+    const left = names.length - count;
+    const list = names.slice(0, count).map(printable).join(", ");
+    const more = left === 0 ? "" : count === 0 ? String(names.length) : ` and ${left} more`;
+    const text = `${label}: ${list}${more}`;
+    if (displayWidthOf(text) > width) break;
+    best = text;
+  }
+  return best;
+}
+
+export function colourise(text: string, color: number, screen: Screen): string {
+  return screen.color && text !== "" ? `\u001b[${color}m${text}\u001b[39m` : text;
+}
+
+/** Truncates text to fewer than `columns` terminal columns, marking the cut with a tilde. */
+export function truncateToWidth(text: string, columns: number): string {
+  if (displayWidthOf(text) < columns) return text;
+  let out = "";
+  let width = 1;
+  for (const character of text) {
+    width += displayWidthOf(character);
+    if (width >= columns) break;
+    out += character;
+  }
+  return `${out}~`;
+}

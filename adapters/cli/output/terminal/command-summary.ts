@@ -1,0 +1,116 @@
+/**
+ * The last lines of a command: details first, then the outcome of each upload, with failures last. Errors are collected until the end,
+ * because only then is it known whether an error ended the command, and which errors are merely consequences of another.
+ */
+import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import { pluralise } from "../../../plural.ts";
+import { EXIT } from "../../session/exit-status.ts";
+import type { UploadStatus } from "../upload-state.ts";
+import type { ClientErrorCode } from "../reason-codes.ts";
+import { printable } from "../text-formatting.ts";
+import { authFailureAdvice } from "../notices/auth-failures.ts";
+import { compareNames, groupBy, joinNames } from "./format.ts";
+import { summariseUpload, type UploadContext, type UploadSummary } from "./upload-summary.ts";
+
+export type CommandError = { readonly reason: string; readonly message: string };
+export type ConnectionFailure = Extract<UploaderReport, { type: "unreachable" }>;
+
+export type CommandOutcome = {
+  readonly status: number;
+  readonly isInterrupted: boolean;
+  /** True if a source directory was scanned, in which case an upload request may have been sent. */
+  readonly hasScanned: boolean;
+  readonly uploads: readonly UploadStatus[];
+  readonly errors: readonly CommandError[];
+  readonly connectionFailures: readonly ConnectionFailure[];
+  readonly contextOf: (upload: UploadStatus) => UploadContext;
+};
+
+/**
+ * Errors that mean the client and a server did not accept each other's keys. Their messages have the form
+ * `HOST: explanation`.
+ */
+const AUTHENTICATION_ERRORS: readonly string[] = [
+  "key_not_allowed",
+  "other_cluster_key",
+  "no_tls",
+] satisfies ClientErrorCode[];
+/** Errors about conflicting deployments, which are printed instead of the failed upload's own summary. */
+const CONFLICT_ERRORS: readonly string[] = ["superseded", "arriving"] satisfies ClientErrorCode[];
+
+export function summariseCommand(run: CommandOutcome): readonly string[] {
+  const { status, isInterrupted, contextOf } = run;
+  const errors = mergeErrors(run.errors);
+  const hasConflict = run.errors.some(({ reason }) => CONFLICT_ERRORS.includes(reason));
+  const succeeded = run.uploads.filter(({ finished }) => finished?.ok === true);
+  const unsuccessful = run.uploads.filter(({ finished }) => finished?.ok !== true);
+  // If the command succeeded, any failed upload was an attempt that `--redo` has since replaced, so it is not reported.
+  const failed = (status === EXIT.ok || hasConflict ? [] : unsuccessful).filter((upload) =>
+    upload.finished === null ? isInterrupted : !isAuthenticationFailure(upload, run.connectionFailures),
+  );
+  const summarise = (uploads: readonly UploadStatus[]): readonly UploadSummary[] =>
+    uploads
+      .toSorted((a, b) => compareNames(`${a.cluster} ${a.path}`, `${b.cluster} ${b.path}`))
+      .map((upload) => summariseUpload(upload, contextOf(upload)));
+  const [successes, failures] = [summarise(succeeded), summarise(failed)];
+  const details = [...successes, ...failures].flatMap((summary) => summary.details);
+  const outcomes = [
+    ...successes.map(({ outcome }) => outcome),
+    ...(status === EXIT.ok ? [] : errors.map((message) => `Error: ${message}`)),
+    ...failures.map(({ outcome }) => outcome),
+  ];
+  if (isInterrupted && run.uploads.length === 0)
+    outcomes.push(
+      run.hasScanned
+        ? "Interrupted: no server has accepted the upload yet, but one may have received it. Check `ciruela status`."
+        : "Interrupted: nothing was uploaded.",
+    );
+  if (!isInterrupted && succeeded.length > 0 && unsuccessful.length > 0 && status !== EXIT.ok)
+    outcomes.push(`Error: ${unsuccessful.length} of ${pluralise(run.uploads.length, "deployment")} failed.`);
+  return [
+    ...(status === EXIT.ok ? errors.map((message) => `Warning: ${message}`) : []),
+    ...describeConnectionFailures(run),
+    ...[...new Map(details.map((lines) => [lines.join("\n"), lines])).values()].flat(),
+    ...outcomes,
+  ];
+}
+
+function isAuthenticationFailure(upload: UploadStatus, failures: readonly ConnectionFailure[]): boolean {
+  if (upload.finished?.why !== "unreachable" || upload.accepted.length > 0) return false;
+  return failures.some(({ cluster, host }) => cluster === upload.cluster && authFailureAdvice(host) !== null);
+}
+
+/** Merges identical authentication errors from several hosts, and drops follow-up errors that only refer to them. */
+function mergeErrors(errors: readonly CommandError[]): readonly string[] {
+  const isAuthentication = ({ reason }: CommandError): boolean => AUTHENTICATION_ERRORS.includes(reason);
+  const refusals = errors.filter(isAuthentication).map(({ message }) => {
+    const split = message.indexOf(": ");
+    return { host: message.slice(0, split), explanation: message.slice(split + 2) };
+  });
+  const merged = [...groupBy(refusals, ({ explanation }) => explanation)].map(
+    ([explanation, group]) =>
+      `${joinNames([...new Set(group.map(({ host }) => host))].toSorted())}: ${explanation}`,
+  );
+  const reference = refusals.length === 0 ? null : authFailureAdvice();
+  const others = errors.filter(
+    (error) => !isAuthentication(error) && (reference === null || !error.message.includes(reference)),
+  );
+  return [...merged, ...new Set(others.map(({ message }) => message))];
+}
+
+/**
+ * Describes the hosts that the client could not connect to, except those already in the server table or in an
+ * authentication error.
+ */
+function describeConnectionFailures({ uploads, connectionFailures }: CommandOutcome): readonly string[] {
+  const listed = new Set<string | null>(
+    uploads.flatMap(({ holders, missing }) => [...holders, ...missing].map(({ address }) => address)),
+  );
+  const failures = connectionFailures.filter(
+    ({ host }) => !listed.has(host) && authFailureAdvice(host) === null,
+  );
+  return [...groupBy(failures, ({ reason }) => reason)].map(([reason, group]) => {
+    const hosts = joinNames([...new Set(group.map(({ host }) => printable(host)))].toSorted());
+    return `Cannot connect to ${hosts} (${printable(reason)}). Check the host name and port, and that ciruela-server is running.`;
+  });
+}

@@ -1,0 +1,235 @@
+/**
+ * The reporter for the concise format, used when stdout and stderr are both terminals and neither `--plain` nor
+ * `--json` is given.
+ *
+ *   while the command runs: warnings, and a progress display that is erased later
+ *   when it ends:           the state of the servers, the causes of a failure, the outcome
+ *
+ * This module only collects state and writes lines, which the other modules in this directory render. Scripts never see
+ * this format, so its wording is not frozen. Every line is escaped here, where it is written, because most lines
+ * contain remote text.
+ */
+import type { UploaderReport, ServerName } from "../../../../kernel/boundary/upload-events.ts";
+import { pluralise } from "../../../plural.ts";
+import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
+import { createOutputState, applyReport, shouldPrintOnce, type UploadStatus } from "../upload-state.ts";
+import { createLiveRegion } from "../live-region.ts";
+import type { Output } from "../sync-writer.ts";
+import { truncateToWidth, GREEN, colourise, RED, type Screen, YELLOW } from "../plain/progress-view.ts";
+import { formatRescanWarning } from "../notices/rescan-warning.ts";
+import {
+  formatClockSkewWarning,
+  NO_KEY_WARNING,
+  formatSlowClockWarning,
+  formatSourceError,
+  formatSourceWarnings,
+} from "../plain/messages.ts";
+import { formatBytes, printable, shellQuote, shortId } from "../text-formatting.ts";
+import { type Reporter, withFail } from "../reporter.ts";
+import { formatMembershipChange, formatServerShortfall } from "../notices/waiting-messages.ts";
+import { capitalise, joinNames, keyName } from "./format.ts";
+import { describeStart, type ReleaseOperation } from "./operation-messages.ts";
+import { drawProgress, type ScanProgress } from "./progress.ts";
+import { type CommandError, type ConnectionFailure, summariseCommand } from "./command-summary.ts";
+import { createServerNames } from "./server-names.ts";
+import type { SurveyedServer } from "./server-state.ts";
+import { hasFailedHook, SERVER_ROWS_MAX, type UploadContext } from "./upload-summary.ts";
+
+/** Maximum number of failed uploads for which we look up the live version, since each lookup contacts every server. */
+const SURVEYS_MAX = 8;
+const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [
+  [/^Error:/, RED],
+  [/^(?:Warning:|Interrupted:|Problem\b)/, YELLOW],
+  [/^(?:Deployed|Rolled back|Stopped)\b/, GREEN],
+];
+
+export type TerminalReporterOptions = {
+  readonly stdout: Output;
+  readonly stderr: Output;
+  readonly progressMs: number;
+  readonly screen: () => Screen;
+  /** False for `TERM=dumb` and `--print-progress`, in which case progress is printed as ordinary lines. */
+  readonly canRedraw: boolean;
+  /** False to hide the scan result, because the scanned directory is a temporary one that the user did not specify. */
+  readonly showsScan: boolean;
+  readonly hasSeveralClusters: boolean;
+  readonly isCanary: boolean;
+  readonly now: () => number;
+  /**
+   * Surveys the cluster after a failed upload. With `awaitsRevert`, it first gives canary servers time to roll back.
+   */
+  readonly surveyAfter: (upload: UploadStatus, awaitsRevert: boolean) => Promise<readonly SurveyedServer[]>;
+  /** Looks up host names for the servers, and returns only the servers for which it found a better name. */
+  readonly lookUpNames: (
+    servers: Pick<UploadStatus, "holders" | "missing">,
+  ) => Promise<readonly ServerName[]>;
+};
+
+export function createTerminalReporter(options: TerminalReporterOptions): Reporter {
+  const { screen, canRedraw, isCanary, now } = options;
+  const state = createOutputState();
+  const region = createLiveRegion(options.stderr);
+  const [stdout, stderr] = [region.above(options.stdout), region.above(options.stderr)];
+  const scans = new Map<string, ScanProgress>();
+  const surveys = new Map<UploadStatus, readonly SurveyedServer[]>();
+  const errors: CommandError[] = [];
+  const connectionFailures: ConnectionFailure[] = [];
+  let publicKeys: readonly string[] = [];
+  let signedBy = "";
+  let operation: ReleaseOperation | null = null;
+  let conclusion: readonly string[] = [];
+  let ownNames: readonly ServerName[] = [];
+  let isInterrupted = false;
+
+  function write(output: Output, lines: readonly string[]): void {
+    const highlight = (line: string): string =>
+      HIGHLIGHTS.reduce(
+        (text, [start, color]) => text.replace(start, (word) => colourise(word, color, screen())),
+        line,
+      );
+    if (lines.length > 0)
+      output.write(lines.map((line) => `${highlight(escapeForTerminal(line))}\n`).join(""));
+  }
+
+  /** Prints a note, capitalising the lower-case "warning:" or "note:" prefix that it has for the plain format. */
+  function note(line: string): void {
+    write(stderr, [/^(?:warning|note): /.test(line) ? capitalise(line) : line]);
+  }
+
+  function labelOfUpload({ cluster, path }: Pick<UploadStatus, "cluster" | "path">): string {
+    const [first = cluster] = cluster.split(" ");
+    return printable(options.hasSeveralClusters ? `${first}:${path}` : path);
+  }
+
+  function printScan(report: Extract<UploaderReport, { type: "scanned" }>): void {
+    const { source, files, bytes } = report;
+    if (options.showsScan)
+      note(`Scanned ${shellQuote(source)}: ${pluralise(files, "file")}, ${formatBytes(bytes)}.${signedBy}`);
+    for (const warning of formatSourceWarnings(report)) note(warning);
+  }
+
+  /** Prints urgent reports immediately, and records the others for the final summary. */
+  function handle(report: UploaderReport): void {
+    if (report.type === "scan") scans.set(report.source, report);
+    else if (report.type === "scanned") {
+      scans.delete(report.source);
+      if (shouldPrintOnce(state, `scanned ${report.source}`)) printScan(report);
+    } else if (report.type === "error") {
+      scans.clear();
+      errors.push({ reason: report.code, message: formatSourceError(report) });
+    } else if (report.type === "unreachable") connectionFailures.push(report);
+    else if (report.type === "rescan") note(`warning: ${formatRescanWarning(report)}`);
+    else if (report.type === "clocks") note(formatClockSkewWarning(report));
+    else if (report.type === "slow_clock" && shouldPrintOnce(state, report.type))
+      note(formatSlowClockWarning(report));
+    else if (report.type === "membership")
+      note(`note: ${formatMembershipChange(report, createServerNames([]).of(report.server))}`);
+    else if (report.type === "waiting" && report.shortfall !== null)
+      note(`warning: ${formatServerShortfall(report.shortfall)}`);
+  }
+
+  function showProgress(report: UploaderReport, upload: UploadStatus | null): void {
+    if (canRedraw)
+      region.show(drawProgress([...scans.values()], [...state.uploads.values()], screen(), now()));
+    else if (report.type === "scan" || report.type === "progress" || report.type === "waiting") {
+      const lines = drawProgress(
+        report.type === "scan" ? [report] : [],
+        upload === null ? [] : [upload],
+        { ...screen(), color: false },
+        now(),
+      );
+      write(stderr, lines);
+    }
+  }
+
+  function contextOf(upload: UploadStatus): UploadContext {
+    const survey = surveys.get(upload) ?? [];
+    const isBrief = state.uploads.size > 1;
+    return {
+      label: labelOfUpload(upload),
+      operation,
+      isCanary,
+      survey,
+      ownNames,
+      publicKeys,
+      isBrief,
+      nowMs: now(),
+    };
+  }
+
+  return withFail({
+    progressMs: options.progressMs,
+    terminal: {
+      columns: () => screen().columns,
+      labelOf: labelOfUpload,
+      clearProgress: () => region.erase(),
+      begin(next) {
+        operation = next;
+        note(describeStart(next, now()));
+      },
+      conclude(lines) {
+        conclusion = [...conclusion, ...lines];
+      },
+      async prepareSummary() {
+        const [first, second] = state.uploads.values();
+        if (first?.finished?.ok === true && second === undefined && first.holders.length <= SERVER_ROWS_MAX)
+          ownNames = await options.lookUpNames(first);
+        const failed = [...state.uploads.values()].filter(
+          ({ finished }) =>
+            finished?.ok === false && finished.why !== "unreachable" && finished.why !== "may_not_read",
+        );
+        if (failed.length === 0) return;
+        if (canRedraw) region.show([truncateToWidth("Checking which version is live...", screen().columns)]);
+        const survey = async (upload: UploadStatus): Promise<void> =>
+          void surveys.set(upload, await options.surveyAfter(upload, isCanary && hasFailedHook(upload)));
+        await Promise.all(failed.slice(0, SURVEYS_MAX).map(survey));
+      },
+    },
+    keys(keys, warnings, signers = []) {
+      publicKeys = keys;
+      const names = signers.map(({ publicKey, comment = null }) => keyName(publicKey, comment));
+      signedBy = names.length === 0 ? "" : ` Signed by ${joinNames(names)}.`;
+      for (const warning of warnings) note(`warning: ${printable(warning)}`);
+      if (keys.length === 0) note(NO_KEY_WARNING);
+    },
+    report(report) {
+      const upload = applyReport(state, report);
+      handle(report);
+      showProgress(report, upload);
+    },
+    data: (line) => write(stdout, line === null ? [] : [line]),
+    bytes: (bytes) => stdout.write(bytes),
+    note,
+    error(reason, message, { winner } = {}) {
+      errors.push({
+        reason,
+        message: winner === undefined ? message : message.replaceAll(winner, shortId(winner)),
+      });
+    },
+    interrupted() {
+      isInterrupted = true;
+      // Clear or end the current line, on which the terminal has echoed `^C`.
+      region.erase();
+      stderr.write(canRedraw ? "\r\u001b[K" : "\n");
+    },
+    result(status) {
+      const uploads = [...state.uploads.values()];
+      const hasScanned = state.sizes.size > 0;
+      const summary = summariseCommand({
+        status,
+        isInterrupted,
+        hasScanned,
+        uploads,
+        errors,
+        connectionFailures,
+        contextOf,
+      });
+      region.erase();
+      // On success, print the summary (only warnings, if nothing was uploaded) before the result. On failure, print it
+      // last.
+      if (status === 0) write(stderr, summary);
+      write(stdout, conclusion);
+      if (status !== 0) write(stderr, summary);
+    },
+  });
+}

@@ -1,0 +1,214 @@
+/**
+ * Runs one invocation of the client: parses the command line, chooses the output format, handles signals and crashes,
+ * and returns the exit status.
+ */
+import { getEventListeners } from "node:events";
+import { isatty } from "node:tty";
+import { type ErrorResult, errorResult } from "../../kernel/core/base/result.ts";
+import { describeOsError } from "../process/io/os-error.ts";
+import { readVersion } from "../process/package-version.ts";
+import { findCommandName, loadCommand } from "./command-list.ts";
+import type { CommandContext } from "./command.ts";
+import { EXIT, EXIT_BY_ERROR, SYSEXIT, SYSEXIT_BY_ERROR, type ErrorClass } from "./session/exit-status.ts";
+import { createOutput } from "./output/sync-writer.ts";
+import type { Reporter } from "./output/reporter.ts";
+import { onTerminationSignal } from "./session/signals.ts";
+import { loadAllCommands, parseCommandLine, type CommandInvocation } from "./args/command-line.ts";
+import { buildHelpModel } from "./args/help-model.ts";
+import type { ClusterOptions } from "./args/options.ts";
+import { checkArgumentEncoding } from "./args/raw-argv.ts";
+
+const STDOUT = 1;
+const STDERR = 2;
+/**
+ * Key errors are matched by name rather than by class, so that commands that sign nothing need not load the key module.
+ */
+const AGENT_REFUSED_ERROR = "AgentRefused";
+const INVALID_KEYS_ERROR = "KeysWrong";
+const LINE_INTERVAL_MS = 30_000; // Default interval between progress lines, as in 0.6.12.
+const JSON_INTERVAL_MS = 1_000;
+const REDRAW_INTERVAL_MS = 250;
+
+const version = readVersion();
+const stop = new AbortController();
+const behaviour: CommandContext["behaviour"] = {
+  reportsUploads: false,
+  keepsStatusOnSignal: false,
+  stopsOnClosedStdout: false,
+  printsResult: true,
+};
+let isStdoutTruncated = false;
+const stderr = createOutput(STDERR);
+const stdout = createOutput(STDOUT, (code) => {
+  if (behaviour.stopsOnClosedStdout) stop.abort();
+  if (code === null) return;
+  isStdoutTruncated = true;
+  stderr.write(
+    `error: stdout cannot be written (${code}): the output is incomplete; redirect it elsewhere and try again\n`,
+  );
+});
+
+/**
+ * Runs the client and returns its exit status. A failed write to stdout turns success into an error, so that scripts
+ * notice truncated output.
+ */
+export async function runCli(args: readonly string[]): Promise<number> {
+  const status = await parseAndRun(args);
+  return status === EXIT.ok && isStdoutTruncated ? SYSEXIT.local : status;
+}
+
+async function parseAndRun(args: readonly string[]): Promise<number> {
+  const unreadable = checkArgumentEncoding(args);
+  const line = unreadable === null ? await parseCommandLine(args, version) : errorResult("usage", unreadable);
+  if (!line.ok) return reportUsageError(args, line);
+  if (!("text" in line.value)) return executeCommand(line.value);
+  (line.value.kind === "text" ? stdout : stderr).write(line.value.text);
+  return EXIT.ok;
+}
+
+/**
+ * Reports an invalid command line. Since parsing failed, the command name and `--json` are looked up in the raw
+ * arguments.
+ */
+async function reportUsageError(
+  args: readonly string[],
+  { code, detail }: ErrorResult<ErrorClass>,
+): Promise<number> {
+  const name = findCommandName(args);
+  const exits = name === undefined ? EXIT_BY_ERROR : ((await loadCommand(name)).exits ?? SYSEXIT_BY_ERROR);
+  // Ignore `--json` after `--`, where the arguments are hosts or belong to another program.
+  const json = args.find((arg) => arg === "--json" || arg === "--") === "--json";
+  const reporter = await createReporter({ json, progressMs: 0 }, exits === EXIT_BY_ERROR);
+  return printResult(reporter, reporter.fail(code, detail, exits[code]));
+}
+
+async function executeCommand(invocation: CommandInvocation): Promise<number> {
+  const command = await loadCommand(invocation.kind);
+  const { exits = SYSEXIT_BY_ERROR, uploads = false } = command;
+  const reporter = usesConciseFormat(invocation)
+    ? await createConciseReporter(invocation)
+    : await createReporter(invocation, uploads);
+  behaviour.reportsUploads = uploads;
+  let signalStatus: number | null = null;
+  onTerminationSignal((signal, status) => {
+    if (getEventListeners(stop.signal, "abort").length === 0) {
+      if (behaviour.reportsUploads) reporter.interrupted(signal);
+      process.exit(printResult(reporter, status));
+    }
+    if (!behaviour.keepsStatusOnSignal) signalStatus = status;
+    stop.abort();
+  });
+  const reportCrash = (error: unknown): number => {
+    const [code, message] = classifyError(error);
+    if (code !== "local_disk") return reporter.fail(code, message, exits[code]);
+    return reporter.fail(code, message, exits === EXIT_BY_ERROR ? exits.source : SYSEXIT.local);
+  };
+  const crash = (error: unknown): never => process.exit(printResult(reporter, reportCrash(error)));
+  process.once("uncaughtException", crash);
+  // If the event loop drains before the command finishes, Node would exit with status 0, which a script would take for
+  // success.
+  process.once("beforeExit", () => crash("the command is waiting for a response that can no longer arrive"));
+  const loadHelpModel: CommandContext["loadHelpModel"] = async () => {
+    const describe = await loadAllCommands();
+    return buildHelpModel((write) => describe(version, write));
+  };
+  const status = await command
+    .run(invocation, { reporter, exits, stop: stop.signal, behaviour, version, loadHelpModel })
+    .then(async (code) => {
+      await reporter.terminal?.prepareSummary();
+      return code;
+    })
+    .catch(reportCrash);
+  return behaviour.printsResult ? printResult(reporter, signalStatus ?? status) : status;
+}
+
+/**
+ * Classifies an exception that ended a command. Anything other than a key error or an operating system error is a bug.
+ */
+function classifyError(error: unknown): readonly [code: "keys" | "local_disk" | "bug", message: string] {
+  const failure = describeOsError(error);
+  if (failure !== null)
+    return [
+      "local_disk",
+      `${failure}: check this machine's disks and resource limits, then run the command again`,
+    ];
+  if (error instanceof Error && error.name === INVALID_KEYS_ERROR) return ["keys", error.message];
+  if (error instanceof Error && error.name === AGENT_REFUSED_ERROR)
+    return [
+      "keys",
+      `ssh-agent did not sign (${error.message}): list its keys with \`ssh-add -l\`, and choose one with -i KEY.pub`,
+    ];
+  const details = error instanceof Error ? (error.stack ?? error.message) : String(error);
+  return ["bug", `internal error, please report it: ${details.replace(/\s*\n\s*/g, " ")}`];
+}
+
+function printResult(reporter: Reporter, status: number): number {
+  reporter.result(status, elapsedMs());
+  return status;
+}
+
+function elapsedMs(): number {
+  return Math.round(performance.now());
+}
+
+/** Returns true if progress can be redrawn in place. `--print-progress` requests separate lines instead. */
+function canRedraw(progressMs: number | null): boolean {
+  return isatty(STDERR) && process.env["TERM"] !== "dumb" && progressMs === null;
+}
+
+/** The options that affect the concise format. Only some commands have them. */
+type ConciseOptions = CommandInvocation &
+  Partial<Pick<ClusterOptions, "clusters">> & { readonly plain?: boolean; readonly canary?: object | null };
+
+function usesConciseFormat({ plain, json }: ConciseOptions): boolean {
+  return plain === false && json !== true && isatty(STDOUT) && isatty(STDERR);
+}
+
+async function createConciseReporter({
+  kind,
+  port,
+  progressMs = null,
+  clusters = [],
+  canary = null,
+}: ConciseOptions): Promise<Reporter> {
+  const { createTerminalReporter } = await import("./output/terminal/terminal-reporter.ts");
+  const { currentScreen } = await import("./output/plain/progress-view.ts");
+  return createTerminalReporter({
+    stdout,
+    stderr,
+    screen: currentScreen,
+    canRedraw: canRedraw(progressMs),
+    progressMs: canRedraw(progressMs) ? REDRAW_INTERVAL_MS : (progressMs ?? LINE_INTERVAL_MS),
+    showsScan: kind === "sync",
+    hasSeveralClusters: clusters.length > 1,
+    isCanary: canary !== null,
+    now: Date.now,
+    async surveyAfter(upload, awaitsRevert) {
+      const { surveyAfterFailure } = await import("./workflows/cluster/summary-queries.ts");
+      return surveyAfterFailure({ port, clusters }, upload, awaitsRevert);
+    },
+    async lookUpNames(servers) {
+      const { lookUpHostnames } = await import("./workflows/cluster/summary-queries.ts");
+      return lookUpHostnames(servers, port);
+    },
+  });
+}
+
+/** Creates the JSON or plain-text reporter. Its module is imported lazily so that `--help` stays fast. */
+async function createReporter(
+  { json, progressMs = null }: Pick<CommandInvocation, "json" | "progressMs">,
+  uploads: boolean,
+): Promise<Reporter> {
+  if (json === true) {
+    const { createJsonReporter } = await import("./output/json/json-reporter.ts");
+    return createJsonReporter({ version, stdout, uploads, progressMs: progressMs ?? JSON_INTERVAL_MS });
+  }
+  const lines = { version, stdout, stderr, elapsedMs };
+  if (!canRedraw(progressMs)) {
+    const { createLineReporter } = await import("./output/plain/line-reporter.ts");
+    return createLineReporter({ ...lines, progressMs: progressMs ?? LINE_INTERVAL_MS });
+  }
+  const { createProgressBarReporter } = await import("./output/plain/progress-bar-reporter.ts");
+  const { currentScreen } = await import("./output/plain/progress-view.ts");
+  return createProgressBarReporter({ ...lines, progressMs: REDRAW_INTERVAL_MS, screen: currentScreen });
+}

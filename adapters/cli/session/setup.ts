@@ -1,0 +1,130 @@
+/**
+ * Common setup for commands that contact servers: loads the user's keys and configures TLS for closed clusters. The
+ * modules that do this are imported lazily.
+ */
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { readPipes } from "../../crypto/ssh-keys/piped-keys.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import type { AgentWarning } from "../../crypto/ssh-keys/key-signer.ts";
+import type { CommandContext } from "../command.ts";
+import { SYSEXIT } from "./exit-status.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import type { TlsNoticeMessage } from "../output/notices/tls-notices.ts";
+import type { Reporter } from "../output/reporter.ts";
+import type { AccessOptions, ClusterOptions, ReadOptions } from "../args/options.ts";
+import type { TrustPolicy } from "../workflows/trust/trusted-keys.ts";
+
+type SigningKeys = readonly SigningKey[];
+type CommandRunner<Command> = (command: Command, context: CommandContext) => Promise<number>;
+
+/** Wraps a command that uploads: loads the signing keys, sets up TLS, and passes the keys to `perform`. */
+export function withSigningKeys<Command extends ClusterOptions>(
+  perform: (command: Command, reporter: Reporter, keys: SigningKeys) => Promise<number>,
+): CommandRunner<Command> {
+  return async (command, context) => {
+    const { keys, problems } = await loadSigningKeys(command, context.reporter);
+    for (const problem of problems) context.reporter.error("keys", problem);
+    if (problems.length > 0) return context.exits.keys;
+    return (await setUpUploadAccess(command, context, keys)) ?? perform(command, context.reporter, keys);
+  };
+}
+
+/** Wraps a read-only command: sets up TLS, loads the trusted keys, and passes them to `perform`. */
+export function withTrustedKeys<Command extends ReadOptions & { readonly path: VPath | null }>(
+  perform: (command: Command, reporter: Reporter, trust: TrustPolicy, stop: AbortSignal) => Promise<number>,
+  isOneCluster: (command: Command) => boolean = () => true,
+): CommandRunner<Command> {
+  return (command, context) =>
+    withClusterAccess(command, context, isOneCluster(command), async () => {
+      const trust = await (await import("../workflows/trust/trusted-keys.ts")).loadTrustPolicy(
+        command,
+        command.path,
+      );
+      if (!trust.ok) return context.reporter.fail("keys", trust.detail, context.exits.keys);
+      return perform(command, context.reporter, trust.value, context.stop);
+    });
+}
+
+/**
+ * Sets up TLS and runs `perform`. If servers were unreachable because they rejected the user's keys, returns the
+ * "refused" exit status.
+ */
+export async function withClusterAccess(
+  options: AccessOptions,
+  context: CommandContext,
+  isOneCluster: boolean,
+  perform: () => Promise<number>,
+): Promise<number> {
+  const status = (await setUpReadAccess(options, context, null, isOneCluster)) ?? (await perform());
+  if (status !== SYSEXIT.unreachable) return status;
+  const { currentClusterAccess } = await import("./cluster-access.ts");
+  return currentClusterAccess()?.isKeyRefused() === true ? SYSEXIT.refused : status;
+}
+
+/** Loads the signing keys and, if there were no errors, prints their public keys. */
+export async function loadSigningKeys(
+  { identityFiles: files, identityVariables: variables }: AccessOptions,
+  reporter: Reporter,
+): Promise<{ readonly keys: SigningKeys; readonly problems: readonly string[] }> {
+  await readPipes(files);
+  const { discoverSigningKeys } = await import("../../crypto/ssh-keys/key-discovery.ts");
+  const { printPublicKey } = await import("../../crypto/ssh-keys/public-keys.ts");
+  const { keys, problems, warnings } = await discoverSigningKeys({ files, variables }, process.env);
+  const publicKeys = keys.map(({ publicKey }) => printPublicKey(publicKey));
+  if (problems.length === 0) reporter.keys(publicKeys, warnings, keys);
+  return { keys, problems };
+}
+
+/**
+ * Sets up TLS for a command that uploads. This differs from `setUpReadAccess` only in its JSON objects, which scripts rely
+ * on.
+ */
+export function setUpUploadAccess(
+  options: ClusterOptions,
+  context: CommandContext,
+  keys: SigningKeys | null,
+): Promise<number | null> {
+  return setUpAccess(options, context, keys, options.clusters.length === 1, ({ reason, message, host }) => {
+    const line = `warning: ${message}`;
+    if (reason === "new_cluster")
+      context.reporter.note(line, jsonObject("warning", { reason, message: line }));
+    else context.reporter.error(reason, message, { host });
+  });
+}
+
+/**
+ * Sets up TLS for a command that reads. Returns null on success, or else an exit status.
+ *
+ * @param keys the user's keys if they are already loaded, or null to load them when a server requires authentication
+ */
+export async function setUpReadAccess(
+  options: AccessOptions,
+  context: CommandContext,
+  keys: SigningKeys | null,
+  isOneCluster = true,
+): Promise<number | null> {
+  await readPipes(options.identityFiles);
+  return setUpAccess(options, context, keys, isOneCluster, ({ reason, message, host }) => {
+    if (reason !== "new_cluster") context.reporter.error(reason, message);
+    else context.reporter.note(`warning: ${message}`, jsonObject("warning", { reason, message, host }));
+  });
+}
+
+async function setUpAccess(
+  { cluster, identityFiles: files, identityVariables: variables }: AccessOptions,
+  { reporter, exits }: CommandContext,
+  keys: SigningKeys | null,
+  isOneCluster: boolean,
+  notify: (line: TlsNoticeMessage) => void,
+): Promise<number | null> {
+  const { openClusterAccess } = await import("./cluster-access.ts");
+  const { formatTlsNotice } = await import("../output/notices/tls-notices.ts");
+  const warn = (warning: AgentWarning): void =>
+    reporter.note(`warning: ${warning.message}`, jsonObject("warning", warning));
+  const options = { files, variables, cluster, isOneCluster, keys, warn };
+  const opened = openClusterAccess(
+    { ...options, notify: (notice, file) => notify(formatTlsNotice(notice, file)) },
+    process.env,
+  );
+  return opened.ok ? null : reporter.fail(opened.code, opened.detail, exits[opened.code]);
+}

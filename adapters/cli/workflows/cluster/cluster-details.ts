@@ -1,0 +1,117 @@
+/**
+ * Fetches the extra information in the concise output of `ciruela status`: the security mode, the signer of each
+ * version, and the base directories of each server. A failed request only leaves its part empty.
+ */
+import {
+  type ServerHolding,
+  type ListedVersion,
+  type SurveyedServer,
+  parseListedVersions,
+} from "../../../../kernel/client/survey/survey.ts";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
+import {
+  historyPagePath,
+  isJsonObject,
+  type JsonPage,
+  stringFieldOf,
+} from "../../../../kernel/boundary/status/status-page-parser.ts";
+import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
+import { groupBy, keyName } from "../../output/terminal/format.ts";
+import { type ClusterDetails, signerKey } from "../../output/terminal/status-table.ts";
+import { createStatusClient, type StatusClient } from "./status-client.ts";
+import { identifySigner } from "../trust/identify-signer.ts";
+import { NO_TRUST } from "../trust/trusted-keys.ts";
+
+/** Maximum number of versions whose signer is looked up, newest first, since each lookup costs one request. */
+const SIGNERS_MAX = 32;
+const MODE_QUERIES_MAX = 8;
+const MODES_BY_EXPOSURE: readonly SecurityMode[] = ["open", "mixed", "closed"];
+
+export async function fetchClusterDetails(
+  servers: readonly SurveyedServer[],
+  port: number,
+): Promise<ClusterDetails> {
+  const pages = createStatusClient(port);
+  const direct = servers.filter(({ answered, relayedBy }) => answered && relayedBy === undefined);
+  const [mode, signers, configured] = await Promise.all([
+    fetchMode(direct, pages),
+    fetchSigners(servers, pages),
+    fetchConfigured(direct[0], pages),
+  ]);
+  return { mode, signers, configured };
+}
+
+/**
+ * Returns the weakest security mode among the queried servers. A server that reports no mode predates TLS and counts as
+ * open.
+ */
+async function fetchMode(
+  servers: readonly SurveyedServer[],
+  pages: StatusClient,
+): Promise<SecurityMode | null> {
+  const queried = servers.slice(0, MODE_QUERIES_MAX);
+  const statuses = await Promise.all(queried.map(({ address }) => pages.get(address, "/status/")));
+  const modes = statuses.flatMap((page) => {
+    if (page === null) return [];
+    return isJsonObject(page["security"]) ? stringFieldOf(page["security"], "mode") : "open";
+  });
+  return MODES_BY_EXPOSURE.find((mode) => modes.includes(mode)) ?? null;
+}
+
+async function fetchSigners(
+  servers: readonly SurveyedServer[],
+  pages: StatusClient,
+): Promise<ReadonlyMap<string, string>> {
+  const copies = servers.flatMap((server) =>
+    server.holdings.filter(({ state }) => state === "complete").map((holding) => ({ ...holding, server })),
+  );
+  // Sort the newest signatures first. RFC 3339 timestamps in UTC can be compared as strings.
+  const newestFirst = copies.toSorted((a, b) => Number(a.since < b.since) - Number(a.since > b.since));
+  const signers = new Map<string, string>();
+  const fetchOne = async ([key, group]: [
+    string,
+    (ServerHolding & { readonly server: SurveyedServer })[],
+  ]): Promise<void> => {
+    const newest = group.filter(({ since }) => since === group[0]?.since);
+    const copy = newest.find(({ server }) => server.relayedBy === undefined) ?? newest[0];
+    if (copy === undefined) return;
+    const listed = (await historyAt(copy.server, copy.path, pages)).find(({ image }) => image === copy.image);
+    if (listed === undefined) return;
+    const signer = await identifySigner(listed, NO_TRUST);
+    signers.set(key, keyName(signer.key, signer.comment));
+  };
+  await Promise.all([...groupBy(newestFirst, signerKey)].slice(0, SIGNERS_MAX).map(fetchOne));
+  return signers;
+}
+
+async function historyAt(
+  server: SurveyedServer,
+  path: VPath,
+  pages: StatusClient,
+): Promise<readonly ListedVersion[]> {
+  // A survey of a single path already includes the version history, so no request is needed.
+  if (server.versions !== null && server.versions.length > 0) return server.versions;
+  if (server.relayedBy !== undefined) return [];
+  return parseListedVersions((await pages.get(server.address, historyPagePath(path))) ?? {}, path);
+}
+
+/**
+ * Fetches the base directories of every server from one server, which learns its peers' configuration through gossip.
+ */
+async function fetchConfigured(
+  server: SurveyedServer | undefined,
+  pages: StatusClient,
+): Promise<ClusterDetails["configured"]> {
+  const configured = new Map<string, ReadonlySet<string>>();
+  if (server === undefined) return configured;
+  const get = (target: string): Promise<JsonPage | null> => pages.get(server.address, target);
+  const [own, peers] = await Promise.all([get("/configs/"), get("/cluster/configs/")]);
+  for (const [machine, peer] of Object.entries(peers ?? {})) {
+    const directories: unknown = isJsonObject(peer) ? peer["configs"] : null;
+    // An empty list means that the server has not fetched this peer's configuration yet.
+    if (Array.isArray(directories) && directories.length > 0)
+      configured.set(machine, new Set(directories.map((directory) => String(directory).slice(1))));
+  }
+  if (own !== null && server.machine !== null) configured.set(server.machine, new Set(Object.keys(own)));
+  return configured;
+}

@@ -1,0 +1,160 @@
+/**
+ * Plans `ciruela sync --canary`: assigns servers to rollout steps, and checks that all responding servers support
+ * canary rollouts.
+ */
+import { mergeReleaseHistories } from "../../../../kernel/client/survey/release-history.ts";
+import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
+import type { UploadJob } from "../../../../kernel/client/upload/uploader.ts";
+import { parseMachineId, type ImageId, type MachineId } from "../../../../kernel/core/model/ids.ts";
+import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
+import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
+import type { CanaryStep } from "../../args/canary-steps.ts";
+import type { ClusterOptions } from "../../args/options.ts";
+import { EXIT } from "../../session/exit-status.ts";
+import { formatUploadName } from "../../output/plain/messages.ts";
+import { formatServerName, formatServerNames } from "../../output/notices/server-descriptions.ts";
+import { createServerNames } from "../../output/terminal/server-names.ts";
+import { quoted } from "../../output/text-formatting.ts";
+import { authFailureAdvice } from "../../output/notices/auth-failures.ts";
+import type { Reporter } from "../../output/reporter.ts";
+import { checkBaseSigner } from "../trust/check-base-signer.ts";
+import { groupByFailureCause, isReadAccessDenied } from "../cluster/access-denials.ts";
+import { readSourceOf, READ_ACCESS_DENIED, formatReadError, surveyCluster } from "../read/read-image.ts";
+import { UNKNOWN_SIGNER, identifySigner } from "../trust/identify-signer.ts";
+import { trustScopeOf, loadTrustPolicy } from "../trust/trusted-keys.ts";
+
+const SURVEY_TIMEOUT_MS = 10_000;
+
+type CanaryPlanError = "canary_unknown" | "unreachable" | "usage" | "keys" | "not_signed" | "may_not_read";
+
+/**
+ * Adds a canary plan to each upload job. Fails before anything is sent if a server does not support canary rollouts.
+ */
+export async function planCanaryRollout(
+  command: ClusterOptions & { readonly uploads: readonly UploadJob[] },
+  steps: readonly CanaryStep[],
+  keys: readonly SigningKey[],
+  reporter: Reporter,
+): Promise<Result<readonly UploadJob[], CanaryPlanError>> {
+  const { uploads, clusters } = command;
+  const [cluster] = clusters;
+  if (cluster === undefined || clusters.length > 1)
+    return errorResult(
+      "usage",
+      "--canary works on one cluster at a time: give one host, or add -m if the hosts are in the same cluster",
+    );
+  const jobs: UploadJob[] = [];
+  for (const job of uploads) {
+    const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
+    const all = await surveyCluster(job.path, readSourceOf(command, SURVEY_TIMEOUT_MS));
+    if (isReadAccessDenied(all))
+      return errorResult("may_not_read", formatReadError(`${uploadName}: --canary`, READ_ACCESS_DENIED));
+    const servers = all.filter(({ isConfigured }) => isConfigured !== false);
+    const responding = servers.filter(({ answered }) => answered);
+    if (responding.length === 0)
+      return errorResult(
+        "unreachable",
+        `${uploadName}: no server responded: ${authFailureAdvice() ?? "check the host and port"}`,
+      );
+    const unsupported = responding.filter((server) => !server.features.includes("canary"));
+    if (unsupported.length > 0)
+      return errorResult(
+        "canary_unknown",
+        `${uploadName}: canary rollouts are not supported by ${formatServerNames(unsupported)}: upgrade Ciruela there, or omit --canary; nothing was sent`,
+      );
+    const silent = servers.filter(({ answered }) => !answered);
+    // The concise format lists unresponsive servers in its summary, so only the other formats need this note.
+    for (const [cause, affected] of groupByFailureCause(reporter.terminal === undefined ? silent : []))
+      reporter.note(
+        `note: ${uploadName}: ${formatServerNames(affected)} ${cause}, so it is left for the last step`,
+      );
+    const groups = assignCanaryGroups(responding, steps);
+    if (!groups.ok) return groups;
+    const before = currentImageOf(responding);
+    const trust = await loadTrustPolicy(command, job.path, keys);
+    if (!trust.ok) return trust;
+    if (before !== null) {
+      // The user will pre-sign a rollback to a version that the servers reported, so check who signed that version.
+      const listed = mergeReleaseHistories(responding).versions.find(({ image }) => image === before);
+      const signer = listed === undefined ? UNKNOWN_SIGNER : await identifySigner(listed, trust.value);
+      const signerError = checkBaseSigner(
+        {
+          scope: trustScopeOf(command, job.path),
+          image: before,
+          signer,
+          trust: trust.value,
+          isRollbackTarget: true,
+        },
+        reporter,
+      );
+      if (signerError !== null) return errorResult("not_signed", signerError);
+    }
+    if (reporter.terminal === undefined)
+      reporter.note(
+        `canary: ${uploadName}: ${groups.value.map(formatServerNames).join(", then ")}, then all others`,
+      );
+    else {
+      const names = createServerNames(servers);
+      const order = groups.value.map((group) => names.list(group)).join(", then ");
+      reporter.note(`Canary rollout of ${job.path}: ${order} first, then all other servers.`);
+    }
+    jobs.push({ ...job, canary: { steps: groups.value.map(machinesOf), before } });
+  }
+  return okResult(jobs);
+}
+
+export function canaryExitStatusOf(code: CanaryPlanError): number {
+  return code === "usage" || code === "keys" ? EXIT.usage : EXIT.upload;
+}
+
+/**
+ * Assigns each server to the first step that selects it. Servers are sorted by name, so that every rollout uses the
+ * same canaries.
+ */
+export function assignCanaryGroups(
+  servers: readonly SurveyedServer[],
+  steps: readonly CanaryStep[],
+): Result<readonly (readonly SurveyedServer[])[], "usage"> {
+  const sorted = servers.toSorted((a, b) => (formatServerName(a) < formatServerName(b) ? -1 : 1));
+  const assigned = new Set<SurveyedServer>();
+  const groups: (readonly SurveyedServer[])[] = [];
+  for (const step of steps) {
+    const group: SurveyedServer[] = [];
+    if (step.kind === "name") {
+      const named = sorted.filter((server) => matchesName(server, step.name));
+      if (named.length === 0)
+        return errorResult(
+          "usage",
+          `--canary: the cluster has no server named ${quoted(step.name)}: run \`ciruela status\` to list the servers`,
+        );
+      group.push(...named.filter((server) => !assigned.has(server)));
+    } else {
+      const targetCount =
+        step.kind === "count" ? step.servers : Math.ceil((servers.length * step.percent) / 100);
+      group.push(
+        ...sorted
+          .filter((server) => !assigned.has(server))
+          .slice(0, Math.max(0, targetCount - assigned.size)),
+      );
+    }
+    for (const server of group) assigned.add(server);
+    if (group.length > 0) groups.push(group);
+  }
+  return okResult(groups);
+}
+
+function matchesName({ hostname, addresses }: SurveyedServer, name: string): boolean {
+  return hostname === name || addresses.some((address) => address === name || address.startsWith(`${name}:`));
+}
+
+function machinesOf(servers: readonly SurveyedServer[]): readonly MachineId[] {
+  return servers.flatMap(({ machine }) => parseMachineId(machine ?? "") ?? []);
+}
+
+/** Returns the newest image that is complete on any server, which is the rollback target if the canary fails. */
+function currentImageOf(servers: readonly SurveyedServer[]): ImageId | null {
+  const completeImages = servers.flatMap(({ holdings }) =>
+    holdings.filter(({ state }) => state === "complete"),
+  );
+  return completeImages.toSorted((a, b) => (a.since > b.since ? -1 : 1))[0]?.image ?? null;
+}

@@ -1,0 +1,165 @@
+/**
+ * Implements `ciruela sync --dry-run`: shows what would be uploaded, how much of it is new, and which version each
+ * server has.
+ */
+import { differencesBetween } from "../../../../kernel/core/index/trees/difference.ts";
+import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../../kernel/core/index/packed.ts";
+import { fileCount, hashOfBlock, kindOf, locateBlock } from "../../../../kernel/core/index/accessors.ts";
+import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../../kernel/client/upload/uploader.ts";
+import { findKeyErrors } from "../../../crypto/ssh-keys/key-discovery.ts";
+import { readPipes } from "../../../crypto/ssh-keys/piped-keys.ts";
+import type { ClusterOptions } from "../../args/options.ts";
+import { pluralise } from "../../../plural.ts";
+import { EXIT } from "../../session/exit-status.ts";
+import { scanDirectoryIndex } from "../local/local-index.ts";
+import { jsonObject } from "../../output/json/json-schema.ts";
+import { readSourceOf, readImage, surveyCluster } from "../read/read-image.ts";
+import { NO_TRUST } from "../trust/trusted-keys.ts";
+import { formatServerName } from "../../output/notices/server-descriptions.ts";
+import { formatUploadName } from "../../output/plain/messages.ts";
+import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
+import { formatBytes, quoted } from "../../output/text-formatting.ts";
+import { authFailureAdvice, describeDenial } from "../../output/notices/auth-failures.ts";
+import type { Reporter } from "../../output/reporter.ts";
+
+const READ_TIMEOUT_MS = 30_000;
+
+type SyncCommand = ClusterOptions & { readonly uploads: readonly UploadJob[]; readonly allowEmpty: boolean };
+
+/** Previews every upload without sending it, and returns an exit status with the same meaning as for a real upload. */
+export async function previewSync(command: SyncCommand, reporter: Reporter): Promise<number> {
+  await warnAboutKeys(command, reporter);
+  let status: number = EXIT.ok;
+  const indexes = new Map<string, PackedIndex>();
+  for (const job of command.uploads) {
+    const known = indexes.get(job.source);
+    const index = known === undefined ? await scanDirectoryIndex(job.source, reporter) : null;
+    if (index?.ok === false) return reporter.fail("source", index.detail, EXIT.destination);
+    const sourceIndex = known ?? index?.value;
+    if (sourceIndex === undefined) continue;
+    indexes.set(job.source, sourceIndex);
+    for (const cluster of command.clusters) {
+      if (await previewUpload(command, job, cluster, sourceIndex, reporter)) continue;
+      const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
+      const advice = authFailureAdvice() ?? "check the host and port";
+      status = reporter.fail("unreachable", `${uploadName}: no server responded: ${advice}`, EXIT.upload);
+    }
+  }
+  return status;
+}
+
+/** Warns about key problems that would make the real upload fail. A dry run needs no key, so it continues. */
+async function warnAboutKeys(
+  { identityFiles, identityVariables }: SyncCommand,
+  reporter: Reporter,
+): Promise<void> {
+  await readPipes(identityFiles);
+  for (const problem of await findKeyErrors(
+    { files: identityFiles, variables: identityVariables },
+    process.env,
+  )) {
+    const message = `the upload would fail: ${problem}`;
+    reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "unusable_key", message }));
+  }
+}
+
+/** Prints the preview of one upload to one cluster. Returns false if no server responded. */
+async function previewUpload(
+  command: SyncCommand,
+  job: UploadJob,
+  cluster: ClusterJob,
+  index: PackedIndex,
+  reporter: Reporter,
+): Promise<boolean> {
+  const { path, source, mode } = job;
+  const { name } = cluster;
+  const from = readSourceOf(command, READ_TIMEOUT_MS, cluster);
+  const servers = await surveyCluster(path, from);
+  const currentRead = await readImage(path, { kind: "index" }, from, NO_TRUST);
+  const old = currentRead.ok ? currentRead.index : null;
+  const counts = countEntries(index);
+  const newBytes = countNewBytes(index, old);
+  const changed = old === null ? null : differencesBetween(old, index).length;
+  const uploadName = formatUploadName({ cluster: name, path });
+  const needsAllowEmpty =
+    mode === "replace" &&
+    !command.allowEmpty &&
+    fileCount(index) === 0 &&
+    (old === null ? 0 : fileCount(old)) > 0;
+  // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
+  const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
+  if (reporter.terminal !== undefined) {
+    const label = reporter.terminal.labelOf({ cluster: name, path });
+    const sizes = { files: counts.files, bytes: index.totalBytes, newBytes };
+    const preview = { ...sizes, source, label, image: index.image, needsAllowEmpty, servers };
+    if (hasResponded) reporter.terminal.conclude(renderSyncPreview(preview));
+    return hasResponded;
+  }
+  const refusal = needsAllowEmpty
+    ? "; the source has no files but the current version does, so the upload needs --allow-empty"
+    : "";
+  const files = `${pluralise(counts.files, "file")}, ${formatBytes(index.totalBytes)}, ${formatBytes(newBytes)} of it new${refusal}`;
+  const line = `${uploadName}: would ${mode === "replace" ? "replace the current version with" : "deploy"} ${quoted(source)}: ${files}`;
+  const object = jsonObject("dry_run of sync", {
+    cluster: name,
+    path,
+    source,
+    mode,
+    image: index.image,
+    ...counts,
+    ...(needsAllowEmpty ? { reason: SOURCE_EMPTY } : {}),
+    bytes: index.totalBytes,
+    new_bytes: newBytes,
+    present: old?.image ?? null,
+    entries_changed: changed,
+    hosts: servers.map(({ address, hostname, answered, denial, holdings }) => ({
+      address,
+      hostname,
+      answered: answered || denial === "may_not_read",
+      image: holdings[0]?.image ?? null,
+      state: holdings[0]?.state ?? null,
+    })),
+  });
+  reporter.data(line, object);
+  for (const server of servers) {
+    const [holding] = server.holdings;
+    const state = !server.answered
+      ? server.denial === null
+        ? "unreachable"
+        : describeDenial(server.denial)
+      : holding === undefined
+        ? "has no version at this path"
+        : `has ${holding.image}`;
+    reporter.data(
+      `  ${formatServerName(server)}  ${holding?.image === index.image ? "already has this version" : state}`,
+      null,
+    );
+  }
+  return hasResponded;
+}
+
+function countEntries(index: PackedIndex): { files: number; directories: number; links: number } {
+  const counts = { files: 0, directories: 0, links: 0 };
+  for (let at = 0; at < index.entryCount; at++) {
+    const kind = kindOf(index, at);
+    if (kind === KIND_DIRECTORY) counts.directories += 1;
+    else if (kind === KIND_LINK) counts.links += 1;
+    else counts.files += 1;
+  }
+  return counts;
+}
+
+/** Returns the total size of the distinct blocks that the current image does not have. */
+function countNewBytes(index: PackedIndex, old: PackedIndex | null): number {
+  const known = new Set<string>();
+  for (let block = 0; block < (old?.blockCount ?? 0); block++)
+    if (old !== null) known.add(hashOfBlock(old, block));
+  let bytes = 0;
+  for (let block = 0; block < index.blockCount; block++) {
+    const hash = hashOfBlock(index, block);
+    if (known.has(hash)) continue;
+    known.add(hash);
+    bytes += locateBlock(index, block).length;
+  }
+  return bytes;
+}

@@ -1,0 +1,72 @@
+/**
+ * Verifies Ed25519 signatures with OpenSSL on Node's thread pool, never on the main thread, at about 10,000 per second
+ * per core. Results are cached, because every peer that announces an image presents the same signatures.
+ */
+import { createHash, createPublicKey, type KeyObject, verify } from "node:crypto";
+import type { SignatureCheck } from "../../../kernel/signatures/payload.ts";
+import { BoundedMap } from "../../net/bounded-map.ts";
+import type { Verifier } from "../../runtime/ports.ts";
+
+const RESULT_CACHE_MAX = 65_536; // Result cache size. At 64 characters per entry, it uses at most 10 MiB.
+const KEY_CACHE_MAX = 1_024; // Key cache size. Each directory uses only a few keys.
+const KEY_BYTES = 32;
+const SIGNATURE_BYTES = 64;
+
+export function createVerifier(): Verifier {
+  const results = new BoundedMap<boolean>(RESULT_CACHE_MAX);
+  const keys = new BoundedMap<KeyObject | null>(KEY_CACHE_MAX);
+
+  function keyOf(bytes: Uint8Array): KeyObject | null {
+    const x = Buffer.from(bytes).toString("base64url");
+    const cached = keys.get(x);
+    if (cached !== undefined) return cached;
+    const key = loadKey(x);
+    keys.set(x, key);
+    return key;
+  }
+
+  function check(item: SignatureCheck, done: (valid: boolean) => void): void {
+    if (item.publicKey.length !== KEY_BYTES || item.signature.length !== SIGNATURE_BYTES) return done(false);
+    const cacheKey = createHash("sha256")
+      .update(item.publicKey)
+      .update(item.signature)
+      .update(item.payload)
+      .digest("base64");
+    const cached = results.get(cacheKey);
+    if (cached !== undefined) return done(cached);
+    const key = keyOf(item.publicKey);
+    if (key === null) return done(false);
+    verify(null, item.payload, key, item.signature, (error, valid) => {
+      const verified = error === null && valid;
+      results.set(cacheKey, verified);
+      done(verified);
+    });
+  }
+
+  return {
+    verify(checks, done) {
+      if (checks.length === 0) return done([]);
+      const valid = checks.map(() => false);
+      let remaining = checks.length;
+      for (const [at, item] of checks.entries()) {
+        check(item, (verified) => {
+          valid[at] = verified;
+          remaining -= 1;
+          if (remaining === 0) done(valid);
+        });
+      }
+    },
+  };
+}
+
+/**
+ * Imports a public key, or returns null if it is not a point on the curve. Weak keys were already rejected when the key
+ * files were read.
+ */
+function loadKey(x: string): KeyObject | null {
+  try {
+    return createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,57 @@
+/**
+ * Reads private keys from pipes, as in `-i <(vault read key)`. A pipe can be read only once, but a command loads its
+ * keys several times, so the content is cached.
+ */
+import { statSync } from "node:fs";
+import { openReadStream } from "../../process/io/open-read-stream.ts";
+import {
+  TEXT_FILE_BYTES_MAX,
+  type TextFileResult,
+  readTextFile,
+} from "../../daemon/config/values/text-file.ts";
+import { errnoOf } from "../../process/io/os-error.ts";
+
+const pipeContents = new Map<string, TextFileResult>();
+
+/** Reads and caches each of `files` that is a pipe. Call this before any other code opens them. */
+export async function readPipes(files: readonly string[]): Promise<void> {
+  for (const file of files)
+    if (!pipeContents.has(file) && isPipe(file)) pipeContents.set(file, await readPipe(file));
+}
+
+/** Reads a key file, or returns the cached content if the path is a pipe. */
+export function readKeyFile(file: string): TextFileResult {
+  return pipeContents.get(file) ?? readTextFile(file);
+}
+
+export function isPipe(file: string): boolean {
+  try {
+    return statSync(file).isFIFO();
+  } catch {
+    return false; // The later attempt to read the file reports the error.
+  }
+}
+
+async function readPipe(file: string): Promise<TextFileResult> {
+  const chunks: Buffer[] = [];
+  let length = 0;
+  try {
+    for await (const chunk of openReadStream(file) as AsyncIterable<Buffer>) {
+      chunks.push(chunk);
+      length += chunk.length;
+      if (length > TEXT_FILE_BYTES_MAX) return pipeError(`larger than ${TEXT_FILE_BYTES_MAX} bytes`);
+    }
+  } catch (error) {
+    return pipeError(`not readable (${errnoOf(error)})`);
+  }
+  if (length === 0) return pipeError("an empty pipe");
+  return { kind: "read", bytes: Buffer.concat(chunks), mode: 0o600 };
+}
+
+function pipeError(problem: string): TextFileResult {
+  return {
+    kind: "wrong",
+    what: problem,
+    remedy: "check that the program writing to it prints a private key",
+  };
+}

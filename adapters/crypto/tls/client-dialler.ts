@@ -1,0 +1,201 @@
+/**
+ * Opens a client's TLS sessions to servers. The client trusts the cluster keys given with `--cluster`, or else those
+ * that it has seen at that host before. On the first connection it trusts the key that it sees and notifies the user,
+ * as ssh does.
+ *
+ *   plaintext -> 426: TLS only -> session -> trusted -> 401: proof required -> session with a proof -> open
+ *                                         \-> rejected                      \-> 401 again: none of the user's keys is allowed
+ */
+import type { Address } from "../../../kernel/core/model/ids.ts";
+import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
+import { formatConfigProblem } from "../../daemon/config/values/config-problem.ts";
+import { KeysWrong, type SigningKey } from "../ssh-keys/private-keys.ts";
+import type { AgentWarning } from "../ssh-keys/key-signer.ts";
+import { type TlsConnection, connectTls, NO_SESSION } from "./connect.ts";
+import type { Dialler } from "./dialler.ts";
+import { type KnownClusters, parseFingerprints } from "../auth/known-clusters.ts";
+import { FIRST_KEY_NAME, serverNameOf } from "./sni-name.ts";
+import { createSessionProver } from "../auth/proof-signer.ts";
+
+export type TrustNotice =
+  /** The first connection to a cluster. `why` is the reason its key could not be saved, or null. */
+  | { readonly kind: "new_cluster"; readonly host: string; readonly key: KeyId; readonly why: string | null }
+  /**
+   * The server's key is not trusted. `expected` names the source of our keys: `--cluster`, `known_clusters`, or this
+   * command.
+   */
+  | {
+      readonly kind: "other_cluster";
+      readonly host: string;
+      readonly key: KeyId;
+      readonly expected: "named" | "known" | "met";
+    }
+  | { readonly kind: "no_tls"; readonly host: string; readonly expected: "named" | "known" | "met" }
+  | { readonly kind: "key_not_allowed"; readonly host: string; readonly keys: readonly SigningKey[] };
+
+export type TrustFailure = Exclude<TrustNotice["kind"], "new_cluster">;
+
+export type ClientTrustOptions = {
+  readonly known: KnownClusters;
+  /** The keys given with `--cluster`, or null without that option. */
+  readonly named: readonly KeyId[] | null;
+  /** True if all hosts that this command contacts, including those that servers name, must belong to one cluster. */
+  readonly isOneCluster: boolean;
+  /** Returns the host name of an address as the user or a server wrote it. */
+  readonly hostOf: (address: Address) => string;
+  /** Loads the user's keys. If `mayPrompt` is false, keys that need a passphrase are skipped. */
+  readonly keys: (mayPrompt: boolean) => Promise<readonly SigningKey[]>;
+  /** Receives each kind of notice at most once per host. */
+  readonly notify: (notice: TrustNotice) => void;
+  /**
+   * Called on each attempt, with the reason why a running server cannot be used. Null if it can be used or did not
+   * respond.
+   */
+  readonly onAttempt?: (address: Address, refused: TrustFailure | null) => void;
+  readonly warn?: (warning: AgentWarning) => void;
+  /** Called on a fatal key error: an SSH agent refuses to sign, or a key cannot be read. */
+  readonly failed: (error: unknown) => void;
+};
+
+export function createClientDialler(trust: ClientTrustOptions): Dialler {
+  const { known, named, hostOf, onAttempt = () => {}, warn = () => {} } = trust;
+  const prover = createSessionProver(warn, trust.failed);
+  const seenKeys = new Set<KeyId>();
+  const presentedKeys = new Map<Address, KeyId>();
+  const closed = new Set<Address>();
+  /** Servers that require a proof with all of the user's keys, including those that need a passphrase. */
+  const wantProof = new Set<Address>();
+  /** Number of sessions per server that were opened without the full proof and have not been rejected yet. */
+  const unproved = new Map<Address, number>();
+  const notified = new Set<string>();
+
+  function notify(notice: TrustNotice): void {
+    const about = `${notice.kind} ${notice.host}`;
+    if (!notified.has(about)) trust.notify(notice);
+    notified.add(about);
+  }
+
+  /** Returns the keys that a host may present and their source, or null on the first connection to a cluster. */
+  function expectedAt(host: string): readonly ["named" | "known" | "met", readonly KeyId[]] | null {
+    if (named !== null) return ["named", named];
+    const before = known.keysOf(host);
+    if (before !== null) return ["known", before];
+    return trust.isOneCluster && seenKeys.size > 0 ? ["met", [...seenKeys]] : null;
+  }
+
+  async function connect(
+    address: Address,
+    localAddress: string | undefined,
+    attempt = 0,
+  ): Promise<TlsConnection> {
+    const host = hostOf(address);
+    const expected = expectedAt(host);
+    if (expected === null && known.problem !== null)
+      return failCommandOnError(Promise.reject(new KeysWrong(formatConfigProblem(known.problem))));
+    // A server presents the key that we request if it has it, so try each of the host's `known_clusters` lines in turn.
+    const firsts =
+      expected?.[0] === "known"
+        ? known.linesOf(host).flatMap((keys) => keys[0] ?? [])
+        : (expected?.[1].slice(0, 1) ?? []);
+    const [first, next] = [...new Set(firsts)].slice(attempt);
+    const serverName = first === undefined ? FIRST_KEY_NAME : serverNameOf(first);
+    const connected = await connectTls({ address, localAddress, serverName }).catch((error: unknown) => {
+      onAttempt(address, expected !== null && isNoTls(error) ? "no_tls" : null);
+      if (expected !== null && isNoTls(error)) notify({ kind: "no_tls", host, expected: expected[0] });
+      throw error;
+    });
+    const { socket, server: key } = connected;
+    const trustedKeys =
+      expected?.[0] === "named"
+        ? known.withSuccessors(expected[1])
+        : known.withSameCluster(expected?.[1] ?? []);
+    if (expected !== null && !trustedKeys.has(key)) {
+      socket.destroy();
+      if (next !== undefined) return connect(address, localAddress, attempt + 1);
+      onAttempt(address, "other_cluster");
+      notify({ kind: "other_cluster", host, key, expected: expected[0] });
+      throw new Error(`${host} presented the untrusted cluster key ${key}`);
+    }
+    const isNew = expected === null && !known.has(key) && !seenKeys.has(key);
+    seenKeys.add(key);
+    presentedKeys.set(address, key);
+    if (known.keysOf(host) === null) {
+      const why = known.save(host, [key]);
+      if (isNew) notify({ kind: "new_cluster", host, key, why });
+    }
+    return connected;
+  }
+
+  /** Awaits an operation on the user's keys, and reports any error as fatal to the command. */
+  async function failCommandOnError<T>(work: Promise<T>): Promise<T> {
+    try {
+      return await work;
+    } catch (error) {
+      trust.failed(error);
+      throw error;
+    }
+  }
+
+  return {
+    wantsTls: (address) =>
+      closed.has(address) || expectedAt(hostOf(address)) !== null || known.problem !== null,
+    plainRefused(address) {
+      closed.add(address);
+      return true;
+    },
+    proofRefused(address) {
+      const open = unproved.get(address) ?? 0;
+      if (open === 0) {
+        prover.proofRefused();
+        onAttempt(address, "key_not_allowed");
+        const reportKeys = (keys: readonly SigningKey[]): void =>
+          notify({ kind: "key_not_allowed", host: hostOf(address), keys });
+        void trust.keys(false).then(reportKeys, trust.failed);
+        return false;
+      }
+      unproved.set(address, open - 1);
+      wantProof.add(address);
+      return true;
+    },
+    acceptsKeys(address, fingerprints) {
+      onAttempt(address, null);
+      const host = hostOf(address);
+      // Use only lines that match the presented key, since the host's other lines may belong to other clusters.
+      const own = known.withSameCluster([presentedKeys.get(address) ?? []].flat());
+      const matching = known.linesOf(host).filter((line) => line.some((key) => own.has(key)));
+      const before = [...new Set(matching.flat())];
+      const cluster = known.withSameCluster(before);
+      // Ignore keys of other known clusters, because accepting one would merge the two clusters.
+      const keys = (parseFingerprints(fingerprints) ?? []).filter(
+        (key) => cluster.has(key) || !(known.has(key) || known.isReplaced(key)),
+      );
+      // Update the saved keys only for a trusted server. Keys that it no longer accepts are forgotten.
+      const isTrusted = keys.some((key) => cluster.has(key) && seenKeys.has(key));
+      const isSame = keys.length === before.length && keys.every((key) => before.includes(key));
+      if (isTrusted && !isSame) known.save(host, keys, before);
+    },
+    async open(address, localAddress) {
+      const needsFullProof = wantProof.has(address);
+      // Load the keys before connecting, because a server will not wait while the user types a passphrase.
+      const all = needsFullProof ? await failCommandOnError(trust.keys(true)) : null;
+      const connected = await connect(address, localAddress);
+      if (!needsFullProof) unproved.set(address, (unproved.get(address) ?? 0) + 1);
+      try {
+        const keys = all ?? (await failCommandOnError(trust.keys(false)));
+        const { connected: session, proof } = await prover.prove(connected, keys, () =>
+          connect(address, localAddress),
+        );
+        return { socket: session.socket, proved: { by: "cluster", key: session.server }, proof };
+      } catch (error) {
+        connected.socket.destroy();
+        throw error;
+      }
+    },
+  };
+}
+
+function isNoTls(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  const code = "code" in error ? String(error.code) : "";
+  return error.cause === NO_SESSION || /^(ERR_SSL|EPROTO|ECONNRESET)/.test(code);
+}

@@ -1,0 +1,253 @@
+/**
+ * Implements `--check-config`. Prints a line for each directory, key and peer as the server understands them. The last
+ * line says `sound` if the configuration is valid, or lists the things that will not work even though the server
+ * starts.
+ */
+import { X509Certificate } from "node:crypto";
+import { accessSync, constants, statSync } from "node:fs";
+import { basename, join, relative } from "node:path";
+import {
+  type DirectoryConfig,
+  type KeyRing,
+  type ServerSettings,
+  settingsOf,
+} from "../../../kernel/boundary/config.ts";
+import { HOOK_EVENTS, type HookEvent, hookEventLabels } from "../../../kernel/core/model/hook-events.ts";
+import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
+import type { LoadedConfig } from "../config/load-config.ts";
+import { keepListProblems } from "../config/keep-list.ts";
+import { readKeyFiles } from "../config/credentials/key-files.ts";
+import { unreachablePeerWarnings } from "../config/peers-file.ts";
+import { type ConfigProblem, fileProblem } from "../config/values/config-problem.ts";
+import { referencedKeyNames } from "../config/warnings/misnamed-files.ts";
+import { errnoOf } from "../../process/io/os-error.ts";
+import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";
+import { readTokens } from "../config/credentials/tokens-file.ts";
+import type { ServerCredentials } from "../../crypto/auth/keyring.ts";
+import { printFingerprint } from "../../crypto/ssh-keys/public-keys.ts";
+
+export type ConfigCheckReport = {
+  /** The summary, for stdout. */
+  readonly lines: readonly string[];
+  /** Problems with their positions and remedies, for stderr. */
+  readonly problems: readonly ConfigProblem[];
+};
+
+export type ConfigCheckOptions = {
+  readonly dbDir: string;
+  readonly host: string;
+  readonly cantal: boolean;
+  readonly trusted: ServerCredentials;
+};
+
+/** Builds the report. `problems` are the warnings that loading the files has already produced. */
+export function checkConfig(
+  path: string,
+  { directories, keys, peers, settings }: LoadedConfig,
+  { dbDir, host, cantal, trusted }: ConfigCheckOptions,
+  problems: readonly ConfigProblem[],
+  wall: number,
+): ConfigCheckReport {
+  const masters = validUploadKeys(keys, null, wall);
+  const withoutUploadKeys = directories.filter(
+    ({ uploadKeys }) =>
+      masters.length === 0 && uploadKeys.every((name) => validUploadKeys(keys, name, wall).length === 0),
+  );
+  const named = readTokens(path);
+  const all = [
+    ...problems,
+    ...named.problems,
+    ...keepListProblems(directories),
+    ...(cantal ? [] : unreachablePeerWarnings(join(path, "peers.txt"), peers, host)),
+    ...withoutUploadKeys.map(({ key }) => noUploadKeyProblem(path, key)),
+    ...databaseWarnings(dbDir),
+  ];
+  const counts = `directories: ${directories.length}, master keys: ${masters.length}, peers: ${peers.length}`;
+  const significant = all.filter((each) => !isMissingPeersFile(path, each));
+  const verdict =
+    significant.length === 0
+      ? `sound (${counts})`
+      : `starts, but: ${significant.map(summariseProblem).join("; ")} (${counts})`;
+  const lines = [
+    ...directories.flatMap((each) => describeDirectory(each, settings)),
+    ...describeKeys(keys, referencedKeyNames(directories)),
+    ...describeInvalidKeyFiles(path),
+    ...(cantal ? ["peers: provided by the local Cantal agent"] : peers.map(({ text }) => `peer ${text}`)),
+    ...(settings.zone === null ? [] : [`zone ${settings.zone}`]),
+    ...describeRates(settings),
+    ...describeSecurity(trusted),
+    ...named.tokens.map(({ name, kind }) => `page token ${name}, for ${kind}`),
+    `database ${dbDir}`,
+    `${path}: ${verdict}`,
+  ];
+  return { lines: lines.map(escapeForTerminal), problems: all };
+}
+
+function describeSecurity({ mode, follows, keys, certificate }: ServerCredentials): readonly string[] {
+  const [first, ...others] = keys.map(({ id }) => id);
+  return [
+    `mode ${mode}`,
+    ...(follows === true ? ["new server: it switches to closed mode if a listed server is closed"] : []),
+    ...(first === undefined ? [] : [`cluster key ${first}`]),
+    ...others.map((id) => `cluster key ${id}, also accepted`),
+    ...(certificate === null ? [] : [`certificate ${describeCertificate(certificate.chain)}`]),
+  ];
+}
+
+function describeCertificate(chain: string): string {
+  const { subject, subjectAltName, validTo } = new X509Certificate(chain);
+  const names = subjectAltName ?? subject.split("\n").join(", ");
+  return `for ${names}, until ${new Date(Date.parse(validTo)).toISOString()}`;
+}
+
+function describeRates({ uploadRate, downloadRate }: ServerSettings): readonly string[] {
+  return [
+    ...(uploadRate === null ? [] : [`upload rate limit: ${uploadRate} bytes per second`]),
+    ...(downloadRate === null ? [] : [`download rate limit: ${downloadRate} bytes per second`]),
+  ];
+}
+
+function summariseProblem({ file, line, what }: ConfigProblem): string {
+  return `${basename(file)}${line > 1 ? `:${line}` : ""}: ${what}`;
+}
+
+/** Returns true for the warning about a missing `etc/peers.txt`, which a standalone server does not need. */
+function isMissingPeersFile(path: string, { file, what }: ConfigProblem): boolean {
+  return file === join(path, "peers.txt") && what === "no such file";
+}
+
+function describeDirectory(directory: DirectoryConfig, settings: ServerSettings): readonly string[] {
+  const { enforceDownloadKeys } = settings;
+  const { key, root, appendOnly, numLevels, uploadKeys, autoClean, keepListFile } = directory;
+  const names = "/NAME".repeat(numLevels);
+  const change = appendOnly ? "append-only" : "replaceable";
+  const keyFiles = ["master.key", ...uploadKeys.map((name) => `keys/${name}.key`)].join(", ");
+  const rules = `keeps at least ${directory.keepMin}, and up to ${directory.keepMax} if newer than ${formatDuration(directory.keepRecentMs)}`;
+  const list = keepListFile === null ? "" : `, plus those listed in ${keepListFile}`;
+  return [
+    `/${key}: paths /${key}${names} are stored in ${root}, ${change}, deploy keys in ${keyFiles}`,
+    ...(enforceDownloadKeys.includes(key)
+      ? [`/${key}: in a closed cluster, readable only by ${describeReaders(directory)}`]
+      : []),
+    ...describeHooksAndHistory(key, settings),
+    `/${key}: ${autoClean ? `auto-clean ${rules}${list}` : "auto-clean is off, so paths are never removed"}`,
+  ];
+}
+
+function describeHooksAndHistory(key: string, settings: ServerSettings): readonly string[] {
+  const { keepVersions, ...hooks } = settingsOf(settings, key);
+  const describeHook = (event: HookEvent): readonly string[] => {
+    if (hooks[event] === null) return [];
+    const { command, timeoutMs, directory } = hooks[event];
+    const { when } = hookEventLabels(event);
+    const where = directory === undefined ? "" : ` in ${directory}`;
+    return [
+      `/${key}: ${when}, \`${command.join(" ")}\` runs${where} with a timeout of ${formatDuration(timeoutMs)}`,
+    ];
+  };
+  return [
+    ...HOOK_EVENTS.flatMap(describeHook),
+    ...(Object.values(hooks).some((hook) => hook !== null && hook.directory === undefined)
+      ? [
+          `/${key}: hooks run inside the deployed files: if a hook loads code from there, anyone who can deploy gains the server's privileges (see hook-directory)`,
+        ]
+      : []),
+    ...(keepVersions === 0 ? [] : [`/${key}: previous versions kept for each path: ${keepVersions}`]),
+  ];
+}
+
+function describeReaders({ downloadKeys = [] }: DirectoryConfig): string {
+  return downloadKeys.length === 0 ? "servers" : downloadKeys.map((name) => `keys/${name}.key`).join(", ");
+}
+
+const DAY_MS = 86_400_000;
+const UNITS = [
+  [31_557_600_000, "year(s)"],
+  [2_630_016_000, "month(s)"],
+  [DAY_MS, "d"],
+  [3_600_000, "h"],
+  [60_000, "min"],
+  [1_000, "s"],
+] as const;
+
+function formatDuration(ms: number): string {
+  const [size, unit] = UNITS.find(([each]) => ms >= each && ms % each === 0) ?? [1, "ms"];
+  const count = ms / size;
+  const [larger = size] = UNITS.find(([each]) => ms >= each) ?? [];
+  // Prefer two units, such as "1 month 2 d", to a large number of seconds.
+  if (count >= 1_000 && size < DAY_MS && larger > size)
+    return `${formatDuration(ms - (ms % larger))} ${formatDuration(ms % larger)}`;
+  return `${count} ${unit.replace("(s)", count === 1 ? "" : "s")}`;
+}
+
+function describeKeys(
+  { master, named, ending: expiring, comments }: KeyRing,
+  names: ReadonlySet<string>,
+): readonly string[] {
+  const lineOf = (key: PublicKey, file: string, end = ""): string => {
+    const comment = comments?.get(key);
+    return `key ${printFingerprint(key)}${comment === undefined ? "" : ` ${comment}`} in ${file}${end}`;
+  };
+  return [
+    ...master.map((key) => lineOf(key, "master.key")),
+    ...[...named].flatMap(([name, keys]) => keys.map((key) => lineOf(key, `keys/${name}.key`))),
+    ...expiring.map(({ key, name, uploads, until }) => {
+      const directory = uploads ? (name === null ? "" : "keys/") : "retired-keys/";
+      const isUsed = uploads || name === null || names.has(name);
+      const end = isUsed
+        ? `${uploads ? ", until" : ", retired since"} ${new Date(until).toISOString()}`
+        : ", unused: no upload-keys setting lists it";
+      return lineOf(key, `${directory}${name ?? "master"}.key`, end);
+    }),
+  ];
+}
+
+/**
+ * Explains that a running server may have other keys than those listed, because it keeps an invalid file's previous
+ * keys.
+ */
+function describeInvalidKeyFiles(path: string): readonly string[] {
+  return Array.from(
+    new Set(readKeyFiles(path).problems.map(({ file }) => relative(path, file))),
+    (file) =>
+      `${file} is invalid: until you fix it, a running server keeps the file's previous keys, including removed ones, and lists them at /status/`,
+  );
+}
+
+/** Returns the keys that may upload now from `keys/NAME.key`, or from `master.key` if `name` is null. */
+function validUploadKeys(
+  { master, named, ending: expiring }: KeyRing,
+  name: string | null,
+  wall: number,
+): readonly PublicKey[] {
+  const permanent = name === null ? master : (named.get(name) ?? []);
+  const others = expiring.filter((each) => each.name === name && each.uploads && wall < each.until);
+  return [...permanent, ...others.map(({ key }) => key)];
+}
+
+function noUploadKeyProblem(path: string, key: string): ConfigProblem {
+  const remedy = `add a public key to ${join(path, "master.key")}, or list a file from keys/ in upload-keys`;
+  return fileProblem(join(path, "configs", `${key}.yaml`), "no key is allowed to deploy here", remedy);
+}
+
+/**
+ * Checks the database directory. An error here stops a real start, but is only a warning since the check may precede
+ * its creation.
+ */
+function databaseWarnings(dbDir: string): readonly ConfigProblem[] {
+  const remedy =
+    "create it and make the server's user its owner, or specify another directory with --db-dir DIR";
+  try {
+    if (!statSync(dbDir).isDirectory())
+      return [fileProblem(dbDir, "the database path is not a directory", remedy)];
+    accessSync(dbDir, constants.R_OK | constants.W_OK | constants.X_OK);
+    return [];
+  } catch (error) {
+    const code = errnoOf(error);
+    const what =
+      code === "ENOENT"
+        ? "the database directory does not exist"
+        : `the database directory is not writable (${code})`;
+    return [fileProblem(dbDir, what, remedy)];
+  }
+}

@@ -1,0 +1,161 @@
+/** Parses the per-image settings of `server.yaml`: hooks, and the number of replaced versions to retain. */
+import { resolve } from "node:path";
+import { isMap, isScalar, type Node } from "yaml";
+import type { DirectorySettings, Hook, ServerSettings } from "../../../kernel/boundary/config.ts";
+import {
+  type ByHookEvent,
+  byHookEvent,
+  HOOK_EVENTS,
+  type HookEvent,
+} from "../../../kernel/core/model/hook-events.ts";
+import { okResult, type Result, errorResult } from "../../../kernel/core/base/result.ts";
+import { parseDuration } from "./values/duration.ts";
+import {
+  warnIfMeantToDisable,
+  isDisablingWord,
+  type ProblemReporter,
+  optionReaders,
+  optionSpellings,
+  type OptionValues,
+} from "./values/yaml-options.ts";
+import { quoteForMessage } from "./values/config-problem.ts";
+
+export const IMAGE_OPTIONS = [...HOOK_EVENTS, "hook-timeout", "hook-directory", "keep-versions"] as const;
+type ImageOption = (typeof IMAGE_OPTIONS)[number];
+const OPTION_SPELLINGS = optionSpellings(IMAGE_OPTIONS);
+
+const DEFAULT_HOOK_TIMEOUT_MS = 60_000;
+const HOOK_TIMEOUT_MS_MAX = 24 * 3_600_000;
+const RETAINED_VERSIONS_MAX = 100;
+/** Matches shell metacharacters, which we reject in a command given as one string because hooks run without a shell. */
+const SHELL_METACHARACTERS = /["'`$&|;<>()*?\\]/;
+
+/** Server-wide defaults, plus the overrides of individual base directories. */
+export type ImageSettings = Pick<ServerSettings, "everywhere" | "directories">;
+
+/**
+ * Settings as written in the file. Timeout and directory are separate from the commands because each is inherited on
+ * its own.
+ */
+type RawImageSettings = {
+  readonly commands: ByHookEvent<readonly string[] | null>;
+  readonly timeoutMs: number;
+  readonly directory: string | null;
+  readonly keepVersions: number;
+};
+const DEFAULT_RAW_SETTINGS: RawImageSettings = {
+  commands: byHookEvent(() => null),
+  timeoutMs: DEFAULT_HOOK_TIMEOUT_MS,
+  directory: null,
+  keepVersions: 0,
+};
+
+/** Parses the settings. Relative paths are resolved against `folder`. */
+export function readImageSettings<Other extends string>(
+  values: OptionValues<ImageOption | "directories" | Other>,
+  baseDirectory: string,
+  report: ProblemReporter,
+  warn: ProblemReporter,
+): ImageSettings {
+  const defaults = readRawSettings(values, baseDirectory, report, warn, DEFAULT_RAW_SETTINGS);
+  const directories = new Map<string, DirectorySettings>();
+  const value = values.get("directories");
+  const groups = value === undefined ? [] : value.groupsOf();
+  if (groups === null)
+    report(
+      value?.offset ?? 0,
+      "directories is not a mapping",
+      "put NAME: under it, and indent that directory's options under NAME",
+    );
+  for (const { name, values: valuesOf } of groups ?? []) {
+    const own = valuesOf(OPTION_SPELLINGS);
+    if (own !== null)
+      directories.set(name, resolveSettings(readRawSettings(own, baseDirectory, report, warn, defaults)));
+  }
+  return { everywhere: resolveSettings(defaults), directories };
+}
+
+function resolveSettings({
+  commands,
+  timeoutMs,
+  directory,
+  keepVersions,
+}: RawImageSettings): DirectorySettings {
+  const hookOf = (command: readonly string[] | null): Hook | null =>
+    command === null ? null : { command, timeoutMs, ...(directory === null ? {} : { directory }) };
+  return { ...byHookEvent((event) => hookOf(commands[event])), keepVersions };
+}
+
+/** Parses one level of settings, and falls back to `inherited` for each option that is not set. */
+function readRawSettings<Other extends string>(
+  values: OptionValues<ImageOption | Other>,
+  baseDirectory: string,
+  report: ProblemReporter,
+  warn: ProblemReporter,
+  inherited: RawImageSettings,
+): RawImageSettings {
+  const { number, textAt } = optionReaders(values, report);
+  const argumentAt = ({ node, offset }: { readonly node: Node | null; readonly offset: number }): string => {
+    if (isScalar(node) && typeof node.value === "string") return node.value;
+    if (isMap(node) && node.items.length === 0) return "{}"; // YAML parses an unquoted `{}` as an empty mapping.
+    report(offset, "an argument is not a single value", "put it in quotes");
+    return "";
+  };
+  const commandAt = (event: HookEvent): readonly string[] | null => {
+    const value = values.get(event);
+    if (value === undefined) return inherited.commands[event];
+    const items = value.itemsOf();
+    const argv = items.length > 0 ? items.map(argumentAt) : splitCommand(event, textAt(event), report);
+    const [program] = argv;
+    if (program === undefined || program === "none") return null;
+    // Words such as `off` disable the hook. The list `[false]` is an exception: it runs `false`, which rejects every
+    // version.
+    if (argv.length === 1 && isDisablingWord(program) && (items.length === 0 || program !== "false"))
+      return null;
+    if (program === "" || argv.some((word) => word.includes("\0")))
+      report(value.offset, `${event} does not specify a program`, `write ${event}: [PROGRAM, ARGUMENT]`);
+    return argv;
+  };
+  const directory = textAt("hook-directory")?.text ?? null;
+  if (directory !== "none")
+    warnIfMeantToDisable(values, "hook-directory", "directory", warn, "to disable it, set it to none");
+  return {
+    commands: byHookEvent(commandAt),
+    timeoutMs: number("hook-timeout", parseTimeout) ?? inherited.timeoutMs,
+    directory:
+      directory === null
+        ? inherited.directory
+        : directory === "none"
+          ? null
+          : resolve(baseDirectory, directory),
+    keepVersions: number("keep-versions", parseCount) ?? inherited.keepVersions,
+  };
+}
+
+function splitCommand(
+  option: string,
+  value: { readonly text: string; readonly offset: number } | null,
+  report: ProblemReporter,
+): readonly string[] {
+  if (value === null) return [];
+  if (SHELL_METACHARACTERS.test(value.text))
+    report(
+      value.offset,
+      `${option} is ${quoteForMessage(value.text)}`,
+      `hooks do not run in a shell; write ${option}: [PROGRAM, ARGUMENT], or specify a script`,
+    );
+  return value.text.split(/\s+/).filter((word) => word !== "");
+}
+
+function parseTimeout(text: string): Result<number, string> {
+  const duration = parseDuration(text);
+  if (!duration.ok || (duration.value >= 1_000 && duration.value <= HOOK_TIMEOUT_MS_MAX)) return duration;
+  return errorResult("bad_duration", "use a duration from 1 second to 1 day");
+}
+
+function parseCount(text: string): Result<number, string> {
+  const count = /^\d{1,4}$/.test(text) ? Number(text) : Number.NaN;
+  return count <= RETAINED_VERSIONS_MAX
+    ? okResult(count)
+    : errorResult("bad_count", `use a number from 0 to ${RETAINED_VERSIONS_MAX}`);
+}

@@ -1,0 +1,73 @@
+/**
+ * Warns about hook commands in `server.yaml` that cannot be executed now. The server starts anyway, because they may be
+ * installed later.
+ */
+import { isAbsolute, join } from "node:path";
+import type { Hook } from "../../../../kernel/boundary/config.ts";
+import { HOOK_EVENTS, type HookEvent } from "../../../../kernel/core/model/hook-events.ts";
+import { checkWorkingDirectory, checkExecutable } from "../../../process/spawn-errors.ts";
+import { type LoadedConfig, locateOption } from "../load-config.ts";
+import {
+  NOT_EXPANDED_MESSAGE,
+  type ConfigProblem,
+  quoteForMessage,
+  SHELL_EXPANSION,
+} from "../values/config-problem.ts";
+
+/** Returns a warning for each hook that cannot be started. `path` is the configuration directory. */
+export function hookWarnings(
+  path: string,
+  { settings, locators }: Pick<LoadedConfig, "settings" | "locators">,
+): readonly ConfigProblem[] {
+  const file = join(path, "server.yaml");
+  const warnings = new Map<string, ConfigProblem>(); // Deduplicates: directories may inherit the same setting.
+  /** Checks one hook. `key` names its base directory, or is null for a hook that applies to all directories. */
+  const checkHook = (key: string | null, event: HookEvent, hook: Hook | null): void => {
+    if (hook === null) return;
+    const warn = (what: string, remedy: string, at: string = event): void => {
+      const position =
+        key === null
+          ? locateOption(locators, file, [at])
+          : locateOption(locators, file, ["directories", key, at], [at]);
+      warnings.set(`${position.line}:${what}`, { ...position, what, remedy });
+    };
+    const { command, directory = null } = hook;
+    const directoryError = directory === null ? null : checkWorkingDirectory(directory);
+    if (directoryError !== null) {
+      warn(
+        `hook-directory ${quoteForMessage(directory ?? "")}: ${directoryError}`,
+        "create it, or specify another directory",
+        "hook-directory",
+      );
+      return;
+    }
+    const [program = ""] = command;
+    if (SHELL_EXPANSION.test(program) && checkExecutable(program, directory ?? path) !== null) {
+      warn(
+        `${event} ${quoteForMessage(program)} cannot be started: ${NOT_EXPANDED_MESSAGE}`,
+        "use an absolute path",
+      );
+      return;
+    }
+    if (
+      directory === null &&
+      program.includes("/") &&
+      !isAbsolute(program) &&
+      checkExecutable(program, path) === null
+    ) {
+      const what = `${event} ${quoteForMessage(program)} is a relative path, so it runs from the deployed files, not from the configuration directory`;
+      warn(what, "use an absolute path");
+      return;
+    }
+    // A path with `{}` is inside the image, so it cannot be checked yet.
+    const spawnError = program.includes("{}") ? null : checkExecutable(program, directory);
+    if (spawnError !== null)
+      warn(
+        `${event} ${quoteForMessage(program)} cannot be started: ${spawnError}`,
+        "install it, or specify another program",
+      );
+  };
+  for (const [key, hooks] of [[null, settings.everywhere] as const, ...settings.directories])
+    for (const event of HOOK_EVENTS) checkHook(key, event, hooks[event]);
+  return [...warnings.values()];
+}

@@ -1,0 +1,159 @@
+/**
+ * Runs the operator's hook commands, without a shell and as the server's user. Each command gets its own process group,
+ * so that a timeout also kills its child processes.
+ */
+import { delimiter, isAbsolute, join } from "node:path";
+import type { HookRun } from "../../kernel/boundary/effect.ts";
+import type { HookOutcome } from "../../kernel/core/model/hook-report.ts";
+import { nameOf, type OpId, suffixOf } from "../../kernel/core/model/ids.ts";
+import { stageName } from "../../kernel/storage/io/on-disk-names.ts";
+import { bytesOf } from "../../kernel/core/base/text.ts";
+import { HOOK_OUTPUT_LENGTH_MAX } from "../../kernel/core/wire/limits.ts";
+import type { HookRunner } from "../runtime/ports.ts";
+import { type RunningProcess, sendSignal, startProgramWithRetry } from "../process/spawn.ts";
+
+const KILL_GRACE_MS = 5_000;
+const GROUP_POLL_MS = 100;
+/** How long to wait for remaining output after a hook exits. A background process may keep its pipes open. */
+const OUTPUT_DRAIN_MS = 200;
+/** In a hook's arguments, this is replaced with the image's directory. */
+const PLACEHOLDER = "{}";
+
+export type ClosableHookRunner = HookRunner & {
+  /** Kills all running hooks at shutdown, without calling their callbacks. */
+  close(): void;
+};
+
+/** Creates the runner. `stallTimeoutMs` is the grace period between SIGTERM and SIGKILL. */
+export function createHookRunner(killGraceMs = KILL_GRACE_MS): ClosableHookRunner {
+  const running = new Map<OpId, AbortController>();
+  let isClosed = false;
+
+  return {
+    run(op, run, done) {
+      if (isClosed) return;
+      const stop = new AbortController();
+      running.set(op, stop);
+      void runHook(run, stop, killGraceMs).then((end) => {
+        running.delete(op);
+        if (!isClosed) done(end);
+      });
+    },
+    end(op) {
+      running.get(op)?.abort("cancelled by the server");
+    },
+    close() {
+      isClosed = true;
+      for (const stop of running.values()) stop.abort();
+      running.clear();
+    },
+  };
+}
+
+/** Runs one hook to completion. Aborting `stop` kills it early, and the abort reason is reported as the cause. */
+async function runHook(run: HookRun, stop: AbortController, killGraceMs: number): Promise<HookOutcome> {
+  const { command, timeoutMs, directory } = run.hook;
+  const imageDirectory = imageDirectoryOf(run);
+  const argv = command.map((word) => word.replaceAll(PLACEHOLDER, imageDirectory));
+  const timer = setTimeout(() => stop.abort(`timed out after ${timeoutMs / 1_000} s`), timeoutMs);
+  const options = {
+    cwd: directory ?? imageDirectory,
+    env: {
+      ...process.env,
+      ...(directory === undefined ? absolutePathsFirst() : {}),
+      ...environmentOf(run, imageDirectory),
+    },
+    detached: true, // Starts a new process group.
+  };
+  const started = await startProgramWithRetry(argv, options, stop.signal);
+  const end: HookOutcome = started.ok
+    ? await awaitExit(started.value, run.changes, stop.signal, killGraceMs)
+    : { kind: "failed", how: `${argv[0]} ${started.detail}`, output: "" };
+  clearTimeout(timer);
+  return end;
+}
+
+function awaitExit(
+  child: RunningProcess,
+  changes: Uint8Array,
+  stop: AbortSignal,
+  killGraceMs: number,
+): Promise<HookOutcome> {
+  const { stdin, stdout, stderr } = child;
+  let output = "";
+  for (const stream of [stdout, stderr]) {
+    stream?.setEncoding("utf8");
+    stream?.on("data", (text: string) => {
+      output = (output + text).slice(-HOOK_OUTPUT_LENGTH_MAX);
+    });
+    stream?.on("error", () => {});
+  }
+  stdin?.on("error", () => {}); // Ignores EPIPE: a hook need not read the list of changed files.
+  stdin?.end(changes);
+  const end = (): void => killProcessGroup(child.pid, killGraceMs);
+  if (stop.aborted) end();
+  stop.addEventListener("abort", end);
+  return new Promise((done) => {
+    child.once("exit", (code, signal) => {
+      stop.removeEventListener("abort", end);
+      const how = stop.aborted ? String(stop.reason) : describeExit(code, signal);
+      const kind = how === "" ? "ok" : stop.aborted || code === null ? "failed" : "refused";
+      const ended = (): void => {
+        for (const stream of [stdin, stdout, stderr]) stream?.destroy();
+        done({ kind, how, output });
+      };
+      child.once("close", ended);
+      setTimeout(ended, OUTPUT_DRAIN_MS).unref();
+    });
+  });
+}
+
+/** Describes how a process ended. Returns an empty string for a successful exit. */
+function describeExit(code: number | null, signal: string | null): string {
+  if (code === 0) return "";
+  return code === null ? `killed by ${signal ?? "a signal"}` : `exit code ${code}`;
+}
+
+/**
+ * Sends SIGTERM, then SIGKILL, to a process group. Polls until the group is gone, so that we never signal a reused ID.
+ */
+function killProcessGroup(leaderPid: number, killGraceMs: number): void {
+  sendSignal(-leaderPid, "SIGTERM");
+  const forceAt = performance.now() + killGraceMs;
+  const timer = setInterval(() => {
+    const isOverdue = performance.now() >= forceAt;
+    if (!sendSignal(-leaderPid, isOverdue ? "SIGKILL" : 0) || isOverdue) clearInterval(timer);
+  }, GROUP_POLL_MS);
+  timer.unref();
+}
+
+/** Moves empty and relative PATH entries to the end, so that uploaded files cannot shadow installed programs. */
+function absolutePathsFirst(): NodeJS.ProcessEnv {
+  const entries = process.env["PATH"]?.split(delimiter);
+  if (entries === undefined) return {};
+  return {
+    PATH: [...entries.filter(isAbsolute), ...entries.filter((each) => !isAbsolute(each))].join(delimiter),
+  };
+}
+
+/** Returns the directory that the hook works on: the stage if there is one, otherwise the committed image. */
+function imageDirectoryOf({ place: { root, path }, stage }: HookRun): string {
+  const parents = suffixOf(path).slice(0, -1);
+  const name =
+    stage === null ? nameOf(path) : Buffer.from(bytesOf(stageName(nameOf(path), stage))).toString();
+  return join(root, ...parents, name);
+}
+
+function environmentOf(
+  { event, place: location, image, old }: HookRun,
+  imageDirectory: string,
+): NodeJS.ProcessEnv {
+  return {
+    CIRUELA_EVENT: event,
+    CIRUELA_PATH: location.path,
+    CIRUELA_DIR: imageDirectory,
+    CIRUELA_IMAGE: image,
+    CIRUELA_OLD_IMAGE: old ?? "",
+    PYTHONDONTWRITEBYTECODE: "1", // Stray `.pyc` files would make the tree differ from its index.
+  };
+}

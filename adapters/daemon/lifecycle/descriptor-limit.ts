@@ -1,0 +1,31 @@
+/** Limits the number of connections so that enough file descriptors remain for disk I/O. */
+import { readUtf8 } from "../../process/io/utf8-file.ts";
+
+/**
+ * Descriptors for the runtime, its threads and listening sockets, and for each storage thread to hold the deepest path
+ * open.
+ */
+const FILES_RESERVED = 256;
+/** Connections always get at least this fraction of the descriptors, even under a very low limit. */
+const CONNECTION_SHARE_MIN = 1 / 4;
+
+/** Returns the connection limit. `files` is the process's descriptor limit, or null if it is unknown. */
+export function connectionLimitFor(requested: number, files: number | null): number {
+  if (files === null) return requested;
+  return Math.min(requested, Math.floor(Math.max(files - FILES_RESERVED, files * CONNECTION_SHARE_MIN)));
+}
+
+/** Returns the descriptor limit, or null if there is no limit or /proc is not mounted. */
+export function readOpenFilesLimit(): number | null {
+  try {
+    return parseOpenFilesLimit(readUtf8("/proc/self/limits"));
+  } catch {
+    return null;
+  }
+}
+
+/** Extracts the soft limit on open files from the text of `/proc/self/limits`. */
+export function parseOpenFilesLimit(text: string): number | null {
+  const digits = /^Max open files +([0-9]+) /m.exec(text)?.[1];
+  return digits === undefined ? null : Number(digits);
+}

@@ -1,0 +1,68 @@
+/**
+ * Persists the security mode in the database, so that losing the cluster key file cannot silently turn encryption off.
+ *
+ * The file `mode` holds one word, `mixed` or `closed`, and does not exist while the server is open. Older releases
+ * ignore it. An empty file `follows` next to it marks a new server in mixed mode that has not yet learnt the mode of
+ * its peers.
+ */
+import { accessSync, constants, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { type ConfigProblem, fileProblem } from "../config/values/config-problem.ts";
+import { listDatabaseDirectory, readDatabaseFile, storeDatabaseFile } from "../../disk/database-file.ts";
+import { errnoOf } from "../../process/io/os-error.ts";
+import type { PreviousMode, SavedMode } from "./security-mode.ts";
+
+const MODE_FILE = "mode";
+const FOLLOWS_FILE = "follows";
+
+export function readSavedMode(db: string): PreviousMode {
+  try {
+    const word = readDatabaseFile(db, MODE_FILE).trim();
+    if (word === "mixed" && readdirSync(db).includes(FOLLOWS_FILE)) return "following";
+    return word === "mixed" || word === "closed" ? word : "unreadable";
+  } catch (error) {
+    if (errnoOf(error) === "ENOENT") return hasNoImages(db) ? "new" : "open";
+    return isAccessDenied(db) ? "open" : "unreadable";
+  }
+}
+
+/**
+ * Returns true if we may not enter the database. No server can start then, but `--check-config` reports it and carries
+ * on.
+ */
+function isAccessDenied(db: string): boolean {
+  try {
+    accessSync(db, constants.X_OK);
+    return false;
+  } catch (error) {
+    return errnoOf(error) === "EACCES";
+  }
+}
+
+/**
+ * Returns true if the database has no images. An unreadable one counts as empty, which is safer: the server then adopts
+ * its peers' mode.
+ */
+export function hasNoImages(db: string): boolean {
+  try {
+    return listDatabaseDirectory(db, "indexes").length === 0;
+  } catch {
+    return true;
+  }
+}
+
+/** Saves the mode. Returns the problem that prevented it, or null on success. */
+export function writeSavedMode(db: string, mode: SavedMode): ConfigProblem | null {
+  const word = mode === "following" ? "mixed" : mode;
+  try {
+    // Write `follows` first, so that a power failure cannot leave `mixed` without its marker.
+    if (mode === "following") storeDatabaseFile(db, FOLLOWS_FILE, "");
+    storeDatabaseFile(db, MODE_FILE, mode === "open" ? null : `${word}\n`);
+    if (mode !== "following") storeDatabaseFile(db, FOLLOWS_FILE, null);
+    return null;
+  } catch (error) {
+    const remedy =
+      "free up disk space, or make the server's user the owner of the database; until then, a restart may lose the mode";
+    return fileProblem(join(db, MODE_FILE), `cannot save the mode ${word} (${errnoOf(error)})`, remedy);
+  }
+}

@@ -1,0 +1,135 @@
+/**
+ * Reloads the cluster keys, TLS certificate and page tokens while the server runs. Their files are re-read on every
+ * poll, but `mode` and the certificate's paths change only on a reload. An invalid or missing key or certificate file
+ * changes nothing. Page tokens, in contrast, always match their file.
+ */
+import { dirname, resolve } from "node:path";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import type { KeyedMode } from "../../../kernel/boundary/security-mode.ts";
+import type { ConfigProblem } from "../config/values/config-problem.ts";
+import type { SecurityOptions } from "../config/server-file.ts";
+import { readTokens } from "../config/credentials/tokens-file.ts";
+import type { Log } from "../../process/io/log.ts";
+import type { Keyring, ServerCredentials } from "../../crypto/auth/keyring.ts";
+import { createFileErrorTracker, createLastKnownGood } from "./last-known-good.ts";
+import { hasNoImages, readSavedMode, writeSavedMode } from "../lifecycle/security-mode-file.ts";
+import {
+  fatalSecurityProblems,
+  loadSecurity,
+  type SavedMode,
+  type SecuritySources,
+  toKernelSecurity,
+} from "../lifecycle/security-mode.ts";
+
+export type LiveSecurity = {
+  poll(log: Log): readonly Event[];
+  /** Returns the active security options. */
+  options(): SecurityOptions;
+  /** Returns the problems that would prevent start-up with these options. */
+  problemsOf(options: SecurityOptions): readonly ConfigProblem[];
+  /** Sets new options, which take effect at the next `poll`. */
+  replace(options: SecurityOptions): void;
+  /** Adopts the security mode that a new server has learnt from its peers. */
+  adoptMode(mode: KeyedMode, log: Log): readonly Event[];
+  /** Called once this server holds the database lock and may write to the database. */
+  onDatabaseLocked(): void;
+  /** Returns the directories that hold the certificate files. */
+  watchedDirectories(): readonly string[];
+};
+
+export type LiveSecurityOptions = Omit<SecuritySources, "wall"> & {
+  readonly db: string;
+  readonly keyring: Keyring;
+  readonly wall: () => number;
+};
+
+export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity {
+  const { path, db, keyring, isForcedOpen, wall } = settings;
+  const start = keyring.now();
+  const keys = createLastKnownGood("cluster key", start.keys, (value) => value.map(({ id }) => id).join(" "));
+  const certificates = createLastKnownGood("certificate", [start.certificate], JSON.stringify);
+  const tokenErrors = createFileErrorTracker("page tokens");
+  let { options } = settings;
+  let holdsDatabaseLock = false;
+  let saved = readSavedMode(db);
+
+  function read(requested: SecurityOptions) {
+    const now = savedModeOf(keyring.now());
+    const before = now === "open" && hasNoImages(db) ? "new" : now;
+    return loadSecurity({ path, options: requested, isForcedOpen, wall: wall() }, before);
+  }
+
+  /** Persists the mode if it has changed. After a failure, the next poll tries again and reports the error. */
+  function save(): readonly ConfigProblem[] {
+    const mode = savedModeOf(keyring.now());
+    const problem =
+      !holdsDatabaseLock || mode === (saved === "new" ? "open" : saved) ? null : writeSavedMode(db, mode);
+    if (holdsDatabaseLock && problem === null) saved = mode;
+    return problem === null ? [] : [problem];
+  }
+
+  function applyChange(next: ServerCredentials, log: Log): readonly Event[] {
+    const before = keyring.now();
+    const [security, previous] = [toKernelSecurity(next), toKernelSecurity(before)];
+    const hasChanged = JSON.stringify(security) !== JSON.stringify(previous);
+    const areTokensSame = JSON.stringify(next.tokens ?? []) === JSON.stringify(before.tokens ?? []);
+    if (!hasChanged && areTokensSame && next.certificate === before.certificate) return [];
+    keyring.replace(next);
+    save();
+    if (!hasChanged) return [];
+    const [names, namesBefore] = [security.keys.join(" "), previous.keys.join(" ")];
+    if (security.mode !== previous.mode || names !== namesBefore)
+      log.trace("security_changed", { mode: security.mode, keys: names });
+    return [{ kind: "security_changed", security }];
+  }
+
+  return {
+    poll(log) {
+      const before = keyring.now();
+      const found = read(options);
+      const warnings = [...found.keys.warnings, ...save()];
+      const newKeys = keys.update(found.keys.value, found.keys.problems, log, warnings);
+      const { value, problems, warnings: doubts } = found.certificate;
+      const [certificate = before.certificate] = certificates.update([value], problems, log, doubts) ?? [];
+      const { mode, follows } = found.keys.problems.length > 0 ? before : found;
+      const { tokens, problems: tokenProblems } = readTokens(path);
+      tokenErrors.update(tokenProblems, log);
+      return [
+        ...applyChange(
+          {
+            mode,
+            ...(follows === true ? { follows } : {}),
+            keys: newKeys ?? before.keys,
+            tokens,
+            certificate,
+          },
+          log,
+        ),
+        ...[keys, certificates].flatMap(({ errors }) => errors.takeEvents()),
+        ...tokenErrors.takeEvents(),
+      ];
+    },
+    options: () => options,
+    problemsOf: (requested) => fatalSecurityProblems(read(requested)),
+    replace(requested) {
+      options = requested;
+    },
+    adoptMode(mode, log) {
+      const { follows, ...trusted } = keyring.now();
+      return follows === true ? applyChange({ ...trusted, mode }, log) : [];
+    },
+    onDatabaseLocked() {
+      holdsDatabaseLock = true;
+      save();
+    },
+    watchedDirectories() {
+      if (options.certificate === null || isForcedOpen) return [];
+      const { certificate, key, authority } = options.certificate;
+      return [certificate, key, authority ?? key].map((each) => dirname(resolve(path, each)));
+    },
+  };
+}
+
+function savedModeOf({ mode, follows }: ServerCredentials): SavedMode {
+  return follows === true ? "following" : mode;
+}

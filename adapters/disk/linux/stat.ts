@@ -1,0 +1,128 @@
+/**
+ * Fast `stat` through statx(2).
+ *
+ * Node's own call allocates a dozen BigInts per result, and needs a /proc path to look up a name in an open directory.
+ * That cost matters, because a client stats every source file, and a server stats every file of an image several times.
+ */
+import type { FileKind, FileStat } from "../../../kernel/storage/io/syscall-types.ts";
+import { statxAt, statxCached, statxOpen, statxFollowingLinks } from "./libc.ts";
+
+const STATX_BYTES = 256;
+/** Field offsets in `struct statx` (linux/stat.h), in 32-bit words. Times and sizes take two words, low word first. */
+const ATTRIBUTES = 2;
+const LINKS = 4;
+const UID = 5;
+const MODE = 7; // The mode is the low 16 bits.
+const INODE = 8;
+const SIZE = 10;
+const SECTORS = 12; // In units of 512 bytes.
+const SUPPORTED_ATTRIBUTES = 14;
+const CTIME = 24;
+const MTIME = 28;
+const DEVICE = 34;
+
+const STATX_ATTR_MOUNT_ROOT = 0x2000;
+const S_IFMT = 0o170000;
+const KINDS: ReadonlyMap<number, FileKind> = new Map([
+  [0o100000, "file"],
+  [0o040000, "directory"],
+  [0o120000, "link"],
+]);
+const TWO_TO_32 = 2 ** 32;
+const SECTOR_BYTES = 512;
+const EFFECTIVE_UID = process.geteuid?.() ?? -1;
+
+/** Result buffer, overwritten by each call. */
+const bytes = Buffer.alloc(STATX_BYTES);
+const words = new Uint32Array(bytes.buffer, bytes.byteOffset, STATX_BYTES / 4);
+
+export function statOpen(fd: number): FileStat {
+  statxOpen(fd, bytes);
+  return decodeStat();
+}
+
+/** Returns the status of a directory entry, without following a symbolic link. */
+export function statAt(dir: number, name: string): FileStat {
+  statxAt(dir, name, bytes);
+  return decodeStat();
+}
+
+/**
+ * Like `statOpen`, but allocates nothing, for use in loops over many files. The result is in `lastStat` until the next
+ * call.
+ */
+export function loadStatByFd(fd: number): void {
+  statxOpen(fd, bytes);
+}
+export function loadStatAt(dir: number, name: string): void {
+  statxAt(dir, name, bytes);
+}
+/**
+ * Loads cached attributes, after which only `lastStat.isMountRoot` is valid. Returns false if the name cannot be examined.
+ */
+export function loadCachedStatAt(dir: number, name: string): boolean {
+  return statxCached(dir, name, bytes);
+}
+/** Loads the status of a NUL-terminated path into `lastStat`, following symbolic links. */
+export function loadStatFollowingLinks(path: Buffer): void {
+  statxFollowingLinks(path, bytes);
+}
+
+/** Accessors for the result of the most recent stat call on this thread. */
+export const lastStat = {
+  status: decodeStat,
+  /** Returns null if the attribute is unsupported: before Linux 5.8, or when the C library emulates `statx`. */
+  isMountRoot: (): boolean | null =>
+    (word(SUPPORTED_ATTRIBUTES) & STATX_ATTR_MOUNT_ROOT) === 0
+      ? null
+      : (word(ATTRIBUTES) & STATX_ATTR_MOUNT_ROOT) !== 0,
+  kind: (): FileKind => KINDS.get(word(MODE) & S_IFMT) ?? "other",
+  mode: (): number => word(MODE) & 0o7777,
+  size: (): number => word(SIZE) + word(SIZE + 1) * TWO_TO_32,
+  device: (): number => (word(DEVICE) * 2 ** 20 + word(DEVICE + 1)) >>> 0, // The encoding that Linux uses internally.
+  changedMs: (): number => millisecondsAt(CTIME),
+  modifiedMs: (): number => millisecondsAt(MTIME),
+  modified: (): number => word(MTIME) + (word(MTIME + 1) | 0) * TWO_TO_32, // Negative for times before 1970.
+  /** Writes the file's stat fingerprint (device, inode, size, mtime and ctime) as `FINGERPRINT_WORDS` words. */
+  putStamp(into: Uint32Array, at: number): void {
+    into[at] = lastStat.device();
+    into[at + 1] = word(INODE);
+    into[at + 2] = word(INODE + 1);
+    into[at + 3] = word(SIZE);
+    into[at + 4] = word(SIZE + 1);
+    into[at + 5] = word(MTIME);
+    into[at + 6] = word(MTIME + 2);
+    into[at + 7] = word(CTIME);
+    into[at + 8] = word(CTIME + 2);
+    into[at + 9] = (word(MTIME + 1) << 16) | (word(CTIME + 1) & 0xffff);
+  },
+};
+
+function decodeStat(): FileStat {
+  return {
+    kind: lastStat.kind(),
+    size: lastStat.size(),
+    mode: lastStat.mode(),
+    links: word(LINKS),
+    own: word(UID) === EFFECTIVE_UID,
+    identity: `${word(DEVICE)}:${word(DEVICE + 1)}:${word(INODE)}:${word(INODE + 1)}`,
+    modified: lastStat.modified(),
+    modifiedMs: lastStat.modifiedMs(),
+    changedMs: lastStat.changedMs(),
+    changed: `${timeKeyAt(MTIME)}:${timeKeyAt(CTIME)}`,
+    hasHoles: (word(SECTORS) + word(SECTORS + 1) * TWO_TO_32) * SECTOR_BYTES < lastStat.size(),
+  };
+}
+
+/** Encodes a timestamp's seconds and nanoseconds as a string for equality checks. */
+function timeKeyAt(at: number): string {
+  return `${word(at + 1)}.${word(at)}.${word(at + 2)}`;
+}
+
+function millisecondsAt(at: number): number {
+  return (word(at) + (word(at + 1) | 0) * TWO_TO_32) * 1_000 + word(at + 2) / 1e6;
+}
+
+function word(at: number): number {
+  return words[at] as number;
+}

@@ -1,0 +1,221 @@
+/**
+ * Batched file-system calls that stat, hash or read many small files of one directory at once.
+ *
+ * A tight loop over system calls handles a small file in a third of the time that a storage routine needs, because a
+ * routine yields and allocates an object for every call.
+ */
+import * as fs from "node:fs";
+import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
+import {
+  type FileKind,
+  type FileName,
+  type FsValue,
+  type BatchCall,
+  type BatchStat,
+  FINGERPRINT_WORDS,
+  type FingerprintQuery,
+} from "../../../kernel/storage/io/syscall-types.ts";
+import {
+  COARSE_TICK_MS,
+  hasFraction,
+  isSameExceptCtime,
+  settledAtMs,
+} from "../../../kernel/storage/source/stat-fingerprints.ts";
+import type { Blake2b } from "../../crypto/primitives/blake2b.ts";
+import { closeQuietly } from "../../process/io/os-error.ts";
+import { LOCAL_FILE_SYSTEM_TYPES, OVERLAYFS_MAGIC } from "../linux/file-system-types.ts";
+import { ErrnoError, openat } from "../linux/libc.ts";
+import type { MountGuard } from "../linux/mount-guard.ts";
+import { lastStat, loadStatAt, loadStatByFd } from "../linux/stat.ts";
+
+const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = fs.constants;
+const O_CLOEXEC = 0o2000000; // Node's `fs.constants` does not include this flag.
+const EXECUTABLE_BIT = 0o100;
+const DIGEST_BYTES = 32;
+
+const typeByDevice = new Map<number, number>();
+
+/** Returns the file system type of a directory. The result is cached per device. */
+function fileSystemTypeOf(dir: number, device: number): number {
+  const type = typeByDevice.get(device) ?? fs.statfsSync(`/proc/self/fd/${dir}`).type;
+  typeByDevice.set(device, type);
+  return type;
+}
+
+type BatchCallOf<Call extends BatchCall["call"]> = Extract<BatchCall, { readonly call: Call }>;
+
+/** @param buffer  scratch space for file content, at least as large as the largest file in a batch */
+export function createBatchCallHandler(
+  blake2b: Blake2b,
+  buffer: Buffer,
+  guard: MountGuard,
+): (call: BatchCall, isConfined: boolean) => FsValue {
+  const digest = new Uint8Array(DIGEST_BYTES);
+
+  function readFile(
+    fd: number,
+    { sizes, executable, expected }: BatchCallOf<"digest_names">,
+    at: number,
+  ): void {
+    const size = sizes[at] ?? 0;
+    loadStatByFd(fd);
+    const isExecutable = (lastStat.mode() & EXECUTABLE_BIT) !== 0;
+    if (lastStat.kind() !== "file" || lastStat.size() !== size || isExecutable !== executable[at])
+      failBatch();
+    if (expected !== undefined) {
+      lastStat.putStamp(currentFingerprint, 0);
+      if (!isSameExceptCtime(expected.stamps, expected.entries[at] ?? 0, currentFingerprint, 0)) failBatch();
+    }
+    readExactly(fd, buffer, 0, size, 0);
+  }
+
+  function digestNames(call: BatchCallOf<"digest_names">): Uint8Array {
+    const { dir, names, sizes, blockBytes } = call;
+    const blocks = sizes.reduce((sum, size) => sum + Math.ceil(size / blockBytes), 0);
+    const hashes = new Uint8Array(blocks * DIGEST_BYTES);
+    let hashOffset = 0;
+    for (let at = 0; at < names.length; at++) {
+      const size = sizes[at] ?? 0;
+      assert(size <= buffer.length, "every file in a batch fits in the read buffer");
+      const fd = open(dir, names[at]);
+      try {
+        readFile(fd, call, at);
+      } finally {
+        closeQuietly(fd);
+      }
+      for (let start = 0; start < size; start += blockBytes, hashOffset += DIGEST_BYTES)
+        blake2b(buffer.subarray(start, Math.min(start + blockBytes, size)), hashes, hashOffset);
+    }
+    return hashes;
+  }
+
+  function readNames(
+    { dir, names, offsets, lengths, hashes }: BatchCallOf<"read_names">,
+    isConfined: boolean,
+  ): Uint8Array {
+    // Safe, because every byte is overwritten.
+    const allocation = Buffer.allocUnsafeSlow(lengths.reduce((sum, length) => sum + length, 0));
+    const all = new Uint8Array(allocation.buffer, allocation.byteOffset, allocation.length);
+    let end = 0;
+    let fd = -1;
+    try {
+      for (let at = 0; at < names.length; at++) {
+        if (at === 0 || names[at] !== names[at - 1]) {
+          if (fd >= 0) closeQuietly(fd);
+          fd = -1;
+          fd = open(dir, names[at]);
+          if (!isConfined) loadStatByFd(fd);
+          else if (guard.hasCrossed(dir, names[at] ?? "", fd, false)) failBatch();
+          if (lastStat.kind() !== "file") failBatch(); // Without this check, we could read from a device.
+        }
+        const start = end;
+        end += lengths[at] ?? 0;
+        readExactly(fd, all, start, end - start, offsets[at] ?? 0);
+        if (hashes.length === 0) continue;
+        blake2b(all.subarray(start, end), digest, 0);
+        for (let byte = 0; byte < DIGEST_BYTES; byte++)
+          if (digest[byte] !== hashes[at * DIGEST_BYTES + byte]) failBatch();
+      }
+    } finally {
+      if (fd >= 0) closeQuietly(fd);
+    }
+    return all;
+  }
+
+  return (call, isConfined) => {
+    switch (call.call) {
+      case "stat_names":
+        return call.stamped === undefined ? statNames(call) : compareFingerprints(call.dir, call.stamped);
+      case "digest_names":
+        return digestNames(call);
+      case "read_names":
+        return readNames(call, isConfined);
+      default:
+        return unreachable(call);
+    }
+  };
+}
+
+function statNames({ dir, names }: BatchCallOf<"stat_names">): BatchStat {
+  const kinds: FileKind[] = [];
+  const modes: number[] = [];
+  const sizes: number[] = [];
+  const modifiedMs: number[] = [];
+  const settled: number[] = [];
+  const cacheable: boolean[] = [];
+  const count = Math.max(1, names.length);
+  const stamps = new Uint32Array(count * FINGERPRINT_WORDS);
+  const nowMs = Date.now();
+  loadStatByFd(dir);
+  const device = lastStat.device();
+  const type = fileSystemTypeOf(dir, device);
+  const isLocal = LOCAL_FILE_SYSTEM_TYPES.has(type);
+  for (let at = 0; at < count; at++) {
+    if (names.length > 0) loadStatAt(dir, names[at] ?? "");
+    const kind = lastStat.kind();
+    const changedMs = lastStat.changedMs();
+    kinds.push(kind);
+    modes.push(lastStat.mode());
+    sizes.push(lastStat.size());
+    modifiedMs.push(lastStat.modifiedMs());
+    lastStat.putStamp(stamps, at * FINGERPRINT_WORDS);
+    settled.push(isLocal ? settledAtMs(changedMs) : changedMs + COARSE_TICK_MS);
+    cacheable.push(
+      isLocal &&
+        lastStat.device() === device && // A different device means a mount of unknown type.
+        !(type === OVERLAYFS_MAGIC && kind === "directory") &&
+        // Reproducible images, such as squashfs layers, give all releases the same whole-second timestamps.
+        hasFraction(changedMs) &&
+        nowMs - changedMs >= COARSE_TICK_MS,
+    );
+  }
+  return { kinds, modes, sizes, modifiedMs, stamps, settledAtMs: settled, cacheable, nowMs, isLocal };
+}
+
+const currentFingerprint = new Uint32Array(FINGERPRINT_WORDS);
+
+function compareFingerprints(
+  dir: number,
+  { starts, bytes, stamps, plain: { set, clear } }: FingerprintQuery,
+): Uint8Array {
+  const same = new Uint8Array(starts.length - 1);
+  const first = starts[0] ?? 0;
+  const names = Buffer.from(bytes.buffer, bytes.byteOffset).toString("latin1", first, starts.at(-1));
+  for (let nth = 0; nth < same.length; nth++) {
+    const name = names.slice((starts[nth] as number) - first, (starts[nth + 1] as number) - first);
+    try {
+      if (name === "") loadStatByFd(dir);
+      else loadStatAt(dir, name);
+    } catch (error) {
+      if (error instanceof ErrnoError) continue;
+      throw error;
+    }
+    if (name !== "" && (lastStat.mode() & (set | clear)) !== set) continue;
+    lastStat.putStamp(currentFingerprint, 0);
+    let word = 0;
+    while (word < FINGERPRINT_WORDS && currentFingerprint[word] === stamps[nth * FINGERPRINT_WORDS + word])
+      word++;
+    if (word === FINGERPRINT_WORDS && currentFingerprint[0] !== 0) same[nth] = 1;
+  }
+  return same;
+}
+
+/**
+ * Opens a file for reading. This also succeeds for a directory or FIFO, which the following stat or first read detects.
+ */
+function open(dir: number, name: FileName | undefined): number {
+  return openat(dir, name ?? "", O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC, 0);
+}
+
+function readExactly(fd: number, into: Uint8Array, start: number, length: number, offset: number): void {
+  for (let bytesRead = 0; bytesRead < length; ) {
+    const count = fs.readSync(fd, into, start + bytesRead, length - bytesRead, offset + bytesRead);
+    if (count === 0) failBatch(); // The file is shorter than expected.
+    bytesRead += count;
+  }
+}
+
+/** Fails the whole batch. The caller finds the file and the cause by retrying each file individually. */
+function failBatch(): never {
+  throw new ErrnoError("EIO");
+}

@@ -1,0 +1,91 @@
+/**
+ * Directory descriptors that one storage routine leaves open for a later one. A syncfs on such a descriptor reports
+ * every write-back error since it was opened.
+ *
+ * Descriptors belong to the process, so all threads share one table. The thread that atomically removes a descriptor
+ * from the table owns it and must close it.
+ */
+import { constants, fstatSync } from "node:fs";
+import type { Handle } from "../../../kernel/storage/io/syscall-types.ts";
+import { closeQuietly } from "../../process/io/os-error.ts";
+import { openat } from "../linux/libc.ts";
+
+/** The last flag is O_CLOEXEC, which Node's `fs.constants` does not include. */
+const FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | 0o2000000;
+/** Table size, chosen to exceed the number of stages that a server fills concurrently. */
+const WATCHES_MAX = 64;
+export const SYNC_WATCH_TABLE_BYTES = WATCHES_MAX * Int32Array.BYTES_PER_ELEMENT;
+
+export type SyncWatches = {
+  /** Opens a second descriptor for the directory and stores it. Does nothing if the table is full. */
+  add(dir: number): void;
+  /**
+   * Removes the stored descriptor for this directory and gives it to the caller. Returns undefined if there is none.
+   */
+  take(dir: number): Handle | undefined;
+  /** Closes all stored descriptors. */
+  closeAll(): void;
+};
+
+/** @param list  `SYNC_WATCH_TABLE_BYTES` of zeroed memory */
+export function createSyncWatches(list: ArrayBuffer | SharedArrayBuffer): SyncWatches {
+  const slots = new Int32Array(list);
+
+  /**
+   * Atomically takes the descriptor in a slot if it satisfies `isWanted`. Returns null if another thread takes it
+   * first.
+   */
+  function takeIf(at: number, isWanted: (fd: number) => boolean): number | null {
+    const fd = Atomics.load(slots, at);
+    return fd !== 0 && isWanted(fd) && Atomics.compareExchange(slots, at, fd, 0) === fd ? fd : null;
+  }
+  function isWatchOf(at: number, dir: number): boolean {
+    const fd = Atomics.load(slots, at);
+    return fd !== 0 && isSameFile(fd, dir);
+  }
+  function closeWhere(isUnused: (fd: number) => boolean): void {
+    for (let at = 0; at < slots.length; at++) {
+      const fd = takeIf(at, isUnused);
+      if (fd !== null) closeQuietly(fd);
+    }
+  }
+
+  return {
+    add(dir) {
+      closeWhere(isRemoved); // Close the descriptors of abandoned stages.
+      // Keep the older descriptor, which reports all errors since it was opened.
+      if (slots.some((_, at) => isWatchOf(at, dir))) return;
+      const fd = openat(dir, ".", FLAGS, 0);
+      for (let at = 0; at < slots.length; at++) if (Atomics.compareExchange(slots, at, 0, fd) === 0) return;
+      closeQuietly(fd);
+    },
+    take(dir) {
+      for (let at = 0; at < slots.length; at++) {
+        const fd = takeIf(at, (each) => isSameFile(each, dir));
+        if (fd === null) continue;
+        if (isSameFile(fd, dir)) return fd as Handle;
+        closeQuietly(fd); // The descriptor number was reused for another directory between the check and the swap.
+      }
+      return undefined;
+    },
+    closeAll: () => closeWhere(() => true),
+  };
+}
+
+function isSameFile(one: number, other: number): boolean {
+  const [a, b] = [tryFstat(one), tryFstat(other)];
+  return a !== null && b !== null && a.ino === b.ino && a.dev === b.dev;
+}
+
+function isRemoved(fd: number): boolean {
+  return tryFstat(fd)?.nlink === 0n;
+}
+
+/** Returns the descriptor's status, or null if another thread has closed it in the meantime. */
+function tryFstat(fd: number): { readonly dev: bigint; readonly ino: bigint; readonly nlink: bigint } | null {
+  try {
+    return fstatSync(fd, { bigint: true });
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,36 @@
+/**
+ * A draft is the snapshot of a mounted directory that `commit` uploads: all current entries, and the location of each
+ * file's data.
+ */
+import type { ByteString } from "../../../kernel/core/base/text.ts";
+
+/** Entries are in index order, which `kernel/core/index/packed.ts` defines. */
+export type Draft = {
+  readonly entries: readonly DraftEntry[];
+  readonly isChanged: boolean;
+  /**
+   * New and changed entries that other users cannot read locally, but will be able to read on the servers. As in an
+   * ordinary upload, entries below a listed directory are omitted.
+   */
+  readonly privatePaths: readonly ByteString[];
+};
+
+export type DraftEntry =
+  | { readonly kind: "directory"; readonly path: ByteString }
+  | { readonly kind: "link"; readonly path: ByteString; readonly target: ByteString }
+  | {
+      readonly kind: "file";
+      readonly path: ByteString;
+      readonly executable: boolean;
+      readonly size: number;
+      /**
+       * The file in the version that supplies all bytes that are not local, or null if they are zeros. Only its first
+       * `size` bytes apply: the file was truncated to that size at some point, so later bytes are zeros.
+       */
+      readonly base: { readonly entry: number; readonly size: number } | null;
+      /** The local data file and the ranges of it that are valid, sorted and disjoint. */
+      readonly local: { readonly file: string; readonly pieces: readonly DataRange[] } | null;
+    };
+
+/** A byte range, including `from` and excluding `to`. */
+export type DataRange = { readonly from: number; readonly to: number };

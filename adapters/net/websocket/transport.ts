@@ -1,0 +1,479 @@
+/**
+ * WebSocket transport, compatible with 0.6.12: each message is one unfragmented binary frame, with no subprotocol and
+ * no extensions.
+ *
+ * Liveness and backpressure are transport concerns, so they are handled here and not in the kernel. We send the pings
+ * that a 0.6.12 peer expects, close silent connections, and stop reading from a socket whose responses are piling up.
+ */
+import type { IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
+import { TLSSocket } from "node:tls";
+import { WebSocket, WebSocketServer } from "ws";
+import type { CloseReason, ConnSide } from "../../../kernel/boundary/event.ts";
+import {
+  featuresResponseHeader,
+  FEATURES_HEADER,
+  formatFeaturesHeader,
+} from "../../../kernel/core/features/handshake-header.ts";
+import type { Features } from "../../../kernel/core/features/feature.ts";
+import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
+import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
+import { formatAddress, networkOf, unmapIPv4, splitAddress } from "../address.ts";
+import { createConnectionLimiter } from "../tcp/connection-limiter.ts";
+import { bytesSentOf } from "../tcp/socket-internals.ts";
+import { dialSocket, FRAGMENTS_MAX, featureOfferOf } from "./dial.ts";
+import {
+  BLOCKS_RESPONSE_BYTES_MAX,
+  FRAME_BYTES_MAX,
+  LONG_RESPONSE_BYTES_MAX,
+} from "../../../kernel/core/wire/limits.ts";
+import { coalesceTlsRecords } from "./coalesce-tls-records.ts";
+import { createMessageQueue } from "./fair-message-queue.ts";
+import { rawSocketOf } from "../tcp/raw-socket.ts";
+import { replyAndClose } from "../http/reply-and-close.ts";
+import { upgradeRejectionOf } from "./origin-check.ts";
+import { plainBytes } from "../../process/io/buffer-to-uint8array.ts";
+import type { ConnectionPort } from "../../runtime/ports.ts";
+import { isHandshakeTimeout } from "../../crypto/tls/connect.ts";
+import {
+  type Dialler,
+  learnClusterKeys,
+  shouldRetryRequest,
+  type TlsSession,
+} from "../../crypto/tls/dialler.ts";
+
+const CLOSE_GRACE_MS = 1_000; // A busy 0.6.12 client may need this long to register a new connection.
+const PING_MS = 1_000; // Version 0.6.12 drops a connection after 5 s of silence.
+const SILENCE_TIMEOUT_MS = 5_000; // We drop silent connections after the same time as 0.6.12.
+const HANDSHAKE_TIMEOUT_MS = 3_000; // Allows for two retransmissions of a lost SYN.
+const SEND_QUEUE_BYTES = 512 * 1024; // With more queued than this, we stop reading new requests.
+const SEND_QUEUE_FRAMES = 64; // A separate limit, because each frame has a memory overhead.
+const RESPONSE_HEADER_BYTES = 1_024; // Upper bound on the headers that precede the blocks in a response.
+const CONNECTIONS_MAX = 1_000; // The same connection limit as in 0.6.12.
+const ADDRESS_SHARES = 8; // It takes this many addresses to use up all connection slots.
+const PER_ADDRESS_MIN = 32; // The per-address limit never drops below this.
+const CONTROL_HEAD_BYTES = 6; // Header size of a masked ping or pong frame.
+const PARTIAL_ALLOWANCE_BYTES = 64 * 1024; // Partial-message allowance per connection: two blocks.
+const PARTIAL_BYTES_MAX = 16 * 1024 * 1024; // Shared limit for partial messages beyond that allowance.
+const INDEX_BYTES_MAX = 160 * 1024 * 1024; // Shared limit when an index is expected: 1.5 times the largest message.
+const INDEX_WAIT_MS = 90_000; // After this time, no download still waits for a requested index.
+
+export type LinkEvents = {
+  /**
+   * Called when a connection is established.
+   *
+   * @param offer  the protocol features that the remote side listed in its header
+   * @param proof  the remote side's authentication within its TLS session, or null if it has none
+   */
+  readonly open: (
+    conn: ConnId,
+    address: Address,
+    side: ConnSide,
+    offer: string | undefined,
+    proof: AuthProof | null,
+  ) => void;
+  /** Called periodically while a large message is still being received. */
+  readonly arriving?: (conn: ConnId) => void;
+  readonly frame: (conn: ConnId, bytes: Uint8Array) => void;
+  readonly closed: (conn: ConnId, why: CloseReason) => void;
+};
+
+export type WebSocketLinks = ConnectionPort & {
+  /**
+   * Accepts an HTTP upgrade of the path `/`. Any request that is not one of our WebSockets gets an HTTP error.
+   *
+   * @param onFirstMessage  called when the remote side sends its first message
+   * @param proof  the remote side's authentication, already verified
+   */
+  upgrade(
+    request: IncomingMessage,
+    socket: Duplex,
+    head: Buffer,
+    onFirstMessage: () => void,
+    proof?: AuthProof | null,
+  ): void;
+  /**
+   * Returns how long to wait before closing connections. A 0.6.12 client crashes if it is disconnected right after the
+   * handshake.
+   */
+  closeGraceMs(): number;
+  closeAll(): void;
+  count(): number;
+};
+
+export type LinkOptions = {
+  /** The source address of outgoing connections, which lets peers distinguish several servers on one machine. */
+  readonly localHost: string;
+  /** Maximum number of incoming connections. */
+  readonly connectionsMax?: number;
+  /** Returns true if an IP address is in the peer list. */
+  readonly isPeer?: (address: string) => boolean;
+  /** The protocol extensions that this side supports beyond 0.6.12. */
+  readonly features: Features;
+  /** Opens TLS sessions. If absent, all connections are in plaintext. */
+  readonly dialler?: Dialler;
+  /** Returns extra headers for the upgrade response to a client with this proof. */
+  readonly headersFor?: (proof: AuthProof | null) => Readonly<Record<string, string>>;
+  readonly events: LinkEvents;
+};
+
+type WebSocketConnection = {
+  readonly socket: WebSocket;
+  /** The stream under the WebSocket, once connected. We cork it so that each event loop iteration makes one write. */
+  wire: Duplex | null;
+  /** The TCP socket. It is the same object as `wire` unless TLS is in use. */
+  raw: Socket | null;
+  corked: boolean;
+  /** Number of frames that are queued for sending. */
+  unsent: number;
+  /** Queued bytes that do not count towards the send queue limit (see `exemptBytesOf`). */
+  exemptBytes: number;
+  readonly conn: ConnId;
+  /** The remote host. Incoming IPv6 addresses are grouped by /64 prefix, since one machine may own the whole prefix. */
+  readonly host: string;
+  lastSeenAt: number;
+  /** Total bytes sent as of the last ping interval. */
+  sentBytes: number;
+  /** Bytes received of the current, incomplete message, not counting pings and pongs. */
+  partialBytes: number;
+  /** The shared memory budget that this connection's partial message is charged to. */
+  budget: MemoryBudget;
+  /**
+   * A large message is expected until this time. Infinite for outgoing connections, on which messages are responses.
+   */
+  expectLargeUntil: number;
+  why: CloseReason;
+};
+
+type MemoryBudget = { bytes: number; readonly bytesMax: number };
+
+export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
+  const { events, dialler, localHost } = options;
+  const localAddress = localHost === "0.0.0.0" || localHost === "::" ? undefined : localHost;
+  const links = new Map<ConnId, WebSocketConnection>();
+  const acceptor = new WebSocketServer({
+    noServer: true,
+    clientTracking: false,
+    perMessageDeflate: false,
+    maxPayload: FRAME_BYTES_MAX,
+    maxFragments: FRAGMENTS_MAX,
+    autoPong: false,
+    handleProtocols: () => false,
+  });
+  const ownOffer = formatFeaturesHeader(options.features);
+  const proofs = new WeakMap<IncomingMessage, AuthProof>();
+  acceptor.on("headers", (headers, request) => {
+    const response = featuresResponseHeader(featureOfferOf(request), ownOffer);
+    if (response !== null) headers.push(`${FEATURES_HEADER}: ${response}`);
+    const more = options.headersFor?.(proofs.get(request) ?? null) ?? {};
+    for (const [name, value] of Object.entries(more)) headers.push(`${name}: ${value}`);
+  });
+  const connectionsMax = options.connectionsMax ?? CONNECTIONS_MAX;
+  const limiter = createConnectionLimiter({
+    connectionsMax,
+    perAddressMax: Math.max(Math.ceil(connectionsMax / ADDRESS_SHARES), PER_ADDRESS_MIN),
+    isPeer: options.isPeer,
+  });
+  let accepted = 0;
+  /** When we last accepted a connection from a client that offers no features, as 0.6.12 does. */
+  let lastLegacyAcceptAt = Number.NEGATIVE_INFINITY;
+
+  const pingTimer = setInterval(() => {
+    const now = performance.now();
+    for (const link of links.values()) {
+      if (link.socket.readyState !== WebSocket.OPEN) continue;
+      if (link.partialBytes > PARTIAL_ALLOWANCE_BYTES && now - link.lastSeenAt < PING_MS)
+        events.arriving?.(link.conn);
+      // The delay is ours, so the peer does not count as silent.
+      if (messageQueue.has(link) && isReady(link)) link.lastSeenAt = now;
+      const sentBytes = link.raw === null ? 0 : bytesSentOf(link.raw);
+      // We have paused reading, but the peer is reading and so is alive.
+      if (link.socket.isPaused && sentBytes > link.sentBytes) link.lastSeenAt = now;
+      link.sentBytes = sentBytes;
+      if (now - link.lastSeenAt > SILENCE_TIMEOUT_MS) {
+        terminate(link, "silent");
+      } else {
+        link.socket.ping();
+      }
+    }
+  }, PING_MS);
+  pingTimer.unref();
+
+  /** Returns true if the connection's send queue is within the given fraction of its limits. */
+  function isSendQueueWithin(
+    { socket, unsent, exemptBytes }: WebSocketConnection,
+    fraction: number,
+  ): boolean {
+    return (
+      socket.bufferedAmount - exemptBytes <= SEND_QUEUE_BYTES * fraction &&
+      unsent <= SEND_QUEUE_FRAMES * fraction
+    );
+  }
+
+  /** Returns true if a response may be queued. A paused connection must first drain to half the limit. */
+  function isReady(link: WebSocketConnection): boolean {
+    return isSendQueueWithin(link, link.socket.isPaused ? 1 / 2 : 1);
+  }
+
+  /** Queues requests under backpressure, because they take less memory than their responses would. */
+  const messageQueue = createMessageQueue<WebSocketConnection>({
+    process: ({ conn }, message) => events.frame(conn, plainBytes(message)),
+    isReady,
+    onEmpty: resumeReading,
+    onOverflow: (link) => terminate(link, "broken"),
+  });
+  function resumeReading(link: WebSocketConnection): void {
+    const { socket } = link;
+    if (socket.isPaused && !messageQueue.has(link) && isReady(link)) socket.resume();
+  }
+
+  /**
+   * Closes a connection at once and drops its queued messages. A paused socket is resumed, or it would never emit
+   * `close`.
+   */
+  function terminate(link: WebSocketConnection, why: CloseReason): void {
+    link.why = why;
+    messageQueue.drop(link);
+    const { socket, raw } = link;
+    if (socket.isPaused) socket.resume();
+    // Send a TCP reset. After a normal close, unread responses would stay in kernel memory for minutes.
+    if (socket.bufferedAmount > 0) raw?.resetAndDestroy();
+    socket.terminate();
+  }
+
+  let corked: WebSocketConnection[] = [];
+  function cork(link: WebSocketConnection): void {
+    if (link.corked || link.wire === null) return;
+    link.corked = true;
+    link.wire.cork();
+    corked.push(link);
+    if (corked.length === 1) setImmediate(uncorkAll);
+  }
+  function uncorkAll(): void {
+    for (const link of corked) {
+      link.corked = false;
+      link.wire?.uncork();
+    }
+    corked = [];
+  }
+
+  // Budgets for partial messages beyond the per-connection allowance. Unsolicited messages get the small one.
+  const unsolicitedBudget: MemoryBudget = { bytes: 0, bytesMax: PARTIAL_BYTES_MAX };
+  const indexBudget: MemoryBudget = { bytes: 0, bytesMax: INDEX_BYTES_MAX };
+  function setPartialBytes(link: WebSocketConnection, bytes: number): void {
+    const beyond = (): number => Math.max(0, link.partialBytes - PARTIAL_ALLOWANCE_BYTES);
+    link.budget.bytes -= beyond();
+    link.partialBytes = Math.max(0, bytes);
+    link.budget = link.expectLargeUntil > link.lastSeenAt ? indexBudget : unsolicitedBudget;
+    link.budget.bytes += beyond();
+  }
+
+  /**
+   * Watches the raw stream. Any byte counts as a sign of life, because a large message may take longer than the silence
+   * timeout.
+   */
+  function listen(link: WebSocketConnection, wire: Duplex): void {
+    link.wire = wire;
+    link.raw = rawSocketOf(wire);
+    if (wire instanceof TLSSocket) coalesceTlsRecords(wire);
+    // Count the bytes before `ws` parses them, so that a message which they complete resets the counter.
+    wire.prependListener("data", (bytes: Buffer) => {
+      link.lastSeenAt = performance.now();
+      setPartialBytes(link, link.partialBytes + bytes.length);
+      if (link.budget.bytes <= link.budget.bytesMax) return;
+      setPartialBytes(link, 0); // Release the budget now: `close` comes later, and others must not be dropped meanwhile.
+      terminate(link, "broken");
+    });
+  }
+
+  function register(
+    { conn, host }: Pick<WebSocketConnection, "conn" | "host">,
+    socket: WebSocket,
+    why: CloseReason,
+    expectLargeUntil: number,
+  ): WebSocketConnection {
+    const link: WebSocketConnection = {
+      socket,
+      wire: null,
+      raw: null,
+      corked: false,
+      unsent: 0,
+      exemptBytes: 0,
+      conn,
+      host,
+      lastSeenAt: performance.now(),
+      sentBytes: 0,
+      partialBytes: 0,
+      budget: unsolicitedBudget,
+      expectLargeUntil,
+      why,
+    };
+    links.set(conn, link);
+    const control = (data: Buffer) =>
+      setPartialBytes(link, link.partialBytes - data.length - CONTROL_HEAD_BYTES);
+    socket.on("ping", control);
+    socket.on("ping", createPonger(socket));
+    socket.on("pong", control);
+    socket.on("message", (data, isBinary) => {
+      setPartialBytes(link, 0);
+      // Our protocol has no text frames. Ignore them, as 0.6.12 does.
+      if (!isBinary || !Buffer.isBuffer(data)) return;
+      messageQueue.put(link, data);
+      if (messageQueue.has(link)) socket.pause();
+    });
+    socket.on("error", (error) => {
+      if (link.why === "closed") link.why = "broken";
+      if (isHandshakeTimeout(error)) link.why = "silent";
+    });
+    socket.on("close", () => {
+      setPartialBytes(link, 0);
+      if (links.get(conn) !== link) return; // This socket has been replaced by a retry over TLS.
+      links.delete(conn);
+      messageQueue.finish(link, () => events.closed(conn, link.why));
+    });
+    return link;
+  }
+
+  function dial(conn: ConnId, address: Address, tls: boolean): void {
+    let offer: string | undefined;
+    let proved: AuthProof | null = null;
+    let deadline: NodeJS.Timeout | undefined;
+    const open = async (opener: Dialler): Promise<TlsSession> => {
+      const session = await opener.open(address, localAddress);
+      proved = session.proved;
+      startHandshakeTimer();
+      return session;
+    };
+    const session = tls && dialler !== undefined ? () => open(dialler) : null;
+    const socket = dialSocket({ address, localAddress, offer: ownOffer, remoteOffer: () => offer, session });
+    if (socket === null) {
+      setImmediate(() => events.closed(conn, "refused"));
+      return;
+    }
+    const link = register({ conn, host: splitAddress(address).host }, socket, "refused", Infinity);
+    // This timeout covers the whole handshake. The timeout of `ws` would restart with every byte received.
+    const startHandshakeTimer = (): void => {
+      if (socket.readyState === WebSocket.CONNECTING)
+        deadline = setTimeout(() => terminate(link, "silent"), HANDSHAKE_TIMEOUT_MS);
+    };
+    if (session === null) startHandshakeTimer();
+    socket.on("close", () => clearTimeout(deadline));
+    socket.on("unexpected-response", (_, { statusCode }) => {
+      if (dialler !== undefined && shouldRetryRequest(dialler, address, statusCode, tls))
+        dial(conn, address, true);
+      terminate(link, "refused");
+    });
+    let wire: Duplex | null = null;
+    socket.on("upgrade", (response) => {
+      wire = response.socket;
+      offer = featureOfferOf(response);
+      if (session !== null) learnClusterKeys(dialler, address, response);
+    });
+    socket.on("open", () => {
+      clearTimeout(deadline);
+      if (wire !== null) listen(link, wire);
+      link.why = "closed";
+      link.lastSeenAt = performance.now();
+      events.open(conn, address, "dialled", offer, proved);
+    });
+  }
+
+  return {
+    dial(conn, address, tls = false) {
+      dial(conn, address, dialler?.wantsTls(address, tls) === true);
+    },
+    send(conn, bytes, sent, requestsIndex) {
+      const link = links.get(conn);
+      if (link === undefined || link.socket.readyState !== WebSocket.OPEN) return;
+      const { socket } = link;
+      if (requestsIndex === true)
+        link.expectLargeUntil = Math.max(link.expectLargeUntil, performance.now() + INDEX_WAIT_MS);
+      cork(link);
+      const exemptBytes = exemptBytesOf(bytes.length);
+      link.unsent += 1;
+      link.exemptBytes += exemptBytes;
+      socket.send(bytes, { binary: true, compress: false, fin: true }, (failure) => {
+        link.unsent -= 1;
+        link.exemptBytes -= exemptBytes;
+        resumeReading(link);
+        messageQueue.resume();
+        if (failure === undefined || failure === null) sent?.();
+      });
+      if (!socket.isPaused && !isSendQueueWithin(link, 1)) socket.pause();
+    },
+    close(conn) {
+      const link = links.get(conn);
+      if (link === undefined) return;
+      terminate(link, "asked"); // Skip the closing handshake, because 0.6.12 never echoes a close frame.
+    },
+    upgrade(request, socket, head, onFirstMessage, proof = null) {
+      if (socket.destroyed) return;
+      const rejection = upgradeRejectionOf(request);
+      const slot = rejection === null ? limiter.acquire(unmapIPv4(request.socket.remoteAddress ?? "")) : null;
+      if (slot === null) {
+        const refusal = rejection ?? "503 Service Unavailable";
+        replyAndClose(socket, `HTTP/1.1 ${refusal}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`);
+        return;
+      }
+      socket.once("close", () => slot.release());
+      if (proof !== null) proofs.set(request, proof);
+      acceptor.handleUpgrade(request, socket, head, (upgraded) => {
+        accepted += 1;
+        const conn = (accepted * 2) as ConnId;
+        const { remoteAddress = "0.0.0.0", remotePort = 0 } = request.socket;
+        const link = register({ conn, host: networkOf(unmapIPv4(remoteAddress)) }, upgraded, "closed", 0);
+        listen(link, socket);
+        slot.markIdle(() => terminate(link, "broken"));
+        upgraded.once("message", () => {
+          slot.markBusy();
+          onFirstMessage();
+        });
+        const offer = featureOfferOf(request);
+        if (offer === undefined) lastLegacyAcceptAt = link.lastSeenAt;
+        events.open(conn, formatAddress(remoteAddress, remotePort), "accepted", offer, proof);
+      });
+    },
+    closeGraceMs: () => Math.max(0, lastLegacyAcceptAt + CLOSE_GRACE_MS - performance.now()),
+    closeAll() {
+      clearInterval(pingTimer);
+      for (const link of links.values()) terminate(link, "asked");
+    },
+    count: () => links.size,
+  };
+}
+
+/**
+ * Returns the bytes of a large response that are exempt from the send queue limit. It then counts as slightly less than
+ * a normal response, so we keep reading requests while two are in flight; otherwise the link would sit idle after each.
+ * The kernel's flow control limits their memory.
+ */
+function exemptBytesOf(bytes: number): number {
+  const isLargeResponse =
+    bytes > BLOCKS_RESPONSE_BYTES_MAX + RESPONSE_HEADER_BYTES &&
+    bytes <= LONG_RESPONSE_BYTES_MAX + RESPONSE_HEADER_BYTES;
+  return isLargeResponse ? bytes + RESPONSE_HEADER_BYTES - BLOCKS_RESPONSE_BYTES_MAX : 0;
+}
+
+/**
+ * Returns a ping handler that keeps at most one pong in flight, and then answers only the latest ping (RFC 6455,
+ * section 5.5.3). Pings that were queued behind a large frame arrive in a burst, and `ws` would close the connection at
+ * the 61st.
+ */
+function createPonger(socket: WebSocket): (data: Buffer) => void {
+  let sending = false;
+  let latest: Buffer | null = null;
+  const pong = (data: Buffer): void => {
+    sending = true;
+    socket.pong(data, undefined, () => {
+      sending = false;
+      const next = latest;
+      latest = null;
+      if (next !== null) pong(next);
+    });
+  };
+  return (data) => {
+    if (sending) latest = data;
+    else pong(data);
+  };
+}

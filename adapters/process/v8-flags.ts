@@ -1,0 +1,38 @@
+/**
+ * Tunes V8 for processes that mostly move bytes.
+ *
+ * - Heap growth. Blocks live outside the heap but count towards its limit. With a 9 MB heap, V8 collected garbage after
+ *   every 10 MB of blocks, which took a sixth of a client's CPU time for a large file. We let the heap grow further
+ *   between collections.
+ * - Interrupt budget. Node 20 repeatedly recompiles functions as they get hotter, in every thread, which took a quarter
+ *   of the CPU time of an upload of 20,000 small files. A larger budget delays that. Newer versions have an
+ *   intermediate compiler and no such flag.
+ * - Young generation. By default it grows to 32 MB, which stay resident. Each block creates only a few short-lived
+ *   objects, so 2 MB is just as fast.
+ */
+import { setFlagsFromString } from "node:v8";
+
+const V8_WITH_INTERRUPT_BUDGET = /^11\./;
+/** Bytes of bytecode that a function executes before V8 considers optimising it. The default is 67,584. */
+const INTERRUPT_BUDGET_BYTES = 1_500_000;
+
+/** Heap growth allowed, relative to the live size after the last collection. V8's default is at most 300. */
+const HEAP_GROWTH_PERCENT = 900;
+
+/** Sets the V8 flags. Call this before starting any thread. */
+export function tuneV8(): void {
+  setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`);
+  // `buffer-release.ts` needs this flag. Setting it later would invalidate V8's compiled code.
+  setFlagsFromString("--expose-gc");
+  limitYoungGeneration();
+  if (V8_WITH_INTERRUPT_BUDGET.test(process.versions.v8))
+    setFlagsFromString(`--interrupt-budget=${INTERRUPT_BUDGET_BYTES}`);
+}
+
+/**
+ * Stops the young generation from growing. Call this after each thread starts, which resets the growth factor to 2 for
+ * the whole process.
+ */
+export function limitYoungGeneration(): void {
+  setFlagsFromString("--semi-space-growth-factor=1");
+}

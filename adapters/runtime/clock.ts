@@ -1,0 +1,40 @@
+/** The clock port: the operating system's monotonic and wall clocks, and a single alarm. */
+import type { MonoMs, Now, UnixMs } from "../../kernel/core/model/ids.ts";
+import type { Clock } from "./ports.ts";
+
+/** Node fires longer timers immediately. A more distant alarm therefore fires early and is set again. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
+
+export type SystemClock = Clock & { close(): void };
+
+/** @param wall  returns milliseconds since the Unix epoch */
+export function createClock(wall: () => number = Date.now): SystemClock {
+  let timer: NodeJS.Timeout | null = null;
+  let timerAt = -1;
+  let onAlarm: (() => void) | null = null;
+
+  function cancel(): void {
+    if (timer !== null) clearTimeout(timer);
+    timer = null;
+  }
+
+  return {
+    now: () => now(wall),
+    setAlarm(at, callback) {
+      onAlarm = callback;
+      if (timer !== null && timerAt === at) return; // Most events do not change the alarm time.
+      cancel();
+      timerAt = at;
+      const delayMs = Math.min(Math.max(at - performance.now(), 0), TIMER_MS_MAX);
+      timer = setTimeout(() => {
+        timer = null;
+        onAlarm?.();
+      }, Math.ceil(delayMs));
+    },
+    close: cancel,
+  };
+}
+
+export function now(wall: () => number = Date.now): Now {
+  return { mono: Math.floor(performance.now()) as MonoMs, wall: wall() as UnixMs };
+}

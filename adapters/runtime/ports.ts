@@ -1,0 +1,123 @@
+/**
+ * The ports: the interfaces through which the kernel's effects reach the outside world.
+ *
+ * Production implements them with sockets, descriptors and threads, and the simulator implements them in memory. One
+ * contract test suite covers both. A port must never make a protocol decision.
+ */
+import type { SignatureCheck } from "../../kernel/signatures/payload.ts";
+import type { Effect, HookRun, TraceEventName } from "../../kernel/boundary/effect.ts";
+import type { HookOutcome } from "../../kernel/core/model/hook-report.ts";
+import type { TraceFields } from "../../kernel/boundary/log-events.ts";
+import type { Event } from "../../kernel/boundary/event.ts";
+import type { Address, ConnId, Digest, MonoMs, Now, OpId, UnixMs } from "../../kernel/core/model/ids.ts";
+import type { ResponseInfo } from "../../kernel/boundary/status/relay.ts";
+import type { UploaderReport } from "../../kernel/boundary/upload-events.ts";
+import type { KeyedMode } from "../../kernel/boundary/security-mode.ts";
+import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+
+export type Clock = {
+  now(): Now;
+  /** Sets the single alarm, replacing any previous one. */
+  setAlarm(at: MonoMs, callback: () => void): void;
+};
+
+/** Sends UDP datagrams. If `sealed` is true, the datagram is encrypted with a cluster key. */
+export type DatagramPort = { send(to: Address, bytes: Uint8Array, sealed?: boolean): void };
+
+/**
+ * Connections that carry framed, ordered messages. Opened connections, received frames and closures are delivered as
+ * events.
+ */
+export type ConnectionPort = {
+  /** Opens a connection. If `tls` is true, the server must prove that it has a cluster key. */
+  dial(conn: ConnId, address: Address, tls?: boolean): void;
+  /**
+   * Sends a frame. `sent` is called, in sending order, once the frame has been written, but not if the connection
+   * closes first. `asksIndex` marks a request for an index, whose response may have the maximum message size.
+   */
+  send(conn: ConnId, bytes: Uint8Array, sent?: () => void, asksIndex?: boolean): void;
+  close(conn: ConnId): void;
+};
+
+export type Storage = {
+  /**
+   * Runs a disk request. `done` is called exactly once, and requests may complete in any order. `onProgress` is called about
+   * once a second while a long request makes progress, but not while it is blocked in a system call.
+   */
+  run(request: DiskRequest, done: (result: DiskResult) => void, onProgress?: () => void): void;
+};
+
+export type Digester = { digest(bytes: Uint8Array, done: (digest: Digest) => void): void };
+
+export type Verifier = {
+  verify(checks: readonly SignatureCheck[], done: (valid: readonly boolean[]) => void): void;
+};
+
+export type NameResolver = {
+  /** @param port  the port for a name that has none; defaults to the configured port */
+  resolve(name: string, done: (addresses: readonly Address[]) => void, port?: number): void;
+};
+
+export type HttpPort = {
+  /** Fetches a status page over HTTP. `date` is the server's clock reading, if the response includes one. */
+  get(
+    address: Address,
+    path: string,
+    done: (body: Uint8Array | null, date?: UnixMs, info?: ResponseInfo) => void,
+    tls?: boolean,
+    extendedTimeout?: boolean,
+  ): void;
+};
+
+/** Runs the operator's hook commands. `done` is called exactly once for each run, even after `end`. */
+export type HookRunner = {
+  run(op: OpId, run: HookRun, done: (end: HookOutcome) => void): void;
+  end(op: OpId): void;
+};
+
+/** Signs payloads with each of the user's keys. */
+export type Signer = {
+  sign(payloads: readonly Uint8Array[], done: (signatures: readonly (readonly Uint8Array[])[]) => void): void;
+};
+
+export type ReportSink = { report(report: UploaderReport): void };
+
+/** Receives the blocks that were requested from a reader. */
+export type BlockSink = { take(block: number, result: Extract<Effect, { kind: "block" }>["given"]): void };
+
+export type Tracer = { trace(event: TraceEventName, fields: TraceFields): void };
+
+export type Ports = {
+  readonly clock: Clock;
+  readonly datagrams: DatagramPort;
+  readonly links: ConnectionPort;
+  readonly storage: Storage;
+  readonly digester: Digester;
+  readonly verifier: Verifier;
+  readonly names: NameResolver;
+  readonly pages: HttpPort;
+  readonly tracer: Tracer;
+  /** Only servers have this port. */
+  readonly hooks?: HookRunner;
+  /** Only uploaders have this port and the next: a server holds no private key and has no user to report to. */
+  readonly signer?: Signer;
+  readonly reporter?: ReportSink;
+  /** Only long-lived readers have this port. */
+  readonly taker?: BlockSink;
+  /** Called once, when a server can accept connections or a reader can accept block requests. */
+  ready?(): void;
+  /** Called on a new server to persist the mode that it will use from now on. */
+  settleMode?(mode: KeyedMode): void;
+  /** Servers only: measures free disk space now, and delivers the result as a `space` event. */
+  measureSpace?(): void;
+  /** Servers only: called if the server cannot start. */
+  failed?(code: string, detail: string): void;
+  /** Called once, for the `stopped` effect. */
+  stopped(): void;
+};
+
+/** A state machine on the kernel side of the boundary, such as a node or an uploader. */
+export type Machine = {
+  step(event: Event, now: Now): readonly Effect[];
+  wakeAt(): MonoMs;
+};

@@ -1,0 +1,33 @@
+/**
+ * The entry points of the kernel: four state machines and the storage routines. Start here to read the code.
+ *
+ * Every state machine is driven in the same way. The caller creates a state, passes each event to `step` together with
+ * the current time, performs the effects that `step` returns, and delivers a `wake` event at the time that `wakeAt`
+ * returns. `adapters/runtime/driver.ts` is that loop, in production and in the simulator.
+ *
+ *   const node = server.createNode(config, seed, now);
+ *   for (const effect of server.step(node, { kind: "wake" }, now)) perform(effect);
+ *   setAlarm(server.wakeAt(node));
+ *
+ * The executables import the modules below directly, so that the client's bundle does not contain the server.
+ */
+
+/** A server: accepts uploads, replicates them and serves them to peers and clients. */
+export * as server from "./server/dispatch/step.ts";
+/** A client that scans, signs and uploads directories, and follows their replication. */
+export * as uploader from "./client/upload/uploader.ts";
+/** A client that fetches and verifies the index and blocks of a version. */
+export * as reader from "./client/read/reader.ts";
+/** A client that discovers the servers of a cluster and collects their status. */
+export * as survey from "./client/survey/survey.ts";
+
+// A `disk` effect carries a request. Its routine is a generator of file-system calls, which the interpreter runs.
+export { routineFor } from "./storage/request-table.ts";
+export { runRoutine } from "./storage/io/interpreter.ts";
+
+export type { Config } from "./boundary/config.ts";
+export type { Effect } from "./boundary/effect.ts";
+export type { Event } from "./boundary/event.ts";
+export type { Now } from "./core/model/ids.ts";
+export type { DiskRequest, DiskResult } from "./storage/disk-requests.ts";
+export type { FileSystem } from "./storage/io/syscall-types.ts";

@@ -1,0 +1,345 @@
+/**
+ * Delta transfer: finds blocks that have shifted within a large file, for example after an insertion, in the older
+ * version of that file.
+ *
+ *   deferred -> request weak checksums from a source -> search the older file -> stored, or wanted again if not found
+ *
+ * While the search runs, only blocks of other files are requested. Weak checksums are only hints: storage verifies each
+ * match against the block's hash. A download caches the checksums for other servers, and fetches on their behalf any
+ * ranges that it does not need itself.
+ */
+import type { Request } from "../../core/wire/messages/message.ts";
+import type { DiskResult } from "../../storage/disk-requests.ts";
+import type { MonoMs, OpId } from "../../core/model/ids.ts";
+import { type PackedIndex, WEAK_CHECKSUM_BYTES } from "../../core/index/packed.ts";
+import { firstBlockOf, locateBlock } from "../../core/index/accessors.ts";
+import { CHECKSUMS_PER_RESPONSE } from "../../core/wire/limits.ts";
+import { MASK_WHOLE } from "../../core/wire/packets/packet.ts";
+import { recordStoredBlocks, rewindScheduler } from "./block-transfer.ts";
+import { deferDuplicateBlocks } from "./deduplication.ts";
+import {
+  type BlockSourceId,
+  type BlockSlots,
+  markWriting,
+  deferSlot,
+  undeferSlot,
+  markWriteFailed,
+} from "./block-states.ts";
+import type { DownloadSource } from "../sources/source-selection.ts";
+import {
+  type DownloadRequestPurpose,
+  type DownloadDiskPurpose,
+  type Download,
+  type DownloadOutput,
+  type DownloadContext,
+  type DeltaTransferState,
+  hasStored,
+  slotOf,
+} from "../download-state.ts";
+
+/**
+ * If no weak checksums arrive for this long, we give up the search and download the blocks. A client checksums 256 MiB
+ * in under a second.
+ */
+const CHECKSUM_TIMEOUT_MS = 10_000;
+/** The shorter timeout for weak checksums that applies while no connected source could supply them. */
+const NO_SOURCE_TIMEOUT_MS = 1_000;
+/** Delay before we request weak checksums again from a source that did not have them yet. */
+const RETRY_MS = 100;
+/** Maximum number of checksum ranges that we queue to fetch on behalf of other servers. */
+const PEER_RANGES_MAX = 64;
+/**
+ * Maximum number of checksum ranges (64 KiB each) that a download caches. This is enough for an image with a few large
+ * files.
+ */
+const CACHED_RANGES_MAX = 512;
+/** If a search finds more blocks than this, followers receive a bitmap instead of a list of block numbers. */
+const ANNOUNCED_BLOCKS_MAX = 1_024;
+
+export function createDeltaTransfer(): DeltaTransferState {
+  return {
+    files: [],
+    sums: new Map(),
+    peerRanges: [],
+    pendingRequest: null,
+    searching: null,
+    backoffUntil: new Map(),
+    since: 0 as MonoMs,
+    isAbandoned: false,
+  };
+}
+
+/**
+ * Defers every block that an older version of its file may contain. Must be called whenever the slots are recreated.
+ */
+export function deferShiftedBlocks(
+  download: Download,
+  slots: BlockSlots,
+  index: PackedIndex,
+  now: MonoMs,
+): void {
+  const { deltaTransfer } = download;
+  deltaTransfer.searching = null;
+  deltaTransfer.since = now;
+  for (const { block } of deltaTransfer.files)
+    for (let each = block; each < endOfFile(index, block); each++)
+      deferSlot(slots, slotOf(download, each) ?? -1);
+}
+
+function endOfFile(index: PackedIndex, block: number): number {
+  return firstBlockOf(index, locateBlock(index, block).entry + 1);
+}
+
+/**
+ * Returns true if blocks are deferred for a local search, in which case having no request in flight does not indicate a
+ * stall.
+ */
+export function isSearchingShiftedBlocks({ deltaTransfer }: Download): boolean {
+  return deltaTransfer.files.length > 0;
+}
+
+/** Issues the next step of the delta transfer: a request for missing checksums, or a search of the older file. */
+export function planDeltaTransfer(
+  download: Download,
+  slots: BlockSlots,
+  index: PackedIndex,
+  view: DownloadContext,
+  out: DownloadOutput[],
+): void {
+  const { deltaTransfer } = download;
+  if (deltaTransfer.pendingRequest !== null || deltaTransfer.searching !== null) return;
+  const [file] = deltaTransfer.files;
+  const missingRanges = file === undefined ? [] : rangesOf(download, index, file.block).filter(isMissing);
+  if (file !== undefined && missingRanges.length === 0)
+    return requestSearch(download, slots, index, file, view, out);
+  const range = missingRanges[0] ?? deltaTransfer.peerRanges.find(isMissing);
+  if (range === undefined) return;
+  const source = chooseChecksumSource(download, view);
+  if (source === null) {
+    if (file !== undefined && shouldAbandonSearch(download, view)) abandonSearch(download, slots);
+    return;
+  }
+  const { holder } = source;
+  deltaTransfer.pendingRequest = { holder, range };
+  const request: Request = { type: "GetSums", image: index.image, path: download.path, block: range };
+  out.push({ kind: "ask", download, purpose: { kind: "sums", holder, range }, request });
+
+  function isMissing(each: number): boolean {
+    return !deltaTransfer.sums.has(each);
+  }
+}
+
+/**
+ * Returns the first block of each checksum range in the file that still has a missing block. Ranges start at the same
+ * blocks on all servers.
+ */
+function rangesOf(download: Download, index: PackedIndex, first: number): readonly number[] {
+  const ranges: number[] = [];
+  const end = endOfFile(index, first);
+  for (let range = first; range < end; range += CHECKSUMS_PER_RESPONSE) {
+    const last = Math.min(end, range + CHECKSUMS_PER_RESPONSE);
+    let block = range;
+    while (block < last && hasStored(download, block)) block++;
+    if (block < last) ranges.push(range);
+  }
+  return ranges;
+}
+
+/**
+ * Chooses a source for weak checksums, preferring clients and servers with the whole image because they can compute
+ * them.
+ */
+function chooseChecksumSource(
+  { sources, deltaTransfer }: Download,
+  view: DownloadContext,
+): DownloadSource | null {
+  const eligible = [...sources.values()].filter(
+    ({ holder }) =>
+      view.supportsChecksums(holder) && view.now >= (deltaTransfer.backoffUntil.get(holder) ?? 0),
+  );
+  return eligible.find(canCompute) ?? eligible[0] ?? null;
+}
+
+function canCompute({ client, mask }: DownloadSource): boolean {
+  return client || mask === MASK_WHOLE;
+}
+
+function shouldAbandonSearch({ sources, deltaTransfer }: Download, view: DownloadContext): boolean {
+  const waited = view.now - deltaTransfer.since;
+  const maySupply = (holder: BlockSourceId): boolean =>
+    view.supportsChecksums(holder) && deltaTransfer.backoffUntil.get(holder) !== Infinity;
+  const hasNoSupplier = ![...sources.values()].some(({ holder }) => maySupply(holder));
+  return (
+    waited >= (hasNoSupplier ? NO_SOURCE_TIMEOUT_MS : CHECKSUM_TIMEOUT_MS) || hasOldClient(sources, view)
+  );
+}
+
+/** Returns true if the uploader does not support weak checksums and no other source can compute them. */
+function hasOldClient(sources: Download["sources"], view: DownloadContext): boolean {
+  const eligible = [...sources.values()].filter(canCompute);
+  return (
+    eligible.some(({ client }) => client) && !eligible.some(({ holder }) => view.supportsChecksums(holder))
+  );
+}
+
+function isRangeStart(index: PackedIndex, block: number): boolean {
+  if (block >= index.blockCount) return false;
+  return (block - firstBlockOf(index, locateBlock(index, block).entry)) % CHECKSUMS_PER_RESPONSE === 0;
+}
+
+/**
+ * Serves another server's request for weak checksums during a download. Returns the checksums, "coming" if we expect to
+ * get them, or "none".
+ */
+export function serveChecksums(
+  download: Download,
+  range: number,
+  view: DownloadContext,
+): Uint8Array | "coming" | "none" {
+  const { deltaTransfer, sources, index } = download;
+  const known = deltaTransfer.sums.get(range);
+  if (known !== undefined) return known;
+  if (deltaTransfer.isAbandoned || hasOldClient(sources, view)) return "none";
+  if (index === null) return "coming";
+  if (
+    !isRangeStart(index, range) ||
+    deltaTransfer.sums.size + deltaTransfer.peerRanges.length >= CACHED_RANGES_MAX
+  )
+    return "none";
+  if (!deltaTransfer.peerRanges.includes(range) && deltaTransfer.peerRanges.length < PEER_RANGES_MAX)
+    deltaTransfer.peerRanges.push(range);
+  return "coming";
+}
+
+/**
+ * Handles a response with weak checksums.
+ * @param data  null if the source has none, in which case `isComing` tells whether it expects to get them
+ */
+export function storeChecksums(
+  download: Download,
+  { holder, range }: Extract<DownloadRequestPurpose, { kind: "sums" }>,
+  data: Uint8Array | null,
+  isComing: boolean,
+  view: DownloadContext,
+): void {
+  const { deltaTransfer, index, slots } = download;
+  deltaTransfer.pendingRequest = null;
+  deltaTransfer.backoffUntil.set(holder, (view.now + RETRY_MS) as MonoMs);
+  if (index === null || range >= index.blockCount) return;
+  const count = Math.min(CHECKSUMS_PER_RESPONSE, endOfFile(index, range) - range);
+  if (data?.length === count * WEAK_CHECKSUM_BYTES) {
+    deltaTransfer.sums.set(range, data.slice());
+    deltaTransfer.peerRanges = deltaTransfer.peerRanges.filter((each) => each !== range);
+    deltaTransfer.since = view.now;
+    deltaTransfer.backoffUntil.delete(holder);
+  } else if (data !== null) deltaTransfer.backoffUntil.set(holder, Infinity as MonoMs);
+  else if (!isComing && slots !== null) abandonSearch(download, slots);
+}
+
+/**
+ * Backs off a source after a failed checksum request. A refusal is final, because a server that does not list us as a
+ * peer refuses all such requests.
+ */
+export function handleChecksumFailure(
+  download: Download,
+  holder: BlockSourceId,
+  isRefused: boolean,
+  view: DownloadContext,
+): void {
+  const until = isRefused ? Infinity : view.now + view.limits.retryMs;
+  download.deltaTransfer.pendingRequest = null;
+  download.deltaTransfer.backoffUntil.set(holder, until as MonoMs);
+}
+
+/** Abandons the search for shifted blocks, so that the deferred blocks are downloaded normally. */
+function abandonSearch(download: Download, slots: BlockSlots): void {
+  const { deltaTransfer, index } = download;
+  deltaTransfer.isAbandoned = true;
+  const files = deltaTransfer.files.splice(0);
+  if (index === null) return;
+  for (const { block } of files)
+    for (let each = block; each < endOfFile(index, block); each++)
+      undeferSlot(slots, slotOf(download, each) ?? -1);
+  rewindScheduler(download, files[0]?.block ?? 0);
+  deferDuplicateBlocks(download, slots);
+}
+
+function requestSearch(
+  download: Download,
+  slots: BlockSlots,
+  index: PackedIndex,
+  { block: first, older }: DeltaTransferState["files"][number],
+  { limits: { sampledAfterBytes } }: DownloadContext,
+  out: DownloadOutput[],
+): void {
+  const { deltaTransfer, pending } = download;
+  const op = (download.writes + 1) as OpId;
+  download.writes += 1;
+  deltaTransfer.searching = op;
+  const end = endOfFile(index, first);
+  const sums = new Uint8Array((end - first) * WEAK_CHECKSUM_BYTES);
+  for (const [range, part] of deltaTransfer.sums)
+    if (range >= first && range < end) sums.set(part, (range - first) * WEAK_CHECKSUM_BYTES);
+  const wanted = new Uint8Array(Math.ceil((end - first) / 8));
+  const ownSlots: number[] = [];
+  for (let block = first; block < end; block++) {
+    const slot = slotOf(download, block);
+    if (slot === null || !markWriting(slots, slot, op)) continue;
+    ownSlots.push(slot);
+    const at = block - first;
+    wanted[at >> 3] = (wanted[at >> 3] ?? 0) | (1 << (at & 7));
+  }
+  const purpose: DownloadDiskPurpose = { kind: "search", slots: ownSlots, op, block: first };
+  const place = { path: download.path, root: download.directory.root };
+  const { image, stage } = pending;
+  out.push({
+    kind: "disk",
+    download,
+    purpose,
+    request: {
+      kind: "find_moved",
+      place,
+      image,
+      stage,
+      block: first,
+      older,
+      sums,
+      wanted,
+      sampledAfterBytes,
+    },
+  });
+}
+
+/** Handles the result of a search for shifted blocks. Returns false if the disk failed. */
+export function handleSearchResult(
+  download: Download,
+  { slots: ownSlots, op, block: first }: Extract<DownloadDiskPurpose, { kind: "search" }>,
+  result: DiskResult,
+  view: DownloadContext,
+  out: DownloadOutput[],
+): boolean {
+  const { slots, index, deltaTransfer, phase } = download;
+  if (slots === null || index === null || phase.kind !== "blocks" || deltaTransfer.searching !== op)
+    return true;
+  deltaTransfer.searching = null;
+  deltaTransfer.since = view.now;
+  deltaTransfer.files.shift();
+  const found = result.ok && result.value.kind === "found" ? result.value.found : new Uint8Array(0);
+  const isFound = (slot: number): boolean => {
+    const at = (download.blocks[slot] ?? 0) - first;
+    return ((found[at >> 3] ?? 0) & (1 << (at & 7))) !== 0;
+  };
+  const { unannounced } = download;
+  download.unannounced = [];
+  const blocks = recordStoredBlocks(download, slots, ownSlots.filter(isFound), op, view, out);
+  if (blocks.length > ANNOUNCED_BLOCKS_MAX) out.push({ kind: "stored_many", download });
+  else unannounced.push(...blocks);
+  download.unannounced = unannounced;
+  for (const slot of ownSlots) if (!isFound(slot)) markWriteFailed(slots, slot, op);
+  let bytes = 0;
+  for (const block of blocks) bytes += locateBlock(index, block).length;
+  if (blocks.length > 0) out.push({ kind: "moved", amount: { reused: { bytes, blocks: blocks.length } } });
+  rewindScheduler(download, first);
+  deferDuplicateBlocks(download, slots);
+  return result.ok;
+}

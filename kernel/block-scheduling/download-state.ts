@@ -1,0 +1,375 @@
+/** The state of one download, the outputs that it produces, and queries that depend only on that state. */
+import type { PendingUpload } from "../reconciliation/catalog.ts";
+import type { DirectoryConfig, Limits } from "../boundary/config.ts";
+import type {
+  DataAmount,
+  DiskRequest,
+  DeltaCandidate,
+  ImageLocation,
+  TransferCounters,
+} from "../storage/disk-requests.ts";
+import type { MonoMs, OpId, UnixMs, VPath } from "../core/model/ids.ts";
+import type { PackedIndex } from "../core/index/packed.ts";
+import type { LogLine } from "../boundary/log-events.ts";
+import type { Prng } from "../core/base/prng.ts";
+import type { PersistedHookState } from "../core/wire/files/hook-file.ts";
+import type { Request } from "../core/wire/messages/message.ts";
+import { MASK_INDEX, MASK_WHOLE } from "../core/wire/packets/packet.ts";
+import {
+  type BlockSourceId,
+  type BlockSlots,
+  allStored,
+  countSlots,
+  sliceMaskOf,
+} from "./blocks/block-states.ts";
+import type { Neighbour, Neighbours } from "./sources/neighbours.ts";
+import type { SourceCandidate, DownloadSource, DownloadSources } from "./sources/source-selection.ts";
+import type { CrossZoneState } from "./sources/zones.ts";
+
+/**
+ * After this long without a new block, a download also tries servers that have announced nothing or are in other zones.
+ */
+export const SOURCE_FALLBACK_MS = 300;
+
+type DownloadPhase =
+  /** Loading the index from the local disk. `mask` is the progress mask reported to peers in the meantime. */
+  | { readonly kind: "loading"; readonly mask: number }
+  /** Waiting until the index memory budget allows reloading the index. */
+  | { readonly kind: "waiting"; readonly mask: number }
+  /** Requesting the index. The first response is accepted; after `until`, another source is tried as well. */
+  | { readonly kind: "asking"; readonly holder: BlockSourceId | null; readonly until: MonoMs }
+  /**
+   * Verifying the index. If it was built from a delta (`isFromDelta`), a mismatch is not necessarily the source's fault.
+   */
+  | { readonly kind: "checking"; readonly holder: BlockSourceId; readonly isFromDelta: boolean }
+  | { readonly kind: "preparing" }
+  | { readonly kind: "blocks" }
+  /** Storage is finalising the stage, so that a check hook can inspect it. */
+  | { readonly kind: "readying" }
+  /**
+   * The tree is complete as of `since` (file system time) and waits for a check hook or a canary step. `isTouched` is
+   * true if a hook may have modified it.
+   */
+  | { readonly kind: "held"; readonly since: number; readonly isTouched: boolean }
+  | { readonly kind: "committing" }
+  /** Backing off after a disk error. `again` is the step to retry at `until`. */
+  | { readonly kind: "resting"; readonly until: MonoMs; readonly again: "load" | "commit" };
+
+/** State for copying identical blocks within the image instead of downloading them (`blocks/deduplication.ts`). */
+export type DeduplicationState = {
+  /**
+   * For each block, the next block with identical content, forming a circular list (`duplicateBlockRings`). Empty if all blocks
+   * differ.
+   */
+  rings: Uint32Array;
+  /**
+   * Queue of stored blocks whose duplicates may still be missing. `at` is the current queue position, and `next` is the
+   * next duplicate of that block to copy.
+   */
+  due: number[];
+  at: number;
+  next: number | null;
+  readonly running: Set<OpId>;
+};
+
+/** State for finding shifted blocks in older versions of large files (`blocks/delta-transfer.ts`). */
+export type DeltaTransferState = {
+  /**
+   * Queue of files to search for shifted blocks, starting with the current one. The blocks of all these files are
+   * deferred.
+   */
+  files: DeltaCandidate[];
+  /** Cached weak checksums, keyed by the first block of each range. */
+  readonly sums: Map<number, Uint8Array>;
+  /** Checksum ranges that other servers have requested and that we have not fetched yet. */
+  peerRanges: number[];
+  pendingRequest: { readonly holder: BlockSourceId; readonly range: number } | null;
+  searching: OpId | null;
+  /** For each source in backoff, the earliest time at which we request checksums from it again. */
+  readonly backoffUntil: Map<BlockSourceId, MonoMs>;
+  /** The time when checksums last arrived or a search last finished. */
+  since: MonoMs;
+  /** True once we have given up on obtaining weak checksums for this download. */
+  isAbandoned: boolean;
+};
+
+/** Throughput estimate of the link, derived from block responses (`sources/request-sizing.ts`). */
+export type ThroughputEstimate = {
+  /** Estimated number of full-size blocks that the link carries in `longRequestMs`. May be fractional. */
+  blocks: number;
+  /** Total bytes received from all sources in the current sampling interval, which began at `since`. */
+  bytes: number;
+  since: MonoMs;
+};
+
+export type Download = {
+  readonly path: VPath;
+  readonly directory: DirectoryConfig;
+  pending: PendingUpload;
+  /** Committed images in the same base directory whose files may be hard-linked into the stage, best match first. */
+  readonly reuse: readonly { readonly path: VPath; readonly image: PackedIndex["image"] }[];
+  phase: DownloadPhase;
+  /**
+   * Set for a download that started while its upload record was still being written. Becomes null once the stage is
+   * prepared.
+   */
+  early: EarlyStart | null;
+  index: PackedIndex | null;
+  /** The index text as received, kept to serve peers. Null if the index is large or contains non-UTF-8 file names. */
+  text: Uint8Array | null;
+  /** The index that a client sent with its upload, held while we check whether the disk already has it. */
+  uploadedIndex: { readonly holder: BlockSourceId; readonly text: Uint8Array } | null;
+  /**
+   * A large local index to use as the base for an index delta. Its checksums are sent with each index request until a
+   * delta fails to apply.
+   */
+  deltaBase: { readonly image: PackedIndex["image"]; sums: Uint8Array | null } | null;
+  /** Memory in bytes that this download needs for its index, or 0 if that is not known yet. */
+  indexBytes: number;
+  slots: BlockSlots | null;
+  /** The block number of each slot, in ascending order. */
+  blocks: Uint32Array;
+  /** Bitmap of the blocks that have been verified and written to the stage. Empty until the stage is prepared. */
+  stored: Uint8Array;
+  readonly duplicates: DeduplicationState;
+  readonly deltaTransfer: DeltaTransferState;
+  /**
+   * True if no local data was reused, so that our slices match those of every other server that started from scratch.
+   */
+  isFromScratch: boolean;
+  readonly sources: DownloadSources;
+  /**
+   * The sources that the scheduler (`scheduler.ts`) uses. They are cached because every event reads them, and rebuilt
+   * together with `sources`.
+   */
+  scheduler: BlockSchedulerState;
+  /** Number of full-size blocks that have been requested from servers and have not arrived yet. */
+  peerBlocksInFlight: number;
+  readonly speed: ThroughputEstimate;
+  /** The servers that announce their blocks to this server. */
+  readonly neighbours: Neighbours;
+  readonly crossZone: CrossZoneState;
+  /** False until the neighbours have been chosen. No blocks are requested before then. */
+  isFollowing: boolean;
+  /** Stored blocks that have not been announced to followers yet. */
+  unannounced: number[];
+  /** Blocks from the uploader that have been announced to only some of the followers. */
+  partlyAnnounced: number[];
+  /** The last time at which no block was left partly announced. */
+  fullyAnnouncedAt: MonoMs;
+  announcedAt: MonoMs;
+  sourcesAt: MonoMs;
+  lastProgressAt: MonoMs;
+  /** Total time spent without receiving a block, accumulated each time the download yielded its index memory. */
+  idleMs: number;
+  /**
+   * Progress counter, incremented when the index arrives or blocks are written. Requests without a result do not count.
+   */
+  arrivals: number;
+  /**
+   * The time since which no client has been uploading the image, the servers together have been missing blocks, and no
+   * block has arrived. Null while the download has a source.
+   */
+  sourceLostSince: MonoMs | null;
+  /** Evidence that no source has the missing data. Null until an uploader declines a block or the index. */
+  shortage: MissingDataEvidence | null;
+  writes: number;
+  fetchedBytes: number;
+  linkedBytes: number;
+  /** Hard links that the commit will replace with copies. They are counted as reused data once the commit succeeds. */
+  pendingCopies: DataAmount | null;
+  failures: number;
+  /**
+   * True if a commit failed at an unknown step, so the image may already be visible. `clock_behind` does not count,
+   * because it occurs before the atomic switch.
+   */
+  mayBePublished: boolean;
+  /** Number of commits that found the stage incomplete. */
+  incomplete: number;
+  /** True if the stage must be recreated from scratch, because syncing it has failed. */
+  afresh: boolean;
+  /** Number of index requests that have timed out. */
+  indexTimeouts: number;
+  /** The progress mask last announced to peers, or null before the first announcement. */
+  announcedMask: number | null;
+  /** The earliest time at which we may probe a source that is not known to have any blocks. */
+  probeAt: MonoMs;
+};
+
+/** Evidence that no source has the missing data: `downloads/unavailable-blocks.ts`. */
+export type MissingDataEvidence = {
+  /** Uploaders that have declined a request for a block or the index. */
+  readonly clients: Set<BlockSourceId>;
+  /** Missing blocks that an uploader does not have. */
+  readonly declined: Set<number>;
+  /** Peers that have refused one of the declined blocks since the time in `since`. */
+  readonly exhausted: Set<BlockSourceId>;
+  /** The time when new data last arrived. `arrivals` is the value of `Download.arrivals` at that time. */
+  since: MonoMs;
+  arrivals: number;
+  retryAt: MonoMs;
+  isReported: boolean;
+  isAborting: boolean;
+};
+
+export type BlockSchedulerState = {
+  readonly clients: readonly DownloadSource[];
+  readonly followed: readonly { readonly source: DownloadSource; readonly neighbour: Neighbour }[];
+  /** True if every source is a client or announces its blocks, so that the scheduler handles all of them. */
+  readonly coversAllSources: boolean;
+  /** Cached number of full-size blocks per request to a server. It is recomputed at `batchSizeValidUntil`. */
+  batchSize: number;
+  batchSizeValidUntil: MonoMs;
+  /**
+   * With this many full-size blocks in flight from servers, the window is full and an announcement triggers no request.
+   */
+  windowBlocks: number;
+};
+
+type EarlyStart = {
+  isRecordDurable: boolean;
+  isIndexStored: boolean;
+  isPreparing: boolean;
+  /** Buffered write requests for blocks that arrived before the stage was prepared. */
+  held: { readonly purpose: DownloadDiskPurpose; readonly request: DiskRequest }[];
+};
+
+/** Context attached to a disk request, so that its result reaches the right handler. */
+export type DownloadDiskPurpose =
+  | { readonly kind: "load" | "join" | "check" | "store" | "prepare" | "ready" | "commit" }
+  | {
+      readonly kind: "write";
+      readonly slots: readonly number[];
+      readonly op: OpId;
+      readonly holder: BlockSourceId;
+      readonly bytes: number;
+    }
+  | { readonly kind: "repeat"; readonly slots: readonly number[]; readonly op: OpId }
+  | { readonly kind: "search"; readonly slots: readonly number[]; readonly op: OpId; readonly block: number };
+
+/** Context attached to a network request, so that its response reaches the right handler. */
+export type DownloadRequestPurpose =
+  | { readonly kind: "index"; readonly holder: BlockSourceId; readonly hasSums?: true }
+  | { readonly kind: "sums"; readonly holder: BlockSourceId; readonly range: number }
+  /** A block request. It holds block numbers instead of slots, because slots are renumbered after a disk error. */
+  | {
+      readonly kind: "blocks";
+      readonly holder: BlockSourceId;
+      readonly blocks: readonly number[];
+      readonly creditUnits: number;
+      readonly bytes: number;
+      /**
+       * True if the request identifies blocks by number, in which case the response has a bitmap of the blocks that it
+       * contains.
+       */
+      readonly isNumbered: boolean;
+      readonly sentAt: MonoMs;
+    };
+
+/** An output of the download state machine, which the server turns into effects. */
+export type DownloadOutput =
+  | {
+      readonly kind: "disk";
+      readonly download: Download;
+      readonly purpose: DownloadDiskPurpose;
+      readonly request: DiskRequest;
+    }
+  | {
+      readonly kind: "ask";
+      readonly download: Download;
+      readonly purpose: DownloadRequestPurpose;
+      readonly request: Request;
+    }
+  /** Asks the server to choose and follow neighbours, because the image is large enough to justify the connections. */
+  | { readonly kind: "follow"; readonly download: Download }
+  /** Many blocks were stored at once, so followers should be sent a bitmap. */
+  | { readonly kind: "stored_many"; readonly download: Download }
+  /** The download's index is now available. */
+  | { readonly kind: "indexed"; readonly download: Download }
+  /** The download's progress mask or its disk space requirement has changed. */
+  | { readonly kind: "progress"; readonly download: Download }
+  | { readonly kind: "moved"; readonly amount: Partial<TransferCounters> }
+  | LogLine
+  /** The tree is complete and ready for its check. It is committed when `letGo` is called. */
+  | { readonly kind: "check_due"; readonly download: Download }
+  | { readonly kind: "done"; readonly download: Download }
+  | { readonly kind: "aborted"; readonly download: Download; readonly reason: string };
+
+/** The environment that a download reads: limits, clocks, randomness and the capabilities of its sources. */
+export type DownloadContext = {
+  readonly limits: Limits;
+  readonly now: MonoMs;
+  readonly wall: UnixMs;
+  readonly prng: Prng;
+  candidates(download: Download): readonly SourceCandidate[];
+  /** Returns true if the source supports multi-block requests. */
+  supportsBatches(holder: BlockSourceId): boolean;
+  /** Returns true if the source supports responses of up to `LONG_RESPONSE_BYTES_MAX` bytes. */
+  supportsLongResponses(holder: BlockSourceId): boolean;
+  /** True unless the search for shifted blocks (delta transfer) is disabled. */
+  readonly isDeltaTransferEnabled: boolean;
+  /** Returns true if the source supports requests for weak checksums. */
+  supportsChecksums(holder: BlockSourceId): boolean;
+  /** Returns true if every listed server supports non-UTF-8 file names. */
+  supportsNonUtf8Names(): boolean;
+  /** Returns true if the indexes of all running downloads fit the memory budget. */
+  hasIndexMemory(): boolean;
+  /** Returns true if the complete tree must wait for a check hook or a canary step before it is committed. */
+  waitsForCheck(download: Download): boolean;
+  /** Returns the hook state to persist before the image becomes visible, or null if there is none. */
+  hookStateOf(download: Download): PersistedHookState | null;
+};
+
+export function downloadLocationOf(download: Download): ImageLocation {
+  return { path: download.path, root: download.directory.root };
+}
+
+/**
+ * Returns the progress mask to report to peers. It is 0 until we have the index, and includes slices only if they mean
+ * the same on all servers.
+ */
+export function progressMask(download: Download): number {
+  const { slots, phase } = download;
+  if (phase.kind === "waiting" || phase.kind === "loading") return phase.mask;
+  if (slots === null || phase.kind === "resting") return 0;
+  if (allStored(slots)) return MASK_WHOLE;
+  return download.isFromScratch ? sliceMaskOf(slots) : MASK_INDEX;
+}
+
+/**
+ * Returns true if the download has received nothing since `since`, or was idle when it yielded its index memory.
+ * Pending writes count as activity.
+ */
+export function isDownloadIdle({ phase, slots, lastProgressAt, idleMs }: Download, since: number): boolean {
+  if (phase.kind === "waiting") return idleMs > 0;
+  if (slots !== null && countSlots(slots, "writing") > 0) return false;
+  return (phase.kind === "asking" || phase.kind === "blocks") && lastProgressAt <= since;
+}
+
+/**
+ * Returns the state of the download's commit. If it is running or has failed, the image may already be visible at its
+ * path.
+ */
+export function commitStatusOf(download: Download | undefined): "running" | "failed" | null {
+  if (download?.phase.kind === "committing") return "running";
+  return download?.phase.kind === "resting" && download.phase.again === "commit" ? "failed" : null;
+}
+
+export function hasStored(download: Download, block: number): boolean {
+  return ((download.stored[block >> 3] ?? 0) & (1 << (block & 7))) !== 0;
+}
+
+/** Returns the slot of a block, or null if the block is not among those to fetch. */
+export function slotOf({ blocks }: Download, block: number): number | null {
+  if (blocks[block] === block) return block; // Fast path for a download in which every block has a slot.
+  let low = 0;
+  let high = blocks.length - 1;
+  while (low <= high) {
+    const middle = (low + high) >> 1;
+    const found = blocks[middle] ?? 0;
+    if (found === block) return middle;
+    if (found < block) low = middle + 1;
+    else high = middle - 1;
+  }
+  return null;
+}

@@ -1,0 +1,399 @@
+/**
+ * Block scheduler: decides which block to request next, and from which source, when neighbours announce their blocks.
+ *
+ * The uploader assigns each server a share of the image, so that it sends each block about once. `scheduleRequests` fills the
+ * request window in three steps:
+ *
+ * 1. From the uploader: blocks in this server's share that no neighbour has.
+ * 2. From neighbours: the rarest block first, as in BitTorrent, preferring the shortest expected wait.
+ * 3. From the uploader again: any missing block, if the window is still not full after a short delay.
+ *
+ * Step 3 keeps the download moving when the server responsible for another share is slow or down.
+ *
+ * Neighbours and blocks are chosen from small random samples, which is nearly as good as a full search and costs the
+ * same for any image size. All randomness must come from `view.prng`, or simulations will not be reproducible.
+ */
+import { assert } from "../core/base/assert.ts";
+import type { PackedIndex } from "../core/index/packed.ts";
+import { locateBlock } from "../core/index/accessors.ts";
+import type { MonoMs } from "../core/model/ids.ts";
+import { type Prng, randomBelow } from "../core/base/prng.ts";
+import { BLOCKS_RESPONSE_BYTES_MAX, BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
+import { requestSlots, buildBlockRequest, markSlotRequested } from "./blocks/block-transfer.ts";
+import { type Neighbour, hasBlock } from "./sources/neighbours.ts";
+import { type PieceLayout, pieceAt, pieceLayoutOf, batchSizeForLatency } from "./sources/image-shares.ts";
+import { type BlockSlots, countSlots, isWanted, wantedSlots } from "./blocks/block-states.ts";
+import { type DownloadSource, typicalResponseMs } from "./sources/source-selection.ts";
+import { longRequestBlocks, inFlightLimitOf, acceptsLongRequests } from "./sources/request-sizing.ts";
+import {
+  SOURCE_FALLBACK_MS,
+  type BlockSchedulerState,
+  type Download,
+  type DownloadOutput,
+  type DownloadContext,
+  slotOf,
+} from "./download-state.ts";
+import { isCrossZoneUnrestricted, crossZonePiecesOf } from "./sources/zones.ts";
+
+/**
+ * Base request window across all neighbours, in full-size blocks: enough for 1 Gbit/s at 1 ms latency. It grows by
+ * `WINDOW_BLOCKS_PER_BATCH_BLOCK` for each block in a batch.
+ */
+const BASE_WINDOW_BLOCKS = 16;
+const WINDOW_BLOCKS_PER_BATCH_BLOCK = 4;
+/** Request window for a client, in full-size blocks. It is widened if necessary to hold two requests. */
+const CLIENT_WINDOW_BLOCKS = 16;
+/** Sample sizes: the number of random neighbours compared by speed, and of random blocks compared by rarity. */
+const NEIGHBOUR_SAMPLES = 4;
+const BLOCK_SAMPLES = 10;
+/** Maximum number of bitmap bytes (eight blocks each) that one search for a wanted block scans. */
+const SCAN_STEPS_MAX = 64;
+/** With at most this many wanted blocks, the scheduler examines all of them instead of sampling. */
+const EXHAUSTIVE_SEARCH_BLOCKS_MAX = 128;
+/** Blocks up to this size count as small, and are batched in larger numbers. */
+const SMALL_BLOCK_BYTES = CREDIT_UNIT_BYTES / 2;
+/** How long the batch size for neighbours is cached. Recomputing it on every event would scan all neighbours. */
+const BATCH_SIZE_CACHE_MS = 10;
+/**
+ * After finishing its own share, a server waits this many response times before it requests other servers' shares from
+ * the uploader.
+ */
+const OTHER_SHARES_DELAY_FACTOR = 4;
+
+type FollowedSource = BlockSchedulerState["followed"][number];
+
+/** Issues as many block requests as the limits currently allow. */
+export function scheduleRequests(
+  download: Download,
+  slots: BlockSlots,
+  view: DownloadContext,
+  out: DownloadOutput[],
+): void {
+  const { index, scheduler } = download;
+  if (index === null) return;
+  const clients = scheduler.clients.filter(({ mask, notBefore }) => mask !== null && view.now >= notBefore);
+  for (const source of clients) requestOwnShare(download, index, slots, source, view, out);
+  if (requestFromNeighbours(download, index, slots, view, out) === "enough") return;
+  for (const source of clients) requestOtherShares(download, index, slots, source, view, out);
+}
+
+function requestOwnShare(
+  download: Download,
+  index: PackedIndex,
+  slots: BlockSlots,
+  source: DownloadSource,
+  view: DownloadContext,
+  out: DownloadOutput[],
+): void {
+  const batchSize = batchSizeForSource(
+    download,
+    slots,
+    source,
+    batchSizeForLatency(index, source.responseMs),
+    view,
+  );
+  while (hasClientCapacity(source, batchSize) && !isFull(download, slots, view)) {
+    const pieces = (source.pieces ??= pieceLayoutOf(index, source.part));
+    const nextSlot = (): number | null => nextInOwnShare(download, slots, source, pieces);
+    const slot = nextSlot();
+    if (slot === null) return;
+    const pieceOf = (block: number): number => Math.floor(block / pieces.blocks);
+    out.push(
+      buildBatch(
+        download,
+        slots,
+        slot,
+        { source, batchSize, isAvailable: () => true, pieceOf, nextSlot },
+        view,
+      ),
+    );
+  }
+}
+
+/** Returns the number of full-size blocks for the next request to this source, which is at least `usual`. */
+function batchSizeForSource(
+  download: Download,
+  slots: BlockSlots,
+  source: DownloadSource,
+  usual: number,
+  view: DownloadContext,
+): number {
+  const long = longRequestBlocks(download, slots, view);
+  return long > usual && acceptsLongRequests(source, view) ? long : usual;
+}
+
+function hasClientCapacity({ inflight }: DownloadSource, batchSize: number): boolean {
+  return inflight < Math.max(CLIENT_WINDOW_BLOCKS, 2 * batchSize);
+}
+
+function isFull(download: Download, slots: BlockSlots, view: DownloadContext): boolean {
+  return slots.inFlightBytes >= inFlightLimitOf(download, slots, view);
+}
+
+/** Returns the slot of the next wanted block in this server's share that no neighbour has, or null if none is left. */
+function nextInOwnShare(
+  download: Download,
+  slots: BlockSlots,
+  source: DownloadSource,
+  pieces: PieceLayout,
+): number | null {
+  const { copies } = download.neighbours;
+  for (;;) {
+    const first = pieceAt(pieces, source.scanPosition);
+    if (first === null) return null;
+    for (let block = first; block < Math.min(copies.length, first + pieces.blocks); block++) {
+      const slot = copies[block] === 0 ? slotOf(download, block) : null;
+      if (slot === null || !isWanted(slots, slot)) continue;
+      source.shareDoneAt = null;
+      return slot;
+    }
+    source.scanPosition += 1;
+  }
+}
+
+/**
+ * Requests blocks in other servers' shares from the uploader, after a delay, in case those servers are slow or down.
+ */
+function requestOtherShares(
+  download: Download,
+  index: PackedIndex,
+  slots: BlockSlots,
+  source: DownloadSource,
+  view: DownloadContext,
+  out: DownloadOutput[],
+): void {
+  if (source.inflight > 0 || isFull(download, slots, view)) return;
+  source.shareDoneAt ??= view.now;
+  if (view.now - source.shareDoneAt < OTHER_SHARES_DELAY_FACTOR * source.responseMs) return;
+  const slot = pickRarestBlock(download, slots, null, view.prng);
+  if (slot === null) return;
+  const copiesOf = (block: number): number => download.neighbours.copies[block] ?? 0;
+  const fewest = copiesOf(download.blocks[slot] ?? 0);
+  const isAvailable = (block: number): boolean => copiesOf(block) <= fewest;
+  const nextSlot = (): number | null => {
+    const next = pickRarestBlock(download, slots, null, view.prng);
+    return next !== null && copiesOf(download.blocks[next] ?? 0) === 0 ? next : null;
+  };
+  const pieces = (source.pieces ??= pieceLayoutOf(index, source.part));
+  const pieceOf = (block: number): number => Math.floor(block / pieces.blocks);
+  const batchSize = batchSizeForSource(
+    download,
+    slots,
+    source,
+    batchSizeForLatency(index, source.responseMs),
+    view,
+  );
+  out.push(buildBatch(download, slots, slot, { source, batchSize, isAvailable, pieceOf, nextSlot }, view));
+}
+
+/** Requests blocks from neighbours. Returns "enough" if that filled the request window. */
+function requestFromNeighbours(
+  download: Download,
+  index: PackedIndex,
+  slots: BlockSlots,
+  view: DownloadContext,
+  out: DownloadOutput[],
+): "enough" | "little" {
+  const { scheduler, crossZone, neighbours } = download;
+  if (view.now >= scheduler.batchSizeValidUntil) {
+    scheduler.batchSize = batchSizeForLatency(
+      index,
+      typicalResponseMs(download.sources, neighbours.all.keys()),
+    );
+    scheduler.batchSizeValidUntil = (view.now + BATCH_SIZE_CACHE_MS) as MonoMs;
+  }
+  const largestBatch = Math.max(scheduler.batchSize, longRequestBlocks(download, slots, view));
+  const windowBlocks = BASE_WINDOW_BLOCKS + WINDOW_BLOCKS_PER_BATCH_BLOCK * largestBatch;
+  scheduler.windowBlocks = crossZone.part === null ? windowBlocks : Infinity;
+  if (download.peerBlocksInFlight >= scheduler.windowBlocks) return "enough";
+  const perNeighbourMax = Math.max(largestBatch, Math.ceil(windowBlocks / Math.max(1, neighbours.all.size)));
+  const free: FollowedSource[] = [];
+  const isStuck = slots.inFlightBytes === 0 && view.now - download.lastProgressAt >= SOURCE_FALLBACK_MS;
+  const isOpen = isCrossZoneUnrestricted(crossZone, isStuck, view.now);
+  for (const pair of scheduler.followed) {
+    const { source, neighbour } = pair;
+    if (neighbour.isExhausted || view.now < source.notBefore) continue;
+    if (neighbour.isInOtherZone && !isOpen) requestFromOtherZone(download, slots, pair, view, out);
+    else if (source.inflight < perNeighbourMax) free.push(pair);
+  }
+  while (download.peerBlocksInFlight < windowBlocks && free.length > 0 && !isFull(download, slots, view)) {
+    const at = pickFastestNeighbour(free, view.prng);
+    const { source, neighbour } = free[at] as FollowedSource;
+    const slot = pickRarestBlock(download, slots, neighbour, view.prng);
+    if (slot === null) neighbour.isExhausted = true;
+    else {
+      const isAvailable = (block: number): boolean => hasBlock(neighbour, block);
+      const nextSlot = (): number | null => pickRarestBlock(download, slots, neighbour, view.prng);
+      const batchSize = batchSizeForSource(download, slots, source, scheduler.batchSize, view);
+      out.push(buildBatch(download, slots, slot, { source, batchSize, isAvailable, nextSlot }, view));
+      if (source.inflight < perNeighbourMax) continue;
+    }
+    free[at] = free.at(-1) as FollowedSource;
+    free.pop();
+  }
+  return download.peerBlocksInFlight >= windowBlocks ? "enough" : "little";
+}
+
+/** Requests blocks in this server's cross-zone share from a neighbour in another zone. */
+function requestFromOtherZone(
+  download: Download,
+  slots: BlockSlots,
+  { source, neighbour }: FollowedSource,
+  view: DownloadContext,
+  out: DownloadOutput[],
+): void {
+  const { crossZone, index, neighbours } = download;
+  const pieces = index === null ? null : crossZonePiecesOf(crossZone, index);
+  if (pieces === null) return;
+  let isHead = true;
+  for (let at = crossZone.scanPosition; at < crossZone.scanPosition + SCAN_STEPS_MAX; at++) {
+    const first = pieceAt(pieces, at);
+    if (first === null) break;
+    let hasWanted = false;
+    for (let block = first; block < Math.min(neighbours.copies.length, first + pieces.blocks); block++) {
+      const slot = neighbours.copies[block] === 0 ? slotOf(download, block) : null;
+      if (slot === null || !isWanted(slots, slot)) continue;
+      hasWanted = true;
+      if (!hasBlock(neighbour, block)) continue;
+      if (source.inflight >= CLIENT_WINDOW_BLOCKS || isFull(download, slots, view)) return;
+      const isAvailable = (other: number): boolean =>
+        hasBlock(neighbour, other) && Math.floor(other / pieces.blocks) === first / pieces.blocks;
+      const batchSize = index === null ? 1 : batchSizeForLatency(index, source.responseMs);
+      out.push(
+        buildBatch(download, slots, slot, { source, batchSize, isAvailable, nextSlot: () => null }, view),
+      );
+    }
+    if (isHead && !hasWanted) crossZone.scanPosition = at + 1;
+    else isHead = false;
+  }
+  neighbour.isExhausted = true;
+}
+
+/** Samples a few neighbours, and returns the position of the one with the shortest expected wait. */
+function pickFastestNeighbour(free: readonly FollowedSource[], prng: Prng): number {
+  let best = 0;
+  let bestMs = Infinity;
+  for (let draw = 0; draw < NEIGHBOUR_SAMPLES; draw++) {
+    const at = randomBelow(prng, free.length);
+    const { source } = free[at] as FollowedSource;
+    const ms = (source.inflight + 1) * source.responseMs;
+    if (ms < bestMs) [best, bestMs] = [at, ms];
+  }
+  return best;
+}
+
+/**
+ * Samples the wanted blocks of a neighbour, or all wanted blocks if `neighbour` is null, and returns the slot of the
+ * rarest. Ties are broken at random, so that servers fetch different blocks and can exchange them.
+ */
+function pickRarestBlock(
+  download: Download,
+  slots: BlockSlots,
+  neighbour: Neighbour | null,
+  prng: Prng,
+): number | null {
+  const { copies } = download.neighbours;
+  let best: number | null = null;
+  let fewest = Infinity;
+  let ties = 0;
+  const consider = (slot: number, block: number): void => {
+    const count = copies[block] ?? 0;
+    if (count > fewest) return;
+    ties = count < fewest ? 1 : ties + 1;
+    fewest = count;
+    if (ties === 1 || randomBelow(prng, ties) === 0) best = slot;
+  };
+  if (countSlots(slots, "wanted") <= EXHAUSTIVE_SEARCH_BLOCKS_MAX) {
+    for (const slot of wantedSlots(slots)) {
+      const block = download.blocks[slot] ?? 0;
+      if (neighbour === null || hasBlock(neighbour, block)) consider(slot, block);
+    }
+    return best;
+  }
+  for (let draw = 0; draw < BLOCK_SAMPLES; draw++) {
+    const slot = sampleWantedBlock(download, slots, neighbour, prng);
+    // The image is small enough that this search has scanned every block.
+    if (slot === null && copies.length <= SCAN_STEPS_MAX * 8) break;
+    if (slot !== null) consider(slot, download.blocks[slot] ?? 0);
+  }
+  return best;
+}
+
+/** Returns the slot of a wanted block near a random position in the image, or null if the scan finds none. */
+function sampleWantedBlock(
+  download: Download,
+  slots: BlockSlots,
+  neighbour: Neighbour | null,
+  prng: Prng,
+): number | null {
+  const { stored, neighbours } = download;
+  const bytes = Math.ceil(neighbours.copies.length / 8);
+  let at = randomBelow(prng, bytes);
+  for (let step = 0; step < SCAN_STEPS_MAX; step++) {
+    const open = (neighbour === null ? 0xff : (neighbour.have[at] ?? 0)) & ~(stored[at] ?? 0);
+    const byteIndex = at;
+    at = at + 1 === bytes ? 0 : at + 1;
+    if (open === 0) continue;
+    const firstBit = randomBelow(prng, 8);
+    for (let each = 0; each < 8; each++) {
+      const bit = (firstBit + each) & 7;
+      if ((open & (1 << bit)) === 0) continue;
+      const slot = slotOf(download, byteIndex * 8 + bit);
+      if (slot !== null && isWanted(slots, slot)) return slot;
+    }
+  }
+  return null;
+}
+
+type BatchOptions = {
+  readonly source: DownloadSource;
+  /** Number of full-size blocks that the request may contain. */
+  readonly batchSize: number;
+  readonly isAvailable: (block: number) => boolean;
+  /**
+   * Returns the piece that a block belongs to. A run of adjacent blocks never crosses a piece boundary. Absent if
+   * pieces do not apply.
+   */
+  readonly pieceOf?: (block: number) => number;
+  /** Returns the slot of another block to add to the same request, or null if there is none. */
+  readonly nextSlot: () => number | null;
+};
+
+/**
+ * Requests the chosen block together with its adjacent blocks, and adds further runs of blocks until the batch is full.
+ */
+function buildBatch(
+  download: Download,
+  slots: BlockSlots,
+  chosen: number,
+  { source, batchSize, isAvailable, pieceOf, nextSlot }: BatchOptions,
+  view: DownloadContext,
+): DownloadOutput {
+  const { index, blocks } = download;
+  assert(index !== null, "blocks are only requested once the index is loaded");
+  if (source.needsSingleRequests || !view.supportsBatches(source.holder))
+    return requestSlots(download, slots, [chosen], source, view);
+  const lengthOf = (slot: number): number => locateBlock(index, blocks[slot] ?? 0).length;
+  const blocksMax = lengthOf(chosen) <= SMALL_BLOCK_BYTES ? BLOCKS_PER_REQUEST_MAX : batchSize;
+  const batch: number[] = [];
+  let bytesLeft = Math.max(BLOCKS_RESPONSE_BYTES_MAX, batchSize * CREDIT_UNIT_BYTES);
+  for (let next: number | null = chosen; next !== null && bytesLeft >= lengthOf(next); ) {
+    const piece = pieceOf?.(blocks[next] ?? 0);
+    const isOpen = (slot: number): boolean =>
+      isWanted(slots, slot) && isAvailable(blocks[slot] ?? 0) && pieceOf?.(blocks[slot] ?? 0) === piece;
+    const before = batch.length;
+    let slot = next;
+    while (slot % blocksMax > 0 && isOpen(slot - 1)) slot -= 1;
+    for (
+      ;
+      batch.length < blocksMax && slot < slots.count && isOpen(slot) && lengthOf(slot) <= bytesLeft;
+      slot++
+    ) {
+      bytesLeft -= lengthOf(slot);
+      markSlotRequested(download, slots, slot, source, false);
+      batch.push(slot);
+    }
+    next = batch.length > before && batch.length < blocksMax ? nextSlot() : null;
+  }
+  return buildBlockRequest(download, batch, source, view);
+}

@@ -1,0 +1,97 @@
+/**
+ * Request sizing: estimates the link's throughput, so that fast links get long requests.
+ *
+ * Each message costs both sides as much CPU time as several blocks, so a request covers the data that the link carries
+ * in `longRequestMs`. A small image then waits behind a few such responses, which takes about the same time on any
+ * link.
+ *
+ * There are two throughput samples: the total of all responses in an interval, and one response divided by the time
+ * that its source spent on it. Busy sources and CPUs make both underestimate the link, so requests grow quickly and
+ * shrink slowly. A response only appears faster than the link if this server paused for as long as the response took,
+ * and then a shorter response would not have helped a small image.
+ */
+import type { MonoMs } from "../../core/model/ids.ts";
+import { CREDIT_UNIT_BYTES, LONG_RESPONSE_BYTES_MAX } from "../../core/wire/limits.ts";
+import type { BlockSlots } from "../blocks/block-states.ts";
+import type { DownloadSource } from "./source-selection.ts";
+import type { Download, DownloadContext, ThroughputEstimate } from "../download-state.ts";
+
+const BLOCKS_MAX = LONG_RESPONSE_BYTES_MAX / CREDIT_UNIT_BYTES;
+/** Maximum factor by which one response can increase the request size. */
+const GROWTH_FACTOR_MAX = 2;
+/** Decay time of the request size. Unless a fast response confirms the size, it shrinks by 5 % per second. */
+const DECAY_MS = 20_000;
+/** Interval over which the responses of all sources are summed for one throughput sample. */
+const SAMPLE_INTERVAL_MS = 32;
+/**
+ * Number of long requests that a download keeps in flight. With fewer, our link is idle while the sources serve other
+ * servers.
+ */
+const IN_FLIGHT_REQUESTS = 10;
+/**
+ * Upper limit for the number of servers in the forwarding delay estimate. In a larger swarm, a block reaches the
+ * additional servers in parallel.
+ */
+const SERVERS_COUNTED_MAX = 8;
+/** A source that takes longer than this to respond gets no long requests, because its own link is slow. */
+const SLOW_SOURCE_MS = 500;
+
+export function createThroughputEstimate(now: MonoMs): ThroughputEstimate {
+  return { blocks: 1, bytes: 0, since: now };
+}
+
+/** Updates the throughput estimate with a response of `bytes` bytes that has just arrived. */
+export function recordThroughputSample(
+  speed: ThroughputEstimate,
+  source: DownloadSource,
+  bytes: number,
+  { now, limits }: DownloadContext,
+): void {
+  // Add 1 ms, because the clock rounds down to whole milliseconds.
+  let bytesPerMs = bytes / (now - source.busySince + 1);
+  source.busySince = now;
+  speed.bytes += bytes;
+  const ms = now - speed.since;
+  if (ms >= SAMPLE_INTERVAL_MS) {
+    bytesPerMs = Math.max(bytesPerMs, speed.bytes / ms);
+    speed.blocks = Math.max(1, speed.blocks * (1 - ms / DECAY_MS));
+    speed.bytes = 0;
+    speed.since = now;
+  }
+  const sampledBlocks = (bytesPerMs * limits.longRequestMs) / CREDIT_UNIT_BYTES;
+  if (sampledBlocks > speed.blocks)
+    speed.blocks = Math.min(BLOCKS_MAX, speed.blocks * GROWTH_FACTOR_MAX, sampledBlocks);
+}
+
+/**
+ * Returns the number of full-size blocks in a long request, or 0 if the limits do not allow one.
+ *
+ * A server forwards only complete responses, so each server in the swarm delays the last one by a few requests, and
+ * that delay is never recovered. A download is therefore split into at least `longRequestsMin` requests per server.
+ */
+export function longRequestBlocks(
+  { speed, scheduler, neighbours }: Download,
+  slots: BlockSlots,
+  { limits }: DownloadContext,
+): number {
+  const capacity = Math.min(limits.longInflightMax, slots.inFlightBytesMax / CREDIT_UNIT_BYTES);
+  const capacityPerRequest = capacity / IN_FLIGHT_REQUESTS / Math.max(1, scheduler.clients.length);
+  const servers = Math.min(SERVERS_COUNTED_MAX, neighbours.all.size + 1);
+  return Math.floor(
+    Math.min(Math.round(speed.blocks), capacityPerRequest, slots.count / (limits.longRequestsMin * servers)),
+  );
+}
+
+/** Returns true if the source may receive long requests (see `longRequestBlocks`). */
+export function acceptsLongRequests({ holder, responseMs }: DownloadSource, view: DownloadContext): boolean {
+  return responseMs < SLOW_SOURCE_MS && view.supportsLongResponses(holder);
+}
+
+/** Returns the maximum number of bytes that a download may have requested but not yet written. */
+export function inFlightLimitOf(download: Download, slots: BlockSlots, view: DownloadContext): number {
+  const blocks = Math.max(
+    view.limits.blocksInflightMax,
+    IN_FLIGHT_REQUESTS * longRequestBlocks(download, slots, view),
+  );
+  return Math.min(slots.inFlightBytesMax, blocks * CREDIT_UNIT_BYTES);
+}

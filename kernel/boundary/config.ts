@@ -1,0 +1,222 @@
+/** A server's validated configuration, and the default values of its internal limits and timeouts. */
+import type { Features } from "../core/features/feature.ts";
+import { type ByHookEvent, byHookEvent } from "../core/model/hook-events.ts";
+import { type Digest, keyOf, levelOf, type MachineId, type VPath } from "../core/model/ids.ts";
+import type { PublicKey } from "../signatures/public-key.ts";
+import type { RootName } from "../storage/io/syscall-types.ts";
+import type { Security } from "./security-mode.ts";
+import { digestOfSettings } from "../core/wire/files/state-file.ts";
+
+/** The public keys that may sign uploads: master keys for every directory, and named keys for use in `upload-keys`. */
+export type KeyRing = {
+  readonly master: readonly PublicKey[];
+  readonly named: ReadonlyMap<string, readonly PublicKey[]>;
+  /** The keys that have an expiry date. */
+  readonly ending: readonly ExpiringKey[];
+  /** The comment of each key in its key file, which usually names the owner. Used for logging. */
+  readonly comments?: ReadonlyMap<PublicKey, string>;
+};
+
+/**
+ * A key with an expiry date. Signatures made before that date stay valid, so that a new server can replicate old
+ * images.
+ */
+export type ExpiringKey = {
+  readonly key: PublicKey;
+  /** Expiry time, in milliseconds since the Unix epoch. */
+  readonly until: number;
+  /** The name under which `upload-keys` refers to the key, or null if the key applies to all directories. */
+  readonly name: string | null;
+  /**
+   * True if clients may upload with the key until it expires. False for a retired key, which is only valid for
+   * replication.
+   */
+  readonly uploads: boolean;
+};
+
+export type DirectoryConfig = {
+  /** The first component of the directory's virtual paths, such as `site` in `/site/current`. */
+  readonly key: string;
+  /** The directory on disk in which the images are stored. */
+  readonly root: RootName;
+  readonly appendOnly: boolean;
+  /** Number of path components after the key, from 1 to 16. */
+  readonly numLevels: number;
+  readonly uploadKeys: readonly string[];
+  /** The only keys that may read this directory in a closed cluster, if `server.yaml` enables enforcement. */
+  readonly downloadKeys?: readonly string[];
+  readonly autoClean: boolean;
+  readonly keepListFile: string | null;
+  readonly keepMin: number;
+  readonly keepMax: number;
+  readonly keepRecentMs: number;
+  /** Hash of the settings. The listing response of ciruela 0.6.12 requires it, although no receiver uses it. */
+  readonly configHash: Digest;
+};
+
+/** Builds a `DirectoryConfig` from the parsed settings by adding their hash. */
+export function directoryConfig(settings: Omit<DirectoryConfig, "configHash">): DirectoryConfig {
+  const { numLevels, autoClean, keepMin, keepMax, keepRecentMs } = settings;
+  const configHash = digestOfSettings({
+    numLevels,
+    autoClean,
+    keepMinDirectories: keepMin,
+    keepMaxDirectories: keepMax,
+    keepRecentMs,
+  });
+  return { ...settings, configHash };
+}
+
+export type Config = {
+  readonly machine: MachineId;
+  readonly hostname: string;
+  /** The TCP and UDP port to listen on. Also the default port for peers that are listed without one. */
+  readonly port: number;
+  /** The configured directories, sorted by their unique keys. */
+  readonly directories: readonly DirectoryConfig[];
+  /** Accept datagrams from addresses that are not in the peer list, as ciruela 0.6.12 does. */
+  readonly acceptUnlisted: boolean;
+  /** The protocol extensions that this server advertises. */
+  readonly features: Features;
+  readonly settings: ServerSettings;
+  readonly security: Security;
+  readonly limits: Limits;
+};
+
+/** The settings from `server.yaml`. */
+export type ServerSettings = {
+  /** The operator's name for this server's location, such as a data centre, or null if none is set. */
+  readonly zone: string | null;
+  /** Bandwidth limits in bytes per second, or null for unlimited. */
+  readonly uploadRate: number | null;
+  readonly downloadRate: number | null;
+  /**
+   * Directories that only their `downloadKeys` may read. Set here because older releases reject unknown options in
+   * `configs/`.
+   */
+  readonly enforceDownloadKeys: readonly string[];
+  /** Default settings for all directories that have no entry in `directories`. */
+  readonly everywhere: DirectorySettings;
+  /** Per-directory settings, indexed by directory key. */
+  readonly directories: ReadonlyMap<string, DirectorySettings>;
+};
+
+/** The per-directory settings in `server.yaml`, including the hook (or null) for each hook event. */
+export type DirectorySettings = ByHookEvent<Hook | null> & {
+  /** Number of replaced versions to retain. */
+  readonly keepVersions: number;
+};
+
+/** A hook: a command configured by the operator, given as a list of arguments. */
+export type Hook = {
+  readonly command: readonly string[];
+  readonly timeoutMs: number;
+  /** Absolute path of the hook's working directory. Defaults to the directory of the version. */
+  readonly directory?: string;
+};
+
+export const DEFAULT_SETTINGS: ServerSettings = {
+  zone: null,
+  uploadRate: null,
+  downloadRate: null,
+  enforceDownloadKeys: [],
+  everywhere: { ...byHookEvent(() => null), keepVersions: 0 },
+  directories: new Map(),
+};
+
+/** Returns the configured directory that contains `path`, regardless of the path's depth. */
+export function directoryAt({ directories }: Config, path: VPath): DirectoryConfig | undefined {
+  const key = keyOf(path);
+  return directories.find((each) => each.key === key);
+}
+
+/** Returns the configured directory for an upload to `path`, or the reason code for rejecting the upload. */
+export function directoryFor(
+  config: Config,
+  path: VPath,
+): DirectoryConfig | "no_config" | "config_level_mismatch" {
+  const directory = directoryAt(config, path);
+  if (directory === undefined) return "no_config";
+  return levelOf(path) === directory.numLevels ? directory : "config_level_mismatch";
+}
+
+export function settingsOf({ everywhere, directories }: ServerSettings, key: string): DirectorySettings {
+  return directories.get(key) ?? everywhere;
+}
+
+export type Limits = { readonly [Name in keyof typeof DEFAULT_LIMITS]: number };
+
+export const DEFAULT_LIMITS = {
+  gossipIntervalMs: 1_000, // time between gossip rounds, as in ciruela 0.6.12
+  gossipFanout: 4, // random peers contacted per round while a server has updates
+  // Random peers contacted per round after `quietAfterMs` without updates, if more than `gossipFanout` peers are known.
+  quietFanout: 1,
+  quietAfterMs: 5_000, // lets each server gossip an update for five rounds
+  packetBytesMax: 1_400, // fits one Ethernet frame, including IPv6 and tunnel headers
+  peersMax: 10_000, // the largest cluster size that the design targets
+  configListMax: 1_000, // maximum directories recorded per peer that are not configured here
+  recordPathsMax: 1_000, // maximum downloads, watches and deletions recorded per peer
+  recordExpiryMs: 60_000, // a peer's gossiped state expires after this much silence
+  // Minimum interval between identity checks of an address whose packets carry an unexpected machine ID.
+  identityAskMs: 10_000,
+  identityAsksMax: 8, // maximum identity checks in flight
+  // Minimum interval between sending our config list to a peer that has a stale digest of it.
+  configSyncIntervalMs: 1_000,
+  containedMs: 300_000, // how long a reconciled digest is cached, to avoid refetching its listing
+  listingIntervalMs: 600_000, // interval of the fallback poll of peers' listings
+  silentAfterMs: 60_000, // a listed server that is silent for this long is probed over TCP
+  silentAsksMax: 32, // maximum TCP probes of silent servers in flight
+  silenceMs: 10_000, // poll peers directly after this long without any gossip packet
+  downloadsInflightMax: 20, // maximum concurrent anti-entropy downloads, as in ciruela 0.6.12
+  downloadsPerBaseMax: 3, // maximum concurrent anti-entropy downloads per base directory
+  blocksInflightMax: 64, // request window per image: 2 MiB in flight
+  blocksOfAllMax: 1_024, // request window for all images (32 MiB); divided evenly when full
+  blocksPerSourceMax: 64, // maximum blocks in flight from a single fast source
+  // Wait for this many free window slots before requesting, so that socket reads and writes are fewer and larger.
+  blocksTogether: 16,
+  longRequestMs: 8, // target transfer time of one request: 32 blocks at 1 Gbit/s
+  longInflightMax: 320, // request window per image when requests are large: 10 MiB
+  // Minimum requests per download for each server in the swarm. Keeps the last server less than 10% behind.
+  longRequestsMin: 30,
+  followBlocksMin: 64, // smaller downloads are not worth connecting to neighbours
+  differenceBytesMin: 64 * 1024, // minimum size of the previous index for a delta transfer to pay off
+  movedBytesMin: 4 * 1024 * 1024, // Minimum missing bytes in a file before we search its old version for moved blocks.
+  // Switch from a byte-by-byte search for moved blocks to sampling after this many bytes without a match.
+  sampledAfterBytes: 2 * 1024 * 1024,
+  sourcesMax: 16, // maximum sources used concurrently for one image
+  requestMs: 10_000, // request timeout, after which another source is tried
+  indexFetchMs: 90_000, // timeout for fetching an index, as in ciruela 0.6.12
+  retryMs: 1_000, // backoff for a source, multiplied by its number of failures
+  retryMsMax: 30_000,
+  // Rate limit for outgoing connections. A server that starts a large download connects to up to 14 neighbours at once.
+  dialsPerSecond: 100,
+  futureSkewMs: 300_000, // uploads signed further in the future than this are rejected
+  indexCollectMs: 86_400_000, // unused indexes are garbage collected daily, as in ciruela 0.6.12
+  // Collect unused indexes early after storing this many bytes of new ones (16 versions of 50,000 files).
+  indexCollectBytes: 64 * 1024 * 1024,
+  // Delay before the first scrub after start-up, and before an image suspected of damage is checked again.
+  scrubAfterMs: 3_600_000,
+  scrubEveryMs: 604_800_000, // a scrub pass starts every week, or later if the last is still running
+  scrubBlocks: 256, // blocks scrubbed per round: at most 8 MiB/s and a few percent of a CPU
+  // Maximum blocks verified while the client waits when an image is re-uploaded: 64 MiB, which takes under a second.
+  readAtOnceBlocks: 2_048,
+  // Grace period before a replaced tree is deleted, for readers that still have it open. Set by `--keep-replaced`.
+  oldTreeGraceMs: 2_000,
+  stillMs: 300_000, // Report a stall after this long without progress. Most network and disk outages end sooner.
+  abandonMs: 120_000, // Abandon a download after this long without a block or a source, as ciruela 0.6.12 does.
+  // How long a download without any source waits for its uploader to return before another version may replace it.
+  sourceLostMs: 10_000,
+  pendingUploadsMax: 256, // maximum uploads being verified or recorded at once
+  watchesPerConnMax: 256, // maximum paths that one connection may watch
+  requestsPerConnMax: 256, // maximum outstanding requests per connection
+  indexCacheBytesMax: 64 * 1024 * 1024, // memory budget for parsed indexes cached for serving
+  // Memory budget for the indexes of running downloads, excluding the largest. Downloads over budget wait without an
+  // index.
+  downloadIndexBytesMax: 64 * 1024 * 1024,
+  baseDirsInPacketMax: 10, // maximum digests per gossip packet; ciruela 0.6.12 may accept no more
+  // Minimum entries for a replaced tree to be reused as the next stage. Smaller images are linked and read within 0.1
+  // s.
+  spareEntriesMin: 1_000,
+  // Listings of at least this length are cached in encoded form, and are fetched from peers newest entries first.
+  longListingEntries: 128,
+} as const;

@@ -1,0 +1,121 @@
+/**
+ * Effects: all the I/O that the kernel can request, for both servers and clients. The kernel must not assume that an
+ * effect has taken place until the corresponding event arrives.
+ */
+import type { Hook } from "./config.ts";
+import type { HookEvent } from "../core/model/hook-events.ts";
+import type { Address, ConnId, ImageId, OpId } from "../core/model/ids.ts";
+import type { LogLine, TraceFields } from "./log-events.ts";
+import type { UploaderReport } from "./upload-events.ts";
+import type { Result } from "../core/base/result.ts";
+import type { KeyedMode } from "./security-mode.ts";
+import type { SignatureCheck } from "../signatures/payload.ts";
+import type { DiskRequest, ImageLocation } from "../storage/disk-requests.ts";
+
+export type Effect =
+  /** Sends a UDP datagram. If `sealed` is set, it is encrypted with the first cluster key. */
+  | {
+      readonly kind: "send_datagram";
+      readonly to: Address;
+      readonly bytes: Uint8Array;
+      readonly sealed?: true;
+    }
+  /** Opens a connection. Completes with `conn_open` or `conn_closed` for the same ID. */
+  /** If `tls` is set, the connection only succeeds if the server has a cluster key. */
+  | { readonly kind: "dial"; readonly conn: ConnId; readonly address: Address; readonly tls?: true }
+  /** Sends a frame. If `told` is true, the adapter reports its transmission with one `sent` event. */
+  | {
+      readonly kind: "send_frame";
+      readonly conn: ConnId;
+      readonly bytes: Uint8Array;
+      readonly told: boolean;
+      /** Set if the frame requests an index, in which case the response may be as large as the maximum message size. */
+      readonly asksIndex?: true;
+    }
+  | { readonly kind: "close"; readonly conn: ConnId }
+  | { readonly kind: "disk"; readonly op: OpId; readonly request: DiskRequest }
+  | { readonly kind: "verify"; readonly op: OpId; readonly checks: readonly SignatureCheck[] }
+  /** Computes the BLAKE2b-256 hash of data that is too large to hash within a kernel step. */
+  | { readonly kind: "digest"; readonly op: OpId; readonly bytes: Uint8Array }
+  /** Resolves a host name. `port` applies if the name has none, and defaults to the port that the user configured. */
+  | { readonly kind: "resolve"; readonly op: OpId; readonly name: string; readonly port?: number }
+  /** Fetches a peer's status page. This is how a server that no peer lists yet discovers the base directories. */
+  | {
+      readonly kind: "http_get";
+      readonly op: OpId;
+      readonly address: Address;
+      readonly path: string;
+      readonly tls?: true;
+      /** Waits twice as long as usual for the response. */
+      readonly extendedTimeout?: true;
+    }
+  /** Runs a hook command. Completes with `hook_done`. */
+  | ({ readonly kind: "run_hook"; readonly op: OpId } & HookRun)
+  /** Stops a running hook. A `hook_done` event still follows. */
+  | { readonly kind: "end_hook"; readonly op: OpId }
+  /** Emits a structured log event, which the simulator also observes. It has no effect on the protocol. */
+  | LogLine
+  /** Emits a trace event, named by `mark`. Used by simulated clients, which have no log. */
+  | {
+      readonly kind: "trace";
+      readonly mark:
+        | "signing"
+        | "upload_ended"
+        | "reading_done"
+        | "reading_failed"
+        | "block_read"
+        | "block_missed";
+      readonly fields: TraceFields;
+    }
+  /** Signs each payload with each of the user's keys. Completes with `signed`. */
+  | {
+      readonly kind: "sign";
+      readonly op: OpId;
+      /** The timestamp contained in the payloads, in milliseconds since the Unix epoch. */
+      readonly timestamp: number;
+      readonly payloads: readonly Uint8Array[];
+    }
+  /** Reports upload progress to the user. */
+  | { readonly kind: "report"; readonly report: UploaderReport }
+  /**
+   * Signals that a server has scanned its disks and accepts connections, or that a reader has its index and accepts
+   * block requests.
+   */
+  | { readonly kind: "ready" }
+  /** Adopts the security mode that a new server has learnt from its peers. Completes with `security_changed`. */
+  | { readonly kind: "settle_mode"; readonly mode: KeyedMode }
+  /** Requests a `space` event before the next periodic one. */
+  | { readonly kind: "measure_space" }
+  /** Responds to `want_blocks`, once per block, with either the verified bytes or an error code. */
+  | {
+      readonly kind: "block";
+      readonly block: number;
+      readonly given: Result<Uint8Array, BlockErrorCode>;
+    }
+  /** Reports a fatal start-up error. No further effects follow. */
+  | { readonly kind: "failed"; readonly code: string; readonly detail: string }
+  /** Confirms a `stop` event after all required disk writes have completed. */
+  | { readonly kind: "stopped" };
+
+/** The reason why a long-lived reader, such as a mount, failed to fetch a block. */
+export type BlockErrorCode =
+  | "gone" // every server refused the request
+  | "may_not_read" // every server refused, at least one because the user is not authorised
+  | "forged" // no server supplied the block, and at least one sent wrong data
+  | "deadline"
+  | "stopped";
+
+export type TraceEventName = Extract<Effect, { kind: "trace" }>["mark"];
+
+export type HookRun = {
+  readonly event: HookEvent;
+  readonly hook: Hook;
+  readonly place: ImageLocation;
+  /** Tag of the stage that holds the uncommitted tree, or null to run the hook on the committed tree. */
+  readonly stage: string | null;
+  readonly image: ImageId;
+  /** The previous image at the path, or null if there was none. */
+  readonly old: ImageId | null;
+  /** The list of changed files, as returned by the `list_changes` disk request. */
+  readonly changes: Uint8Array;
+};

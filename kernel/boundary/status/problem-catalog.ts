@@ -1,0 +1,205 @@
+/**
+ * The catalog of problems that a server can report to its operator, and a map that limits the number of problems per
+ * kind.
+ *
+ * Each problem is identified by its subject, such as `damage of /site/current`. The status page serialises the subject
+ * as `about`.
+ */
+import { keyOf, type VPath } from "../../core/model/ids.ts";
+
+/**
+ * Every kind of problem, with its cause and its remedy. `docs/reference/server.md` shows this table, and
+ * `test/unit/adapters/daemon/watchers/problem-messages.test.ts` triggers each kind.
+ */
+export const PROBLEMS = {
+  configuration: [
+    "A reload (SIGHUP) found an invalid file or no configuration directory, so the previous configuration stays active. Also reported for a file name or option that is probably a mistake.",
+    "Fix the file that the message names, then send SIGHUP.",
+  ],
+  keys: [
+    "A deploy key file is invalid. Its previous keys stay active, including keys that you have removed from it.",
+    "Fix the line that the message names.",
+  ],
+  peers: [
+    "A line of `etc/peers.txt` is not a valid host, or a peer cannot be reached from the `--host` address.",
+    "Fix the line, or start the server with `--host ::` to use both IPv4 and IPv6.",
+  ],
+  "cluster key": [
+    "`cluster.key` is invalid or missing, so the previous keys stay active. Also reported if other users can read the file.",
+    "Restore the file or restrict its permissions, as the message describes.",
+  ],
+  "page tokens": [
+    "`page-tokens.txt` cannot be read, or has an invalid line, which grants no access.",
+    "Fix or remove the line that the message names.",
+  ],
+  modes: [
+    "A listed server has been in a different security mode for more than a day. A cluster is only as secure as its most open server.",
+    "Set `mode: closed` in `server.yaml` on every server, then reload them.",
+  ],
+  certificate: [
+    "A `tls-certificate` file is invalid or missing, so browsers get another certificate. Or the certificate has at most 30 days and a quarter of its lifetime left.",
+    "Fix or replace the file that the message names.",
+  ],
+  "upload-keys of KEY": [
+    "A key listed in `upload-keys` has no file, or a peer has a version that was signed by a key unknown to this server.",
+    "Add the key. If you removed it on purpose, add the line shown in the message to `retired-keys/`.",
+  ],
+  "num-levels of KEY": [
+    "A peer uses a different `num-levels` for this base directory, so its versions are not replicated.",
+    "Use the same `num-levels` on all servers.",
+  ],
+  "keep list of KEY": [
+    "The keep list is missing, is unreadable or has an invalid line. Nothing is removed from this base directory until you fix it.",
+    "Fix the file that the message names.",
+  ],
+  "directory KEY": [
+    "A newly configured base directory cannot be served.",
+    "Follow the message. The usual cause is a missing directory or permission.",
+  ],
+  "images of KEY": [
+    "Versions listed in the database were missing from the disk at start-up. The server downloads them again.",
+    "If the disk was not mounted, stop the server, mount the disk and start the server again.",
+  ],
+  "clocks of peers": [
+    "This server's clock differs from most of its peers by more than a minute.",
+    "Correct the clock, and keep it synchronised with chrony or systemd-timesyncd.",
+  ],
+  clock: [
+    "The clock jumped, or is inconsistent with the time of the last run. `auto-clean` is paused.",
+    "Check the clock. The message says when `auto-clean` resumes.",
+  ],
+  "machine id": [
+    "Two servers have the same machine ID, usually because a virtual machine was cloned. They ignore each other.",
+    "On the clone, run `rm /etc/machine-id; systemd-machine-id-setup`, then restart the server.",
+  ],
+  network: [
+    "This server receives nothing from any peer, or cannot reach any peer over TCP. It replaces the `peer` problems of the servers that are running.",
+    "Open this server's port for UDP and TCP in both directions, and check that the other servers list it in `etc/peers.txt`.",
+  ],
+  "peer ADDRESS": [
+    "A listed server has been unreachable for a minute, or is reachable over UDP but failed three requests over TCP. Also reported for a name that does not resolve.",
+    "Start that server, open its port for TCP and UDP, and list this server in its `etc/peers.txt`.",
+  ],
+  "key of ADDRESS": [
+    "A listed server has no cluster key or a different one, so its datagrams are dropped.",
+    "Give both servers the same `cluster.key`.",
+  ],
+  "connections of ADDRESS": [
+    "A listed server responds, but its large packets or WebSocket connections have been blocked for five minutes.",
+    "Allow ICMP or lower the MTU, and allow WebSocket connections through proxies.",
+  ],
+  "space in PLACE": [
+    "Free disk space is below the reserve. The server rejects deployments unless they free space.",
+    "Free up disk space.",
+  ],
+  "disk of PLACE": [
+    "The server cannot write to this file system, usually because it became read-only after an error.",
+    "Look up the disk code in the message. The problem clears automatically.",
+  ],
+  "frozen disk PLACE": [
+    "A disk has not responded for a minute. An idle server detects this too.",
+    "Check the kernel log (`dmesg`). If the file system is frozen, run `fsfreeze --unfreeze`.",
+  ],
+  "start: PATH": [
+    "At start-up the server found a leftover file that it cannot delete, or a state file or version that is unreadable, damaged, outdated or previously removed.",
+    "Follow the message, and delete any damaged file that was kept under another name. The problem clears without a restart.",
+  ],
+  "download PATH": [
+    "A version cannot be stored on this server, no client or server has its data, or no data has arrived for five minutes.",
+    "Follow the message, and look up its disk code if it has one. The server retries automatically.",
+  ],
+  "removal of PATH": [
+    "A disk error prevents the server from deleting an old path.",
+    "Look up the disk code in the message. The server retries automatically.",
+  ],
+  "cleanup of PATH": [
+    "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted.",
+    "Unmount or delete the listed files, or look up the disk code. The server retries automatically.",
+  ],
+  "mount in PATH": [
+    "A volume is mounted inside the current or a replaced version. The server does not touch its files, but the mount does not move to the next version.",
+    "Mount the volume outside the path, and deploy a symbolic link to it.",
+  ],
+  "damage of PATH": [
+    "A stored version differs from its index or cannot be read. The server downloads it again from a peer.",
+    "Stop any program, including the `check` hook, from writing into the path. If there is none, check the disk (`dmesg`, `smartctl`).",
+  ],
+  "hooks of PATH": [
+    "The `check` hook rejected a version, or the `after` hook failed. Also reported if the server cannot read the hook results from its database.",
+    "Read the hook's output in the `hook_failed` log event. Deploy a corrected version, or fix the server and run `ciruela release retry`.",
+  ],
+  "listing of PATH": ["A peer sent an invalid listing for this path.", "Upgrade or restart that peer."],
+} as const satisfies Readonly<Record<string, readonly [happened: string, remedy: string]>>;
+
+/** A key of `PROBLEMS`. A word in capitals, such as PATH or ADDRESS, is a placeholder. */
+export type ProblemKind = keyof typeof PROBLEMS;
+/** Replaces the placeholder in a problem kind (KEY, PATH, PLACE or ADDRESS) with any string. */
+type WithPlaceholderFilled<Text extends string> =
+  Text extends `${infer Before}${"KEY" | "PATH" | "PLACE" | "ADDRESS"}` ? `${Before}${string}` : Text;
+/** Identifies one problem: its kind with the placeholder filled in, such as `damage of /site/current`. */
+export type ProblemSubject = ProblemKind extends infer Each
+  ? Each extends string
+    ? WithPlaceholderFilled<Each>
+    : never
+  : never;
+
+const KIND_TEMPLATES = Object.keys(PROBLEMS);
+const KIND_PREFIXES = KIND_TEMPLATES.map((template) => template.replace(/(KEY|PATH|PLACE|ADDRESS)$/, ""));
+
+/** Returns the key of the configured directory that a problem concerns, or null if it concerns no directory. */
+export function directoryOfProblem(about: string): string | null {
+  for (const template of KIND_TEMPLATES) {
+    const kind = template.replace(/(KEY|PATH)$/, "");
+    if (kind === template || !about.startsWith(kind)) continue;
+    const name = about.slice(kind.length);
+    return template.endsWith("KEY") ? name : keyOf(name as VPath);
+  }
+  return null;
+}
+
+/**
+ * A map keyed by problem subject that counts its entries per kind, so that a flood of one kind cannot crowd out the
+ * others.
+ */
+export class ProblemMap<Value> extends Map<ProblemSubject, Value> {
+  readonly #taken = new Map<string, number>();
+
+  hasCapacityFor(about: ProblemSubject, max: number): boolean {
+    return this.has(about) || this.countOf(kindOf(about)) < max;
+  }
+
+  /** Returns the number of problems of one kind. `kind` is a key of `PROBLEMS` without its placeholder. */
+  countOf(kind: string): number {
+    return this.#taken.get(kind) ?? 0;
+  }
+
+  override set(about: ProblemSubject, value: Value): this {
+    if (!this.has(about)) this.#count(about, 1);
+    return super.set(about, value);
+  }
+
+  override delete(about: ProblemSubject): boolean {
+    const existed = super.delete(about);
+    if (existed) this.#count(about, -1);
+    return existed;
+  }
+
+  #count(about: ProblemSubject, delta: 1 | -1): void {
+    const kind = kindOf(about);
+    this.#taken.set(kind, this.countOf(kind) + delta);
+  }
+}
+
+function kindOf(about: ProblemSubject): string {
+  return KIND_PREFIXES.find((each) => about.startsWith(each)) ?? about;
+}
+
+/** Returns the number of problems of each kind, under short names such as `keep_list` and `damage`. */
+export function countByKind(
+  problems: ProblemMap<unknown>,
+): readonly (readonly [kind: string, count: number])[] {
+  return KIND_PREFIXES.map((kind) => [
+    kind.replace(/(:| of| in)? $/, "").replaceAll(/[ -]/g, "_"),
+    problems.countOf(kind),
+  ]);
+}

@@ -1,0 +1,181 @@
+/**
+ * The HTTP protocol for relayed status pages, shared by clients and servers.
+ *
+ *   client -> relay    /relay/?to=ADDRESS&machine=ID&page=PAGE&page=PAGE
+ *   relay  -> target   PAGE                            in plaintext, without credentials, if the client used plain HTTP
+ *                      /as-user/?key=HEX&page=PAGE     over TLS, with the cluster key, if the client used TLS
+ *
+ * The relay never decides what a user may see. The target applies its own rules to the keys that the user has proved to the relay.
+ * Only the pages in `isRelayable` can be requested. Neither route is among them, so requests cannot be chained.
+ */
+import {
+  type Address,
+  type MachineId,
+  parseMachineId,
+  parseVPath,
+  type UnixMs,
+  type VPath,
+} from "../../core/model/ids.ts";
+import {
+  HISTORY_ROUTE,
+  isJsonObject,
+  type JsonPage,
+  percentDecode,
+  stringFieldOf,
+} from "./status-page-parser.ts";
+import type { PublicKey } from "../../signatures/public-key.ts";
+
+/** Response header that carries the responder's machine ID. Every server that sends it also supports relaying. */
+export const MACHINE_HEADER = "ciruela-machine";
+
+const RELAY_ROUTE = "/relay/?";
+const AS_USER_ROUTE = "/as-user/?";
+/** Route of the page on which a server reports which image it would confirm for a path. */
+export const CONFIRMATION_ROUTE = "/confirmation/";
+
+const PAGES_PER_REQUEST_MAX = 16;
+/** A server accepts 8 KiB of request headers, including the proof of the user's keys. */
+const QUERY_LENGTH_MAX = 4_000;
+/**
+ * How long a relay waits for the target, on first and on repeated attempts. Both are below the client's extended
+ * timeout.
+ */
+const RELAY_TIMEOUT_MS = 1_500;
+const RELAY_RETRY_TIMEOUT_MS = 2_500;
+
+const RELAYABLE_PAGES = [
+  "/status/",
+  "/peers/",
+  "/configs/",
+  "/cluster/configs/",
+  "/downloading/",
+  "/base-dirs/",
+];
+const RELAYABLE_PREFIXES = ["/list-dir/", HISTORY_ROUTE, CONFIRMATION_ROUTE];
+
+/** The server to relay to. The relay uses `address` if its peer list has it, and otherwise looks `machine` up. */
+export type RelayTarget = { readonly address: Address | null; readonly machine: MachineId | null };
+
+export type RelayRequest = RelayTarget & {
+  readonly pages: readonly string[];
+  /** True if an earlier attempt failed, which makes the relay use a longer timeout. */
+  readonly isRetry: boolean;
+};
+
+/** Metadata of an HTTP exchange. Without `status`, no response arrived. */
+export type ResponseInfo = {
+  readonly status?: number;
+  /** The responder's machine ID, from `MACHINE_HEADER`. Older servers do not send it. */
+  readonly machine?: MachineId;
+  readonly timedOut?: true;
+};
+
+/** The outcome of a request for one page, direct or relayed. `page` is null unless the status is 200. */
+export type PageResponse = ResponseInfo & { readonly page: JsonPage | null; readonly date?: UnixMs };
+
+function isRelayable(page: string): boolean {
+  if (RELAYABLE_PAGES.includes(page)) return true;
+  const prefix = RELAYABLE_PREFIXES.find((each) => page.startsWith(each));
+  if (prefix === undefined || /[^!-~]|[#?]/.test(page)) return false;
+  const path = page.slice(prefix.length - 1).replace(/\/$/, "");
+  return parseVPath(path) !== null || parseVPath(percentDecode(path)) !== null;
+}
+
+export function confirmationPagePath(path: VPath): string {
+  return `${CONFIRMATION_ROUTE}${encodeValue(path).slice(1)}/`;
+}
+
+/** Returns as many leading pages as fit into one relay request, and always at least one. */
+export function firstBatch(pages: readonly string[]): readonly string[] {
+  let length = 0;
+  return pages.slice(0, PAGES_PER_REQUEST_MAX).filter((page, at) => {
+    length += `&page=${encodeValue(page)}`.length;
+    return at === 0 || length <= QUERY_LENGTH_MAX;
+  });
+}
+
+export function printRelayRequest({ address, machine, pages, isRetry }: RelayRequest): string {
+  const parameters = [
+    ...(address === null ? [] : [`to=${encodeValue(address)}`]),
+    ...(machine === null ? [] : [`machine=${machine}`]),
+    ...(isRetry ? ["retry=1"] : []),
+    ...pages.map((page) => `page=${encodeValue(page)}`),
+  ];
+  return RELAY_ROUTE + parameters.join("&");
+}
+
+export function isRelayRequest(url: string): boolean {
+  return url.startsWith(RELAY_ROUTE);
+}
+
+/** Parses a relay URL. Returns null unless it names from 1 to `PAGES_PER_REQUEST_MAX` pages that may all be relayed. */
+export function parseRelayRequest(url: string): RelayRequest | null {
+  const pages = isRelayRequest(url) ? valuesOf(url, "page") : [];
+  if (pages.length === 0 || pages.length > PAGES_PER_REQUEST_MAX || !pages.every(isRelayable)) return null;
+  return {
+    address: (valuesOf(url, "to")[0] as Address | undefined) ?? null,
+    machine: parseMachineId(valuesOf(url, "machine")[0] ?? ""),
+    pages,
+    isRetry: valuesOf(url, "retry").length > 0,
+  };
+}
+
+export function relayTimeoutMs({ isRetry }: RelayRequest): number {
+  return isRetry ? RELAY_RETRY_TIMEOUT_MS : RELAY_TIMEOUT_MS;
+}
+
+/** A request for a status page that a server makes on behalf of a user, with the keys that the user has proved. */
+export type DelegatedRequest = { readonly keys: readonly PublicKey[]; readonly page: string };
+
+export function printDelegatedRequest({ keys, page }: DelegatedRequest): string {
+  return AS_USER_ROUTE + [...keys.map((key) => `key=${key}`), `page=${encodeValue(page)}`].join("&");
+}
+
+export function parseDelegatedRequest(url: string): DelegatedRequest | null {
+  const [page] = url.startsWith(AS_USER_ROUTE) ? valuesOf(url, "page") : [];
+  if (page === undefined || !isRelayable(page)) return null;
+  const keys = valuesOf(url, "key").filter((key) => /^[0-9a-f]{64}$/.test(key));
+  return { keys: keys as PublicKey[], page };
+}
+
+/** Builds the body of the relay's response, with one entry for each requested page, in order. */
+export function printRelayResponse(responses: readonly PageResponse[]): JsonPage {
+  return {
+    responses: responses.map(({ status, machine, date, timedOut, page }) => ({
+      status: status ?? null,
+      machine_id: machine ?? null,
+      date: date ?? null,
+      timed_out: timedOut === true,
+      page,
+    })),
+  };
+}
+
+/** Parses the body of a relay's response. Returns null unless it has exactly `count` entries. */
+export function parseRelayResponse(body: JsonPage | null, count: number): readonly PageResponse[] | null {
+  const entries: unknown = body?.["responses"];
+  if (!Array.isArray(entries) || entries.length !== count || !entries.every(isJsonObject)) return null;
+  return entries.map((entry) => {
+    const { status, date, page, timed_out } = entry;
+    const machine = parseMachineId(stringFieldOf(entry, "machine_id") ?? "");
+    return {
+      page: isJsonObject(page) ? page : null,
+      ...(typeof status === "number" ? { status } : {}),
+      ...(typeof date === "number" ? { date: date as UnixMs } : {}),
+      ...(machine === null ? {} : { machine }),
+      ...(timed_out === true ? { timedOut: true } : {}),
+    };
+  });
+}
+
+function encodeValue(text: string): string {
+  return encodeURIComponent(text).replaceAll("%2F", "/");
+}
+
+function valuesOf(url: string, name: string): readonly string[] {
+  return url
+    .slice(url.indexOf("?") + 1)
+    .split("&")
+    .filter((parameter) => parameter.startsWith(`${name}=`))
+    .map((parameter) => percentDecode(parameter.slice(name.length + 1)));
+}

@@ -1,0 +1,120 @@
+/**
+ * Client-side helpers for a server's JSON status pages: building their URLs and parsing the responses. Pages are
+ * untrusted, so every field is type-checked before use.
+ */
+import { BASES_MAX } from "../../reconciliation/catalog.ts";
+import { type MachineId, parseMachineId, parseVPath, type VPath } from "../../core/model/ids.ts";
+import { utf8Decode, utf8Encode } from "../../core/base/text.ts";
+import { LISTING_BYTES_MAX } from "../../core/wire/limits.ts";
+
+/** Size limit for the page that lists all base directories: 100,000 of them, with paths of 250 characters. */
+export const BASES_PAGE_BYTES_MAX = BASES_MAX * 400;
+/** Size limit for the page of one base directory. A listing in JSON is less than twice its size on the wire. */
+export const LIST_PAGE_BYTES_MAX = 2 * LISTING_BYTES_MAX;
+
+export type JsonPage = Readonly<Record<string, unknown>>;
+
+export function parseJsonPage(body: Uint8Array | null): JsonPage | null {
+  const text = body === null ? null : utf8Decode(body);
+  try {
+    const value: unknown = text === null ? null : JSON.parse(text);
+    return isJsonObject(value) ? value : null;
+  } catch {
+    return null;
+  }
+}
+
+/**
+ * Streams the fields of a page whose values are flat objects, stopping at the first value that is not. Parsing a large
+ * untrusted page in one go would take many times its size in memory.
+ */
+export function* streamPageFields(body: Uint8Array): Generator<readonly [name: string, member: JsonPage]> {
+  const text = utf8Decode(body) ?? "";
+  const fieldPattern = new RegExp(FIELD_PATTERN, "y");
+  for (let found = fieldPattern.exec(text); found !== null; found = fieldPattern.exec(text)) {
+    const [field] = Object.entries(parseJsonPage(utf8Encode(`{${found[1]}}`)) ?? {});
+    if (field === undefined || !isJsonObject(field[1])) return;
+    yield [field[0], field[1]];
+  }
+}
+
+/** Matches one `"path": {...}` field after `{` or a comma. Every repetition is bounded, so no input makes it slow. */
+const FIELD_PATTERN = /\s{0,9}[{,]\s{0,9}("(?:[^"\\]|\\.){0,6144}"\s{0,9}:\s{0,9}\{[^{}]{0,999}\})/;
+
+export function isJsonObject(value: unknown): value is JsonPage {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+/** Returns the machine ID from a status page. Every release includes this field. */
+export function machineIdFieldOf(page: JsonPage): MachineId | null {
+  return parseMachineId((stringFieldOf(page, "machine_id") ?? "").toLowerCase());
+}
+
+export function stringFieldOf(page: JsonPage, name: string): string | null {
+  const value = page[name];
+  return typeof value === "string" ? value : null;
+}
+
+/**
+ * Returns true if a `/status/` page is from this implementation. Ciruela 0.6.12 has no `run` field (the incarnation
+ * ID).
+ */
+export function isNonLegacyStatus(status: JsonPage): boolean {
+  return stringFieldOf(status, "run") !== null;
+}
+
+/**
+ * Characters that cannot appear in an HTTP path. Other paths are sent unescaped, because ciruela 0.6.12 does not decode
+ * them.
+ */
+const UNSAFE_URL_CHARACTER = /[^!-~]|[#?]/u;
+
+/** Returns the URL path of the page that lists the images in a base directory. */
+export function listPagePath(base: VPath): string {
+  return `/list-dir${encodeUrlPath(base)}`;
+}
+
+/** Returns the URL path of a path's version history. Older releases respond to it with 404. */
+export function historyPagePath(path: VPath): string {
+  return `${HISTORY_ROUTE}${encodeUrlPath(path).slice(1)}/`;
+}
+export const HISTORY_ROUTE = "/history/";
+
+/**
+ * Returns URLs that query the newest versions of `paths`, in as few batches as fit. Older releases respond with 404 or
+ * 403.
+ */
+export function newestPagePaths(paths: readonly VPath[]): readonly string[] {
+  const queries: string[] = [];
+  for (const path of paths) {
+    const parameter = `path=${encodeURIComponent(path).replaceAll("%2F", "/")}`;
+    const last = queries.at(-1);
+    if (last === undefined || last.length + parameter.length > QUERY_LENGTH_MAX) queries.push(parameter);
+    else queries[queries.length - 1] = `${last}&${parameter}`;
+  }
+  return queries.map((query) => `${NEWEST_ROUTE}?${query}`);
+}
+export const NEWEST_ROUTE = "/newest/";
+/** A server accepts 8 KiB of request headers, which must also hold the proof of the user's keys. */
+const QUERY_LENGTH_MAX = 4_000;
+
+/** Returns the valid virtual paths in the `path` query parameters of a request URL. */
+export function parsePathParameters(target: string): readonly VPath[] {
+  const parameters = target.slice(target.indexOf("?") + 1).split("&");
+  return parameters.flatMap((parameter) =>
+    parameter.startsWith("path=") ? (parseVPath(percentDecode(parameter.slice(5))) ?? []) : [],
+  );
+}
+
+function encodeUrlPath(path: VPath): string {
+  return UNSAFE_URL_CHARACTER.test(path) ? path.replace(/[^!-~]|[#?%]/gu, encodeURIComponent) : path;
+}
+
+/** Decodes percent-encoding (RFC 3986). Returns malformed input unchanged. */
+export function percentDecode(text: string): string {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
+}

@@ -1,0 +1,219 @@
+/**
+ * The progress and result events that the uploader reports to its user. The adapter that prints them chooses the
+ * wording.
+ */
+import type { Address, ImageId, MachineId, UnixMs, VPath } from "../core/model/ids.ts";
+import type { HookReport } from "../core/model/hook-report.ts";
+import type { ReportedProblem, SilenceReport } from "./status/server-status.ts";
+
+/** An event reported by the uploader. An upload is one source directory sent to one virtual path in one cluster. */
+export type UploaderReport =
+  | {
+      readonly type: "scan";
+      readonly source: string;
+      readonly bytes: number;
+      readonly bytesTotal: number;
+      readonly files: number;
+    }
+  | {
+      readonly type: "scanned";
+      readonly source: string;
+      readonly path: VPath;
+      readonly image: ImageId;
+      readonly bytes: number;
+      readonly files: number;
+      readonly directories: number;
+      readonly links: number;
+      /** Names of special files that cannot be uploaded: sockets, devices and pipes. */
+      readonly skipped: readonly string[];
+      /**
+       * A sample of the files that are private locally but will be world-readable on servers. `closedCount` is their
+       * total.
+       */
+      readonly closed: readonly string[];
+      readonly closedCount: number;
+      /** A sample of the executables that will lose their setuid or setgid bit. Absent if there are none. */
+      readonly privileged?: readonly string[];
+    }
+  /** `file` changed during the scan, so the scan restarts. This is attempt number `attempt` of at most `attempts`. */
+  | {
+      readonly type: "rescan";
+      readonly source: string;
+      readonly file: string;
+      readonly attempt: number;
+      readonly attempts: number;
+    }
+  /** Download progress of a client that is reading a directory. */
+  | { readonly type: "fetching"; readonly path: VPath; readonly bytes: number; readonly bytesTotal: number }
+  | ({ readonly type: "progress" } & UploadSubject & UploadProgress)
+  /** The reason why the upload is waiting for some servers has become known or has changed. */
+  | ({
+      readonly type: "waiting";
+      readonly servers: readonly OutstandingServer[];
+      /** The subset of `servers` whose cause has not been reported yet. */
+      readonly changed: readonly OutstandingServer[];
+      /** Set once when every known server has confirmed, and `--confirm` requires more. */
+      readonly shortfall: { readonly required: number; readonly confirmed: number } | null;
+    } & UploadSubject)
+  /** The set of servers that the uploads to a cluster wait for has changed. */
+  | {
+      readonly type: "membership";
+      readonly cluster: string;
+      readonly change: "joined" | "left";
+      readonly server: ServerName;
+    }
+  | ({ readonly type: "accepted"; readonly host: Address } & UploadSubject)
+  | ({
+      readonly type: "rejected";
+      readonly host: Address;
+      readonly reason: string;
+      readonly fatal: boolean;
+    } & UploadSubject)
+  | ({
+      readonly type: "received";
+      readonly host: string;
+      readonly machine: MachineId;
+      readonly address?: Address | null;
+      readonly hostname?: string | null;
+      readonly forwarded: boolean;
+      readonly waitingFor: readonly string[];
+      /** The results of the server's hooks, or null if it ran none. */
+      readonly hooks?: HookReport | null;
+    } & UploadSubject)
+  | ({
+      readonly type: "aborted";
+      readonly host: string;
+      readonly machine: MachineId;
+      readonly address?: Address | null;
+      readonly hostname?: string | null;
+      readonly reason: string;
+      readonly hooks?: HookReport | null;
+      /** The source file that caused the abort, with its path as written in the index. */
+      readonly file?: string;
+      /** The server's own explanation. */
+      readonly detail?: string;
+    } & UploadSubject)
+  /** A server's hook results arrived after its receipt, which another server had forwarded without them. */
+  | ({ readonly type: "hooks"; readonly machine: MachineId; readonly hooks: HookReport } & UploadSubject)
+  /** At least one server has the whole image, so the uploader may safely exit. Repeated as more servers get it. */
+  | ({ readonly type: "safe"; readonly servers: number } & UploadSubject)
+  /**
+   * A server has all blocks but has not committed the version yet, because it is waiting for other servers or for a
+   * hook.
+   */
+  | ({ readonly type: "whole"; readonly address: Address } & UploadSubject)
+  /** A server has directly confirmed that it has the image. `servers` is the number of confirmations so far. */
+  | ({
+      readonly type: "confirmed";
+      readonly host: Address;
+      readonly relayedBy?: Address;
+      readonly servers: number;
+    } & UploadSubject)
+  /** A server rejected our signature as being in the future, because its clock differs from ours. */
+  | ({
+      readonly type: "clocks";
+      readonly host: Address;
+      readonly hostname: string | null;
+      /** How far the server's clock is ahead of ours. `wall` is our own current time. */
+      readonly aheadMs: number;
+      readonly wall: UnixMs;
+      /** Whose clock is wrong according to the other servers, or null if they are inconclusive. */
+      readonly wrong: "server" | "client" | null;
+      /** Number of other servers whose clocks agree with the correct side. */
+      readonly agreeing: number;
+    } & UploadSubject)
+  /**
+   * An existing version is dated after our clock, so we post-date this upload. `isDoubted`: we did not, as no trusted
+   * key signed it.
+   */
+  | { readonly type: "slow_clock"; readonly behindMs: number; readonly isDoubted?: true }
+  | { readonly type: "unreachable"; readonly cluster: string; readonly host: string; readonly reason: string }
+  | ({
+      readonly type: "finished";
+      readonly ok: boolean;
+      readonly why: UploadEndReason;
+      readonly servers: readonly string[];
+      readonly known: number;
+      readonly elapsedMs: number;
+    } & UploadSubject &
+      UploadProgress)
+  | { readonly type: "error"; readonly code: string; readonly detail: string; readonly source: string };
+
+export type UploadSubject = { readonly cluster: string; readonly path: VPath; readonly image: ImageId };
+
+export type ServerName = {
+  readonly machine: string | null;
+  /** The server's address, or null if its name does not resolve. */
+  readonly address: Address | null;
+  readonly hostname: string | null;
+};
+
+/** Why an upload is still waiting for a server. The names are frozen: `--json` prints them as `cause`. */
+export const WAIT_CAUSES = [
+  "unreachable", // the server does not respond to status requests
+  "no_response", // the server has not responded to the upload request
+  "fetching",
+  "no_source", // the server is missing blocks and knows no source for them
+  "check", // the server's `check` hook is running
+  "canary", // the server is waiting for an earlier canary step
+  "after", // the server's `after` hook is running or queued
+  "unconfirmed", // we have a receipt, but not the confirmation that `--confirm` requires
+  "pending", // we have no receipt and do not know why
+] as const;
+
+export type WaitCause = (typeof WAIT_CAUSES)[number];
+
+/** A server that does not have the image yet, with everything we know about the reason. */
+export type OutstandingServer = ServerName & {
+  /** The reason why the server rejected or abandoned the upload, if it did. */
+  readonly refusal: string | null;
+  /** Problems on the server's status page that may prevent it from getting the image. */
+  readonly problems: readonly ReportedProblem[];
+  /** Set if we could not read the server's status page, so its problems are unknown. */
+  readonly isUnread?: true;
+  /** For an unresponsive server, how long it has been silent according to the other servers. */
+  readonly silence: SilenceReport | null;
+  /** The fraction of the new data that the server has, from 0 to 1. Absent if unknown. */
+  readonly share?: number;
+  /** Why we are still waiting for the server. Absent if it has rejected the upload. */
+  readonly cause?: WaitCause;
+  /** If the cause is `canary`, the servers that must accept the version first. */
+  readonly waitsFor?: readonly string[];
+};
+
+/** The conditions, set by the `--early-*` options, for succeeding before all servers have the image. */
+export type EarlyRule = "hosts" | "fraction" | "timeout";
+
+export type UploadProgress = {
+  /** Bytes of block data that servers have fetched from us. */
+  readonly bytes: number;
+  readonly bytesTotal: number;
+  readonly accepted: readonly Address[];
+  readonly received: readonly string[];
+  readonly waitingFor: readonly string[];
+  /** The servers that have the image, and those that do not. Each server keeps the same name throughout a command. */
+  readonly holders?: readonly ServerName[];
+  readonly missing?: readonly OutstandingServer[];
+  /** The servers that have the image but have not yet confirmed it for `--confirm`. */
+  readonly unconfirmed?: readonly OutstandingServer[];
+  /** The `--early-*` conditions that the servers that currently have the image do not yet satisfy. */
+  readonly unmet?: readonly EarlyRule[];
+  /** Percentage of the new data that the servers collectively have, or null while that is unknown. */
+  readonly held?: number | null;
+  /** Upload rate, averaged over the last few seconds. */
+  readonly bytesPerSecond: number;
+  /** Estimated time until every byte has been sent once, or null if unknown. */
+  readonly remainingMs: number | null;
+};
+
+export type UploadEndReason =
+  | "received" // all known servers have the image, or enough after the early timeout
+  | "rejected"
+  | "deadline"
+  | "unreachable"
+  | "hook" // every server has the image, but an `after` hook failed
+  | "may_not_read" // servers have the image, but this user may not read their confirmation
+  | "canary_left" // the release is waiting for a canary server that has left the cluster
+  | "source"; // the source no longer has all blocks, and no server has the missing ones
+
+export type UploadVerdict = "ok" | "failed";

@@ -1,0 +1,63 @@
+/**
+ * Adaptive sizing of the batched block requests for a file or tree.
+ *
+ * A batch starts at the size of one full block and grows while responses arrive quickly. Large batches are efficient,
+ * because each request costs the server as much as reading several small files. Over a slow or rate-limited link,
+ * however, a large response would miss its deadline.
+ */
+import type { ConnId, MonoMs } from "../../core/model/ids.ts";
+import type { PackedIndex } from "../../core/index/packed.ts";
+import { locateBlock } from "../../core/index/accessors.ts";
+import { BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
+import { type ReaderFetchState, fillBlockWindow, nextSlotToRequest, type ReadSlot } from "./block-queue.ts";
+
+/** Maximum number of requests in flight to the server, which is also the block window when requests are not batched. */
+export const READ_WINDOW = 32;
+/** Number of large batches in flight: one each being requested, read by the server, transferred, and written here. */
+const BATCHES_IN_FLIGHT = 4;
+/**
+ * The batch size doubles if responses are at most `FAST_RESPONSE_MS` apart, and halves if they are more than `SLOW_RESPONSE_MS` apart.
+ */
+const FAST_RESPONSE_MS = 8;
+const SLOW_RESPONSE_MS = 100;
+
+/** Queues the next blocks once the window has capacity for a whole batch. */
+export function fillBatchWindow(fetching: ReaderFetchState, { blockCount, totalBytes }: PackedIndex): void {
+  const averageBlocks = Math.floor((fetching.batchBytes * blockCount) / Math.max(1, totalBytes));
+  const blocks = Math.min(BLOCKS_PER_REQUEST_MAX, Math.max(1, averageBlocks));
+  const window = Math.max(READ_WINDOW, BATCHES_IN_FLIGHT * blocks);
+  if (fetching.slots.size + blocks <= window) fillBlockWindow(fetching, window);
+}
+
+/** Builds one batched request from `first` and the slots that follow it in the queue, and marks them as requested. */
+export function takeNextBatch(
+  fetching: ReaderFetchState,
+  index: PackedIndex,
+  first: ReadSlot,
+  conn: ConnId,
+  bytesMax: number,
+): readonly ReadSlot[] {
+  const batch: ReadSlot[] = [];
+  let remainingBytes = Math.min(bytesMax, fetching.batchBytes);
+  for (
+    let slot: ReadSlot | null = first;
+    slot !== null && batch.length < BLOCKS_PER_REQUEST_MAX;
+    slot = nextSlotToRequest(fetching)
+  ) {
+    remainingBytes -= locateBlock(index, slot.block).length;
+    if (remainingBytes < 0 && batch.length > 0) break;
+    slot.requestedOn = [conn];
+    batch.push(slot);
+  }
+  return batch;
+}
+
+/** Adjusts the batch size from the time since the previous response. */
+export function adjustBatchSize(fetching: ReaderFetchState, bytesMax: number, now: MonoMs): void {
+  const { batchBytes, lastResponseAt } = fetching;
+  fetching.lastResponseAt = now;
+  if (lastResponseAt === null) return;
+  if (now - lastResponseAt <= FAST_RESPONSE_MS) fetching.batchBytes = Math.min(bytesMax, 2 * batchBytes);
+  if (now - lastResponseAt > SLOW_RESPONSE_MS)
+    fetching.batchBytes = Math.max(CREDIT_UNIT_BYTES, batchBytes / 2);
+}

@@ -1,0 +1,72 @@
+/** Parses the version history that a server reports for a path on its `/history/PATH/` status page. */
+import { type ImageId, parseImageId, type VPath } from "../../core/model/ids.ts";
+import { isJsonObject, type JsonPage, stringFieldOf } from "../../boundary/status/status-page-parser.ts";
+import { parseRfc3339 } from "../../core/base/rfc3339.ts";
+import { uploadPayload } from "../../signatures/payload.ts";
+import { fromBase64 } from "../../core/base/text.ts";
+
+export type ListedVersion = ListedSigning & {
+  readonly image: ImageId;
+  readonly isPresent: boolean;
+  /** True if the version was rolled back, either by a failed canary release or by a user. */
+  readonly isTakenBack: boolean;
+  /** True if the `after` hook failed for this version. */
+  readonly afterFailed: boolean;
+  /** The original signature, if the version has been signed again since. */
+  readonly first: ListedSigning | null;
+};
+export type ListedSigning = {
+  /** The signed timestamp in Unix milliseconds. */
+  readonly timestamp: number;
+  readonly signatures: readonly Uint8Array[];
+  /** The bytes that the signatures cover. */
+  readonly payload: Uint8Array;
+  /** The signing key in key file format, followed by its comment. Both are reported by the server and unverified. */
+  readonly key: string | null;
+  readonly comment: string | null;
+};
+
+const VERSIONS_MAX = 1_000; // a server retains at most 100
+
+export function parseListedVersions(page: JsonPage, path: VPath): readonly ListedVersion[] {
+  const { versions } = page;
+  const rows = Array.isArray(versions) ? versions.slice(0, VERSIONS_MAX).filter(isJsonObject) : [];
+  return rows.flatMap((row) => {
+    const image = parseImageId(stringFieldOf(row, "image") ?? "");
+    if (image === null) return [];
+    const signingOf = (signatures: unknown, prefix: string): ListedSigning => {
+      const signed = (Array.isArray(signatures) ? signatures : []).filter(isJsonObject);
+      const times = signed.map((each) => parseRfc3339(stringFieldOf(each, "timestamp") ?? "") ?? 0);
+      const timestamp = Math.max(0, ...times);
+      return {
+        timestamp,
+        signatures: signed.flatMap(
+          (each) => fromBase64(stringFieldOf(each, "signature")?.split(" ")[1] ?? "") ?? [],
+        ),
+        payload: uploadPayload(path, image, timestamp),
+        key: stringFieldOf(row, `${prefix}key`),
+        comment: stringFieldOf(row, `${prefix}key_comment`),
+      };
+    };
+    const { signatures, first, taken_back, after_failed } = row;
+    return [
+      {
+        image,
+        isPresent: stringFieldOf(row, "state") === "present",
+        isTakenBack: taken_back === true,
+        afterFailed: after_failed === true,
+        first: Array.isArray(first) ? signingOf(first, "first_") : null,
+        ...signingOf(signatures, ""),
+      },
+    ];
+  });
+}
+
+/** A version that the server's `check` hook has refused, with its signed timestamp. */
+export type RefusedVersion = { readonly image: ImageId; readonly timestamp: number };
+
+export function parseRefusedVersion({ refused }: JsonPage): RefusedVersion | null {
+  const image = isJsonObject(refused) ? parseImageId(stringFieldOf(refused, "image") ?? "") : null;
+  const timestamp = isJsonObject(refused) ? parseRfc3339(stringFieldOf(refused, "timestamp") ?? "") : null;
+  return image === null || timestamp === null ? null : { image, timestamp };
+}

@@ -1,0 +1,312 @@
+/**
+ * Builds the result of a survey, with one row per machine, from all servers' reports. A machine may be known at several
+ * addresses, and one that is down is known only from the peer lists of the others.
+ */
+import { parseReportedDownload } from "./download-status.ts";
+import { formatNoInboundUdp } from "../../boundary/status/connectivity-errors.ts";
+import { type Address, joinVPath, keyOf, parseImageId, type VPath } from "../../core/model/ids.ts";
+import { isJsonObject, type JsonPage, stringFieldOf } from "../../boundary/status/status-page-parser.ts";
+import { parseRfc3339, rfc3339 } from "../../core/base/rfc3339.ts";
+import { unseenServers } from "../../core/model/multi-address-hosts.ts";
+import {
+  problemsRelevantTo,
+  isIsolationProblem,
+  type RelayObstacle,
+  type SilenceReport,
+} from "../../boundary/status/server-status.ts";
+import { versionOf } from "../../reconciliation/version.ts";
+import { sightingOf, relaysFor, relayTargetOf } from "./routing.ts";
+import type { PeerSighting, ServerHolding, SurveyTarget, SurveyedServer, SurveyState } from "./state.ts";
+
+const DAY_MS = 86_400_000;
+
+/**
+ * Returns the machines in discovery order, with those that responded first. Omits load balancers, and servers that are
+ * down and known not to be configured for the path.
+ */
+export function buildSurveyResults(state: SurveyState, path: VPath | null): readonly SurveyedServer[] {
+  const servers = [...state.servers.values()].filter(
+    (server) =>
+      !server.isBalancer && (server.phase === "done" || isConfigured(state, server, path) !== false),
+  );
+  const machines = new Map<string, SurveyTarget[]>();
+  const rows = new Map<SurveyTarget, Omit<SurveyedServer, "isCopy"> & { readonly addresses: Address[] }>();
+  for (const server of servers.toSorted((a, b) => rankAddress(state, b) - rankAddress(state, a))) {
+    const machine = machineOf(state, server);
+    const sharing = machines.get(machine ?? "") ?? [];
+    const known = sharing.find((other) => isSameServer(state, other, server));
+    if (known !== undefined) {
+      rows.get(known)?.addresses.push(server.address);
+      continue;
+    }
+    if (machine !== null) machines.set(machine, [...sharing, server]);
+    rows.set(server, { ...buildRow(state, server, machine, path), addresses: [server.address] });
+  }
+  const counted = distinctServers(state, rows);
+  const found = servers.flatMap((server) => {
+    const row = rows.get(server);
+    if (row === undefined || !counted.has(server)) return [];
+    const hasDuplicateId = (machines.get(row.machine ?? "")?.length ?? 0) > 1;
+    if (!hasDuplicateId || row.relayRoute === undefined) return [{ ...row, isCopy: hasDuplicateId }];
+    // A relay falls back on the machine ID if it does not list the address, and could then reach the other server with
+    // that ID.
+    const { relay, target } = row.relayRoute;
+    return [{ ...row, isCopy: hasDuplicateId, relayRoute: { relay, target: { ...target, machine: null } } }];
+  });
+  return found.toSorted((a, b) => Number(b.answered) - Number(a.answered));
+}
+
+/**
+ * Returns true if two addresses with the same machine ID belong to one server: both report the same process, or the
+ * second does not respond. An unresponsive address is assumed to be a former one, unless a peer has seen both in use at
+ * once.
+ */
+function isSameServer(
+  { duplicateIdAddresses }: SurveyState,
+  first: SurveyTarget,
+  secondary: SurveyTarget,
+): boolean {
+  if (secondary.phase === "done") return (first.page?.run ?? null) === (secondary.page?.run ?? null);
+  return ![...secondary.names].some((name) => duplicateIdAddresses.has(name));
+}
+
+/**
+ * Ranks the addresses of a machine: direct responses first, then relayed ones, then entry points, then gossiped
+ * addresses.
+ */
+function rankAddress(state: SurveyState, server: SurveyTarget): number {
+  const known = state.initial.has(server.address) ? 2 : sightingOf(state, server) === undefined ? 0 : 1;
+  return known + (server.phase !== "done" ? 0 : server.relayedBy === null ? 6 : 3);
+}
+
+/**
+ * Returns the distinct servers. Drops unresponsive addresses that may be a second address of a known server with the
+ * same name.
+ */
+function distinctServers(
+  state: SurveyState,
+  rows: ReadonlyMap<SurveyTarget, Pick<SurveyedServer, "answered" | "machine" | "addresses">>,
+): ReadonlySet<SurveyTarget> {
+  const named = [...rows].flatMap(([server, { answered, machine, addresses }]) =>
+    addresses.flatMap((address) =>
+      namesOf(state, state.servers.get(address) ?? server).map((name) => {
+        return { address, name, server: answered || machine !== null ? server.address : null, row: server };
+      }),
+    ),
+  );
+  const unidentified = unseenServers(named);
+  const secondary = new Set(
+    named.flatMap((each) => (each.server === null && !unidentified.has(each) ? [each.row] : [])),
+  );
+  return new Set([...rows.keys()].filter((server) => !secondary.has(server)));
+}
+
+/** Returns all names of a server, as they appear in the user's arguments and in peer lists. */
+function namesOf({ silent, sightings }: SurveyState, { names }: SurveyTarget): readonly string[] {
+  const listedNames = [...names].flatMap((name) =>
+    [silent.get(name)?.name ?? [], sightings.get(name)?.name ?? []].flat(),
+  );
+  return [...new Set([...names, ...listedNames])];
+}
+
+function machineOf(state: SurveyState, server: SurveyTarget): string | null {
+  return server.page?.machine ?? sightingOf(state, server)?.machine ?? null;
+}
+
+/** Returns whether the server is configured for the path, or null if no server has reported that. */
+function isConfigured(state: SurveyState, server: SurveyTarget, path: VPath | null): boolean | null {
+  if (path === null) return null;
+  const configured =
+    server.phase === "done" ? server.keys : state.configured.get(machineOf(state, server) ?? "");
+  return configured?.has(`/${keyOf(path)}`) ?? null;
+}
+
+function buildRow(
+  state: SurveyState,
+  server: SurveyTarget,
+  machine: string | null,
+  path: VPath | null,
+): Omit<SurveyedServer, "addresses" | "isCopy"> {
+  const { address, page, phase } = server;
+  const answered = phase === "done";
+  return {
+    address,
+    machine,
+    hostname: page?.hostname ?? sightingOf(state, server)?.hostname ?? null,
+    answered,
+    isConfigured: isConfigured(state, server, path),
+    holdings: answered ? holdingsOf(state, server) : [],
+    versions: answered ? server.versions : null,
+    refused: answered ? server.refused : null,
+    problems: answered ? problemsRelevantTo(page?.problems ?? [], path) : [],
+    aheadMs: answered ? server.aheadMs : null,
+    reportsSilentPeers: answered && (page?.silent ?? null) !== null,
+    features: answered ? (page?.features ?? []) : [],
+    silence: silenceOf(state, server),
+    isHeard: isSeenByMostPeers(state, server),
+    ...(answered && page !== null && page.afterPending.length > 0 ? { afterPending: page.afterPending } : {}),
+    ...routeOf(state, server),
+  };
+}
+
+function routeOf(
+  state: SurveyState,
+  server: SurveyTarget,
+): Pick<SurveyedServer, "relayedBy" | "relayedErrors" | "relayRoute" | "isMisrouted"> {
+  const { relayedBy, relayedErrors } = server;
+  // An entry point can serve as its own relay: if it is a load balancer, the next connection may reach another server.
+  const itself = server.canRelay && state.initial.has(server.address) ? server.address : undefined;
+  const relay = relayedBy ?? relaysFor(state, server)[0]?.address ?? itself;
+  return {
+    ...(relayedBy === null || server.phase !== "done" ? {} : { relayedBy }),
+    ...(relayedErrors.size === 0 ? {} : { relayedErrors }),
+    ...(relay === undefined ? {} : { relayRoute: { relay, target: relayTargetOf(state, server) } }),
+    ...(server.unexpectedResponder === null ? {} : { isMisrouted: true }),
+  };
+}
+
+function relayObstacleOf(state: SurveyState, server: SurveyTarget): RelayObstacle | null {
+  if (server.hasResponded) return null;
+  const status = server.relayedErrors.get("/status/");
+  if (status === 404) return "target_too_old";
+  if (status === 426) return "target_closed";
+  const isRunning = (sightingOf(state, server)?.witnessCount ?? 0) > 0 && isSeenByMostPeers(state, server);
+  return isRunning && state.relays.length === 0 && !state.hasDirectPeer ? "relay_too_old" : null;
+}
+
+/**
+ * Summarises the peers' reports that a server is silent, using the most recent sighting. Returns null if there are
+ * none.
+ */
+function silenceOf(state: SurveyState, server: SurveyTarget): SilenceReport | null {
+  const [silentPeer] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
+  const sighting = sightingOf(state, server);
+  const answered = server.phase === "done";
+  const reporters = silentPeer?.by ?? [];
+  // Prefer a report about a cluster key, which rules out a firewall. Next, prefer a peer that is not isolated itself.
+  const keyReporter = reporters.find((each) => keyProblemBetween(each, server) !== null);
+  const reporter =
+    keyReporter ??
+    reporters.find((each) => !isReporterIsolated(each, server, sighting)) ??
+    reporters[0] ??
+    null;
+  const isReporterAtFault = answered && reporter !== null && isReporterIsolated(reporter, server, sighting);
+  const cause =
+    keyReporter !== undefined
+      ? keyProblemBetween(keyReporter, server)
+      : isReporterAtFault
+        ? formatNoInboundUdp(nameOf(reporter), reporter.address)
+        : null;
+  if (answered ? reporter === null : silentPeer === undefined && sighting === undefined) return null;
+  const times = [silentPeer?.since ?? "", sighting?.lastHeard ?? ""];
+  const since = times.reduce((a, b) => (a > b ? a : b));
+  const dayAgo = state.wall - DAY_MS;
+  const relayObstacle = relayObstacleOf(state, server);
+  return {
+    name: silentPeer?.name ?? sighting?.name ?? server.address,
+    since: since === "" ? null : since,
+    contact: answered
+      ? "tcp_only"
+      : server.hasResponded
+        ? "slow"
+        : sighting?.isSpeaking === true
+          ? "udp_only"
+          : "unreachable",
+    by: answered && reporter !== null ? nameOf(reporter) : null,
+    ...(cause === null ? {} : { cause }),
+    ...(relayObstacle === null ? {} : { relayObstacle }),
+    isGone:
+      since < rfc3339(dayAgo) &&
+      Math.min(silentPeer?.from ?? state.wall, parseRfc3339(since) ?? state.wall) < dayAgo,
+  };
+}
+
+/** Returns the problem that either server reports with the other's cluster key, or null if there is none. */
+function keyProblemBetween(one: SurveyTarget, other: SurveyTarget): string | null {
+  return keyProblemReportedBy(one, other) ?? keyProblemReportedBy(other, one);
+}
+
+function keyProblemReportedBy(reporter: SurveyTarget, { names }: SurveyTarget): string | null {
+  const found = reporter.page?.problems.find(
+    ({ about }) => about.startsWith(KEY_PROBLEM_PREFIX) && names.has(about.slice(KEY_PROBLEM_PREFIX.length)),
+  );
+  return found === undefined ? null : `${nameOf(reporter)} reports: ${found.what}`;
+}
+const KEY_PROBLEM_PREFIX = "key of ";
+
+/**
+ * Returns true if the fault lies with `reporter`: it is isolated, and either others see the server or `reporter` alone misses
+ * several peers.
+ */
+function isReporterIsolated(
+  reporter: SurveyTarget,
+  server: SurveyTarget,
+  sighting: PeerSighting | undefined,
+): boolean {
+  if (!seesNoPeers(reporter)) return false;
+  const missesSeveral =
+    reporter.page?.problems.some(isIsolationProblem) === true && (reporter.page.silent?.length ?? 0) > 1;
+  return (sighting?.witnessCount ?? 0) > 0 || (missesSeveral && !seesNoPeers(server));
+}
+
+function seesNoPeers({ page }: SurveyTarget): boolean {
+  return page !== null && (page.hasSeenNoPeers || page.problems.some(isIsolationProblem));
+}
+
+function nameOf({ page, address }: SurveyTarget): string {
+  return page?.hostname ?? address;
+}
+
+function isSeenByMostPeers(state: SurveyState, server: SurveyTarget): boolean {
+  const [silentPeer] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
+  const sighting = sightingOf(state, server);
+  // Ignore reports from an isolated server, whose own row already shows the `network` problem.
+  const isIgnored = (reporter: SurveyTarget): boolean =>
+    reporter.page?.problems.some(isIsolationProblem) === true &&
+    isReporterIsolated(reporter, server, sighting);
+  return (
+    (sighting?.witnessCount ?? 0) >= (silentPeer?.by ?? []).filter((reporter) => !isIgnored(reporter)).length
+  );
+}
+
+function holdingsOf(
+  { config }: SurveyState,
+  { listings, downloading }: SurveyTarget,
+): readonly ServerHolding[] {
+  const out: ServerHolding[] = [];
+  for (const [base, page] of listings) {
+    for (const [name, entry] of Object.entries(page)) {
+      const path = joinVPath(base, name);
+      if (path === null || !isJsonObject(entry)) continue;
+      if (config.path !== null && path !== config.path && base !== config.path) continue;
+      const image = parseImageId(stringFieldOf(entry, "image") ?? "");
+      if (image === null) continue;
+      const download = parseReportedDownload(downloading, path);
+      // The listing is fetched after the downloads. If it names the committed image again, the download was aborted in
+      // between.
+      const isAborted = download?.committed?.image === image && download.image !== image;
+      const activeDownload = isAborted ? null : download;
+      const committed = activeDownload?.committed ? versionOf(activeDownload.committed) : null;
+      // Also list the committed image, unless the download is a repair of that same image, which is then incomplete.
+      if (committed !== null && committed.image !== image)
+        out.push({ path, image: committed.image, since: rfc3339(committed.timestamp), state: "complete" });
+      out.push({
+        path,
+        image,
+        since: newestSignatureTime(entry),
+        state: activeDownload === null ? "complete" : "downloading",
+        ...(activeDownload?.hold ? { hold: activeDownload.hold } : {}),
+      });
+    }
+  }
+  return out;
+}
+
+/** Returns the newest signature time of an entry. RFC 3339 times in UTC can be compared as strings. */
+function newestSignatureTime(entry: JsonPage): string {
+  const { signatures } = entry;
+  const times = (Array.isArray(signatures) ? signatures : []).map((each: unknown) =>
+    isJsonObject(each) ? (stringFieldOf(each, "timestamp") ?? "") : "",
+  );
+  return times.reduce((newest, each) => (each > newest ? each : newest), "");
+}

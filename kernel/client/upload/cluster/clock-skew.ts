@@ -1,0 +1,60 @@
+/**
+ * Diagnoses clock skew when a server rejects a signature as dated in the future. Of the client's clock and that
+ * server's, the one that more of the other servers agree with is taken to be correct.
+ */
+import type { Effect } from "../../../boundary/effect.ts";
+import type { Address, Now } from "../../../core/model/ids.ts";
+import type { SurveyedServer } from "../../survey/survey.ts";
+import { emitReport, reportSubjectOf, type UploadTransfer } from "../state.ts";
+
+export const TIMESTAMP_IN_FUTURE = "timestamp_in_future";
+/** Two clocks agree if they differ by at most this much. */
+const CLOCK_TOLERANCE_MS = 60_000;
+
+/** Reports the skew to each rejecting server, and which clock is probably wrong. This happens once per transfer. */
+export function reportClockSkew(
+  transfer: UploadTransfer,
+  machines: readonly SurveyedServer[],
+  now: Now,
+  out: Effect[],
+): void {
+  const subject = reportSubjectOf(transfer);
+  if (transfer.clocks !== "wanted" || subject === null) return;
+  transfer.clocks = "told";
+  for (const server of machines) {
+    const { aheadMs, addresses, address, hostname } = server;
+    const hasRefused = addresses.some((each) => transfer.rejected.get(each)?.reason === TIMESTAMP_IN_FUTURE);
+    if (!hasRefused || aheadMs === null || clocksAgree(aheadMs, 0)) continue;
+    const others = machines.flatMap((each) =>
+      each === server || each.aheadMs === null ? [] : [each.aheadMs],
+    );
+    const agreeing = {
+      client: others.filter((each) => clocksAgree(each, 0)).length,
+      server: others.filter((each) => clocksAgree(each, aheadMs)).length,
+    };
+    const wrong =
+      agreeing.client === agreeing.server ? null : agreeing.client > agreeing.server ? "server" : "client";
+    const host = addresses.find((each) => transfer.rejected.has(each)) ?? address;
+    const clocks = {
+      aheadMs,
+      wall: now.wall,
+      wrong,
+      agreeing: Math.max(agreeing.client, agreeing.server),
+    } as const;
+    emitReport(out, { type: "clocks", host, hostname, ...clocks, ...subject });
+  }
+}
+
+/** Returns true if every server that rejected the signature as dated in the future has reported its time. */
+export function areRefusingClocksKnown(
+  { rejected }: UploadTransfer,
+  machines: readonly SurveyedServer[],
+): boolean {
+  const isKnown = (address: Address): boolean =>
+    machines.some(({ addresses, aheadMs }) => aheadMs !== null && addresses.includes(address));
+  return [...rejected].every(([address, { reason }]) => reason !== TIMESTAMP_IN_FUTURE || isKnown(address));
+}
+
+function clocksAgree(a: number, b: number): boolean {
+  return Math.abs(a - b) <= CLOCK_TOLERANCE_MS;
+}

@@ -1,0 +1,63 @@
+/**
+ * Types for the uploader's view of a cluster, which `addresses.ts`, `membership.ts`, `progress/server-progress.ts` and `progress/wait-reasons.ts`
+ * maintain.
+ */
+import type { Address, MachineId, MonoMs } from "../../../core/model/ids.ts";
+import type { OutstandingServer, WaitCause } from "../../../boundary/upload-events.ts";
+
+export type AddressBook = {
+  /** The machine that last identified itself at each dialled address. */
+  readonly machineAt: Map<Address, MachineId>;
+  /** The port on which the server behind each dialled address listens. */
+  readonly listenPort: Map<Address, number>;
+  /** The address at which peers list each machine. */
+  readonly listedAt: Map<MachineId, Address>;
+  /** The address under which each machine was first shown to the user. Later reports use the same address. */
+  readonly shownAt: Map<MachineId, Address>;
+  /** The host name that each machine has reported for itself. It is kept while the machine is unreachable. */
+  readonly hostnames: Map<MachineId, string>;
+};
+
+/** Identifies a cluster member by its machine ID, or by its address if the ID is unknown. */
+export type MemberKey = MachineId | Address;
+
+export type ClusterMember = {
+  /** The member's machine ID, or null if no server has been seen at its address. */
+  readonly machine: MachineId | null;
+  /** The addresses at which peers list this member. */
+  readonly addresses: Set<string>;
+  /** This member's entry in `etc/peers.txt`. */
+  name: string | null;
+  /**
+   * The servers that have listed this member, each with the number of surveys in which it has since omitted the member.
+   */
+  readonly listers: Map<MemberKey, number>;
+  /** True if a server that reports its complete peer list has removed this member. */
+  isRemoved: boolean;
+  hasLeft: boolean;
+};
+
+export type ClusterMembership = {
+  readonly members: Map<MemberKey, ClusterMember>;
+  /** For each responding address, the server's process ID (`run`) and when this client first saw that process. */
+  readonly runs: Map<Address, { readonly run: string | null; readonly since: MonoMs }>;
+};
+
+export type DownloadPoll = {
+  /** The number of consecutive polls without a valid response. */
+  readonly failures: number;
+  /** The state of the server's download of our image, or null if it has none. */
+  readonly download: Pick<OutstandingServer, "cause" | "waitsFor"> | null;
+};
+
+export type WaitLog = {
+  /** The reason why we were waiting for each server at the previous evaluation. */
+  previous: ReadonlyMap<string, WaitCause>;
+  /** The `summaryOf` value that was last reported for each server. */
+  readonly reported: Map<string, string>;
+  isShortfallReported: boolean;
+  reports: number;
+  servedBytes: number;
+  evaluateAt: MonoMs;
+  reportAt: MonoMs;
+};

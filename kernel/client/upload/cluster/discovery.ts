@@ -1,0 +1,147 @@
+/**
+ * Server discovery for the uploader: tracks the servers that peers report, and resolves their names and those of the
+ * entry points.
+ */
+import type { Effect } from "../../../boundary/effect.ts";
+import type { Address, MachineId } from "../../../core/model/ids.ts";
+import { isIpAndPort, withoutLocalAddresses } from "../../local-addresses.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { resolvePeerName, qualifyPeerName, type ReportedPeerName } from "../../peer-names.ts";
+import type { HostDetails, Hosts } from "../../../core/wire/messages/message.ts";
+import { isSharedName, recordHostDetails, CLUSTER_SERVERS_MAX } from "./addresses.ts";
+import { recordPeerListEntry } from "./membership.ts";
+import {
+  type UploadCluster,
+  emitReport,
+  type UploadTransfer,
+  type UploaderState,
+  type UploaderOperation,
+} from "../state.ts";
+
+/** Maximum number of reported peer names that are kept as candidates to receive the upload. */
+const CANDIDATES_MAX = 256;
+/** Maximum number of concurrent DNS lookups. */
+const LOOKUPS_IN_FLIGHT_MAX = 64;
+
+/** Records the peers that a server reports as configured for the path, and queues their names for resolution. */
+export function discoverHosts(
+  transfer: UploadTransfer,
+  sender: Address,
+  hosts: Hosts,
+  details?: HostDetails,
+): void {
+  const { cluster } = transfer;
+  if (details !== undefined) recordHostDetails(cluster, sender, details);
+  for (const [machine, text] of hosts) {
+    const name = qualifiedName(cluster, sender, text);
+    if (!discoverServer(transfer, machine, name)) return;
+    setServerName(transfer, machine, name);
+    const address = cluster.book.listedAt.get(machine) ?? addressOfName(name);
+    recordPeerListEntry(cluster.membership, details?.machine ?? sender, { machine, address, name: text });
+    if (!cluster.candidates.has(name) && cluster.candidates.size < CANDIDATES_MAX)
+      cluster.candidates.set(name, null);
+  }
+}
+
+/** Adds a machine under the given name, which need not resolve. Returns false if there are too many servers. */
+export function discoverServer(
+  transfer: UploadTransfer,
+  machine: MachineId,
+  name: ReportedPeerName,
+): boolean {
+  const { discovered } = transfer;
+  if (discovered.has(machine)) return true;
+  if (discovered.size >= CLUSTER_SERVERS_MAX) {
+    transfer.hasTooManyServers = true;
+    return false;
+  }
+  setServerName(transfer, machine, name);
+  return true;
+}
+
+/** Returns the name itself if it is an IP address and port, and null otherwise. */
+function addressOfName(name: ReportedPeerName): string | null {
+  return isIpAndPort(name) ? name : null;
+}
+
+/** Adds the port to a name that the server at `sender` has reported. */
+export function qualifiedName({ book }: UploadCluster, sender: Address, name: string): ReportedPeerName {
+  return qualifyPeerName(sender, name, book.listenPort.get(sender));
+}
+
+/** Records the name of a machine, or removes the machine if `name` is null. */
+export function setServerName(
+  { discovered, nameUses }: UploadTransfer,
+  machine: MachineId,
+  name: ReportedPeerName | null,
+): void {
+  const before = discovered.get(machine);
+  if (before !== undefined) {
+    const uses = (nameUses.get(before) ?? 0) - 1;
+    if (uses > 0) nameUses.set(before, uses);
+    else nameUses.delete(before);
+  }
+  if (name === null) return void discovered.delete(machine);
+  discovered.set(machine, name);
+  nameUses.set(name, (nameUses.get(name) ?? 0) + 1);
+}
+
+/** Returns the names that resolve to several servers, as the name of a Kubernetes service does. */
+export function sharedNames(transfer: UploadTransfer): ReadonlySet<ReportedPeerName> {
+  const shared = new Set<ReportedPeerName>();
+  for (const [machine, name] of transfer.discovered)
+    if (isSharedName(transfer, machine, name)) shared.add(name);
+  return shared;
+}
+
+/** Starts resolving an entry point that the user gave. */
+export function resolveEntryPoint(
+  state: UploaderState,
+  cluster: UploadCluster,
+  name: string,
+  out: Effect[],
+): void {
+  cluster.resolving += 1;
+  out.push({ kind: "resolve", op: registerOperation(state, { kind: "resolve", cluster, name }), name });
+}
+
+export function handleEntryPointResolved(
+  { cluster, name }: Extract<UploaderOperation, { kind: "resolve" }>,
+  addresses: readonly Address[],
+  out: Effect[],
+): void {
+  cluster.resolving -= 1;
+  for (const address of addresses) cluster.initial.add(address);
+  if (addresses.length === 0) {
+    emitReport(out, {
+      type: "unreachable",
+      cluster: cluster.job.name,
+      host: name,
+      reason: "name does not resolve",
+    });
+  }
+}
+
+/** Starts resolving a reported peer name, unless that has been done already or too many lookups are in flight. */
+export function resolveCandidate(
+  state: UploaderState,
+  cluster: UploadCluster,
+  name: ReportedPeerName,
+  out: Effect[],
+): void {
+  if ((cluster.candidates.get(name) ?? null) !== null || cluster.resolvingNames.has(name)) return;
+  if (cluster.resolvingNames.size >= LOOKUPS_IN_FLIGHT_MAX) return;
+  cluster.candidates.set(name, null);
+  cluster.resolvingNames.add(name);
+  out.push(resolvePeerName(registerOperation(state, { kind: "look_up", cluster, name }), name));
+}
+
+export function handleCandidateResolved(
+  { cluster, name }: Extract<UploaderOperation, { kind: "look_up" }>,
+  addresses: readonly Address[],
+): void {
+  cluster.resolvingNames.delete(name);
+  const allowed = withoutLocalAddresses(addresses, cluster.initial);
+  cluster.candidates.set(name, allowed);
+  for (const address of allowed) cluster.named.add(address);
+}

@@ -1,0 +1,125 @@
+/**
+ * Lists the servers that have or are missing an upload, for reports. Each server keeps the same address and host name
+ * in all reports of one command.
+ */
+import type { MachineId } from "../../../core/model/ids.ts";
+import type { OutstandingServer, ServerName } from "../../../boundary/upload-events.ts";
+import type { SurveyedServer } from "../../survey/survey.ts";
+import { addressesOfMachine, machineIdentifiedAt, machineAtAddress, serverNameOf } from "./addresses.ts";
+import { duplicateIdServersOf, surveyedServerAt } from "./surveys.ts";
+import type { UploadTransfer } from "../state.ts";
+
+/** Counts the servers that accepted the upload. A server that accepted it at two addresses counts once. */
+export function countAcceptingServers(transfer: UploadTransfer): number {
+  const servers = new Set<string>();
+  for (const address of transfer.accepted) {
+    const surveyedServer = surveyedServerAt(transfer, address);
+    const machine =
+      surveyedServer?.isCopy === true
+        ? null
+        : (machineIdentifiedAt(transfer, address) ?? surveyedServer?.machine);
+    servers.add(machine ?? surveyedServer?.address ?? address);
+  }
+  return servers.size;
+}
+
+/** Returns the servers that have the image, according to their receipts or confirmations. */
+export function serversWithImage(transfer: UploadTransfer): readonly ServerName[] {
+  const duplicates = duplicateIdServersOf(transfer);
+  const single = [...transfer.receipts.keys()].filter(
+    (id) => !duplicates.some(({ machine }) => machine === id),
+  );
+  const holding = duplicates.filter((each) => hasImage(transfer, each.machine as MachineId, each));
+  return [
+    ...single.map((machine) => serverNameOf(transfer, machine)),
+    ...holding.map(({ machine, address, hostname }) => ({ machine, address, hostname })),
+  ];
+}
+
+/**
+ * Returns a server's problems. The detail of an abort replaces its `download PATH` problem, being newer than the last
+ * survey.
+ */
+function problemsOf(
+  { job, rejected }: UploadTransfer,
+  { address }: ServerName,
+  surveyedServer: SurveyedServer | null,
+): OutstandingServer["problems"] {
+  const surveyed = surveyedServer?.problems ?? [];
+  const detail = address === null ? undefined : rejected.get(address)?.detail;
+  const about = `download ${job.path}`;
+  return detail === undefined
+    ? surveyed
+    : [{ about, what: detail }, ...surveyed.filter((each) => each.about !== about)];
+}
+
+/** Returns the servers that are not known to have the image, with the reason for each. */
+export function serversMissingImage(transfer: UploadTransfer): readonly OutstandingServer[] {
+  const { cluster, job, discovered, accepted, rejected, aborted } = transfer;
+  const missing: OutstandingServer[] = [];
+  // Deduplicate, because the loops below can find one server by its machine ID and by each of its addresses.
+  const listed = new Set<string>();
+  const add = (name: ServerName, surveyedServer: SurveyedServer | null, refusal: string | null): void => {
+    const { silence = null, isCopy: hasDuplicateId = false, addresses = [] } = surveyedServer ?? {};
+    const problems = problemsOf(transfer, name, surveyedServer);
+    const machine = hasDuplicateId ? null : name.machine;
+    const keys = [machine ?? [], name.address ?? [], addresses].flat();
+    const isListed = keys.some((key) => listed.has(key));
+    for (const key of keys) listed.add(key);
+    const unread = surveyedServer?.answered === true ? {} : ({ isUnread: true } as const);
+    if (!isListed) missing.push({ ...name, refusal, problems, silence, ...unread });
+  };
+  const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
+  for (const machine of discovered.keys()) {
+    if (byMachine?.get(machine)?.isCopy === true || hasImage(transfer, machine)) continue;
+    const name = serverNameOf(transfer, machine);
+    const refused = name.address === null ? undefined : rejected.get(name.address);
+    if (refused?.reason === "no_config") continue;
+    // Fall back on the address: a survey cannot learn the ID of a server that is down and that its peers have
+    // forgotten.
+    const surveyedServer =
+      byMachine?.get(machine) ?? (name.address === null ? null : surveyedServerAt(transfer, name.address));
+    add(name, surveyedServer, aborted.get(machine) ?? refused?.reason ?? null);
+    for (const address of addressesOfMachine(transfer, machine))
+      if (!rejected.has(address)) listed.add(address);
+  }
+  for (const address of [...accepted, ...rejected.keys()]) {
+    const refusal = rejected.get(address)?.reason ?? null;
+    if (refusal === "no_config" || transfer.doneAt.has(address) || transfer.confirmed.has(address)) continue;
+    const surveyedServer = surveyedServerAt(transfer, address);
+    const machine = machineAtAddress(transfer, address) ?? surveyedServer?.machine ?? null;
+    if (machine !== null && hasImage(transfer, machine as MachineId, surveyedServer)) continue;
+    add({ machine, address, hostname: surveyedServer?.hostname ?? null }, surveyedServer, refusal);
+  }
+  for (const surveyedServer of cluster.surveys.seen.get(job.path)?.machines ?? []) {
+    const { address, hostname, addresses } = surveyedServer;
+    const machine = surveyedServer.machine ?? machineAtAddress(transfer, address);
+    const isContacted = addresses.some(
+      (each) => accepted.has(each) || rejected.has(each) || transfer.confirmed.has(each),
+    );
+    if (isContacted || (machine !== null && hasImage(transfer, machine as MachineId, surveyedServer)))
+      continue;
+    add({ machine, address, hostname }, surveyedServer, null);
+  }
+  return missing;
+}
+
+/**
+ * Returns true if the machine has the image.
+ *
+ * @param surveyedServer the survey result that identifies the server if its machine ID is duplicated
+ */
+function hasImage(
+  transfer: UploadTransfer,
+  machine: MachineId,
+  surveyedServer: SurveyedServer | null = null,
+): boolean {
+  const { receipts, doneAt, cluster, job, confirmed, confirmPolls } = transfer;
+  const hasDuplicateId = surveyedServer?.isCopy === true;
+  // With `--confirm`, a receipt for a duplicate machine ID is not enough, because the other server may have sent it.
+  if (receipts.has(machine) && (!hasDuplicateId || confirmPolls.size === 0)) return true;
+  const { addresses = [] } = hasDuplicateId
+    ? surveyedServer
+    : (cluster.surveys.seen.get(job.path)?.byMachine.get(machine) ?? {});
+  return addresses.some((address) => confirmed.has(address) || (hasDuplicateId && doneAt.has(address)));
+}

@@ -1,0 +1,291 @@
+/**
+ * Runs surveys of the cluster repeatedly while servers are missing the image.
+ *
+ * Surveys find servers that the upload has not contacted, such as listed servers that no peer has ever seen. They also
+ * identify each machine regardless of its address, and show the problems that servers without the image report.
+ *
+ *   idle -> surveying -> results stored -> idle, with exponential backoff
+ */
+import type { Effect } from "../../../boundary/effect.ts";
+import type { Event } from "../../../boundary/event.ts";
+import { type Address, hostOf, type MachineId, type MonoMs, type Now } from "../../../core/model/ids.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import {
+  createSurvey,
+  isRetrying,
+  step,
+  type SurveyedServer,
+  surveyResults,
+  type SurveyState,
+  wakeAt,
+} from "../../survey/survey.ts";
+import { areRefusingClocksKnown, reportClockSkew } from "./clock-skew.ts";
+import {
+  addJoinedServers,
+  currentMembers,
+  discoverServerAt,
+  dropDepartedServers,
+} from "./membership-changes.ts";
+import { sharedNames } from "./discovery.ts";
+import type {
+  ClusterSurveys,
+  UploadCluster,
+  UploadTransfer,
+  UploaderState,
+  UploaderOperation,
+} from "../state.ts";
+
+const SURVEY_DEADLINE_MS = 10_000;
+const PAUSE_MS = 1_000;
+/** The longest pause between surveys grows with the cluster, because a survey sends requests to every server. */
+const PAUSE_MS_PER_SERVER = 100;
+const PAUSE_MS_SMALL_CLUSTER = 4_000;
+const PAUSE_MS_MAX = 30_000;
+const FALLBACK_ENTRY_POINTS_MAX = 8;
+/** An upload normally starts its first survey only after running for this long. */
+const FIRST_SURVEY_DELAY_MS = 2_000;
+/** If only one server accepted the upload, how long completion waits for a survey to reveal its silent peers. */
+const SINGLE_SERVER_WAIT_MS = 1_000;
+/** How long the report of a failure waits for the first survey. */
+const FAILURE_REPORT_WAIT_MS = 2_000;
+
+export function createSurveys(now: Now): ClusterSurveys {
+  return {
+    survey: null,
+    completedCount: 0,
+    nextAt: now.mono,
+    isFollowUp: false,
+    areEntryPointsDown: false,
+    seen: new Map(),
+  };
+}
+
+export function surveyWhenDue(state: UploaderState, cluster: UploadCluster, now: Now, out: Effect[]): void {
+  const { surveys } = cluster;
+  if (surveys.survey !== null) {
+    if (now.mono >= wakeAt(surveys.survey)) stepSurvey(state, cluster, { kind: "wake" }, now, out);
+    return;
+  }
+  const isWanted = state.transfers.some((each) => each.cluster === cluster && needsSurvey(state, each, now));
+  if (isWanted && now.mono >= surveys.nextAt) startSurvey(state, cluster, now, out);
+}
+
+function startSurvey(state: UploaderState, cluster: UploadCluster, now: Now, out: Effect[]): void {
+  const { surveys, job } = cluster;
+  const accepting = surveys.areEntryPointsDown
+    ? state.transfers.flatMap((each) => (each.cluster === cluster ? [...each.accepted] : []))
+    : [];
+  const fallback = [...new Set(accepting)].filter((address) => !cluster.initial.has(address));
+  const entryPoints = [...job.entryPoints, ...fallback.slice(-FALLBACK_ENTRY_POINTS_MAX)];
+  const config = { path: null, entryPoints, deadlineMs: SURVEY_DEADLINE_MS, holdings: false };
+  surveys.survey = createSurvey(config, now);
+  stepSurvey(state, cluster, { kind: "wake" }, now, out);
+}
+
+function needsSurvey({ config }: UploaderState, transfer: UploadTransfer, now: Now): boolean {
+  const { signed, finished, accepted, rejected, clocks, startedAt } = transfer;
+  if (signed === null || finished !== null || accepted.size + rejected.size === 0) return false;
+  const isLong = now.mono - startedAt >= FIRST_SURVEY_DELAY_MS;
+  return config.confirm === "all" || clocks === "wanted" || isLong || hasSingleServer(transfer);
+}
+
+/**
+ * Returns true if exactly one server accepted the upload and reported no peers: it either has none or cannot see them.
+ */
+function hasSingleServer({ accepted, conns, discovered, machineAt }: UploadTransfer): boolean {
+  if (accepted.size !== 1 || [...conns.values()].includes("asked")) return false;
+  const acceptingMachines = [...accepted].map((address) => machineAt.get(address));
+  return [...discovered.keys()].every((machine) => acceptingMachines.includes(machine));
+}
+
+/**
+ * Returns true if completion should wait briefly for a survey, because the only known server may have silent peers to
+ * report.
+ */
+export function awaitsPeerDiscovery(state: UploaderState, transfer: UploadTransfer, now: Now): boolean {
+  const { cluster } = transfer;
+  if (cluster.surveys.completedCount > 0 || !hasSingleServer(transfer)) return false;
+  transfer.receivedAt ??= now.mono;
+  if (now.mono - transfer.receivedAt < SINGLE_SERVER_WAIT_MS) return true;
+  if (cluster.surveys.survey !== null) storeResults(state, cluster, cluster.surveys.survey);
+  return false;
+}
+
+/**
+ * Returns true if a failure report should wait for the first survey, which may explain it. Starts that survey if
+ * necessary.
+ */
+export function awaitsFailureDiagnosis(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): boolean {
+  const { cluster } = transfer;
+  const { surveys } = cluster;
+  if (surveys.completedCount === 0 && surveys.survey === null) startSurvey(state, cluster, now, out);
+  if (surveys.completedCount > 0 || surveys.survey === null) return false;
+  if (!isOverdue(transfer, now)) return true;
+  storeResults(state, cluster, surveys.survey);
+  return false;
+}
+
+/**
+ * Returns true if completion must wait for the clock skew report. Once overdue, that needs only the rejecting servers'
+ * times.
+ */
+export function awaitsClocks(transfer: UploadTransfer, now: Now, out: Effect[]): boolean {
+  const { survey } = transfer.cluster.surveys;
+  if (survey !== null && isOverdue(transfer, now)) reportKnownClocks(transfer, survey, now, out);
+  return transfer.clocks === "wanted";
+}
+
+function isOverdue({ decidedAt }: UploadTransfer, now: Now): boolean {
+  return decidedAt !== null && now.mono - decidedAt >= FAILURE_REPORT_WAIT_MS;
+}
+
+/** Forwards a response to the survey that requested it. Responses for a finished survey are dropped. */
+export function handleSurveyResponse(
+  state: UploaderState,
+  { cluster, survey, op }: Extract<UploaderOperation, { kind: "survey" }>,
+  event: Extract<Event, { kind: "resolved" | "http_got" }>,
+  now: Now,
+  out: Effect[],
+): void {
+  if (cluster.surveys.survey === survey) stepSurvey(state, cluster, { ...event, op }, now, out);
+}
+
+function stepSurvey(
+  state: UploaderState,
+  cluster: UploadCluster,
+  event: Event,
+  now: Now,
+  out: Effect[],
+): void {
+  const { survey } = cluster.surveys;
+  if (survey === null) return;
+  for (const effect of step(survey, event, now)) {
+    if (effect.kind === "resolve" || effect.kind === "http_get")
+      out.push({
+        ...effect,
+        op: registerOperation(state, { kind: "survey", cluster, survey, op: effect.op }),
+      });
+    if (effect.kind === "stopped") handleSurveyEnded(state, cluster, survey, now, out);
+  }
+  // Store preliminary results, because retries take seconds and an upload with a short deadline should still name
+  // silent servers.
+  if (event.kind === "wake" && cluster.surveys.completedCount === 0 && isRetrying(survey))
+    storeResults(state, cluster, survey);
+  reportClocksEarly(state, cluster, survey, now, out);
+}
+
+/**
+ * Reports clock skew without waiting for the retries of unrelated servers, because the upload cannot end before that
+ * report.
+ */
+function reportClocksEarly(
+  state: UploaderState,
+  cluster: UploadCluster,
+  survey: SurveyState,
+  now: Now,
+  out: Effect[],
+): void {
+  for (const transfer of state.transfers)
+    if (transfer.cluster === cluster && transfer.clocks === "wanted" && isRetrying(survey))
+      reportKnownClocks(transfer, survey, now, out);
+}
+
+function reportKnownClocks(transfer: UploadTransfer, survey: SurveyState, now: Now, out: Effect[]): void {
+  if (transfer.clocks !== "wanted") return;
+  const machines = surveyResults(survey, transfer.job.path).filter(
+    ({ isConfigured }) => isConfigured !== false,
+  );
+  if (areRefusingClocksKnown(transfer, machines)) reportClockSkew(transfer, machines, now, out);
+}
+
+function handleSurveyEnded(
+  state: UploaderState,
+  cluster: UploadCluster,
+  survey: SurveyState,
+  now: Now,
+  out: Effect[],
+): void {
+  const { surveys } = cluster;
+  surveys.survey = null;
+  surveys.completedCount += 1;
+  surveys.areEntryPointsDown = ![...cluster.initial].some((each) => survey.servers.get(each)?.hasResponded);
+  surveys.isFollowUp = dropDepartedServers(state, cluster, survey, now, out) && !surveys.isFollowUp;
+  const longest = Math.max(PAUSE_MS_SMALL_CLUSTER, PAUSE_MS_PER_SERVER * survey.servers.size);
+  const pause = Math.min(PAUSE_MS_MAX, longest, PAUSE_MS * 2 ** Math.min(surveys.completedCount - 1, 16));
+  surveys.nextAt = (now.mono + (surveys.isFollowUp ? 0 : pause)) as MonoMs;
+  storeResults(state, cluster, survey);
+  addJoinedServers(state, cluster, survey, out);
+  for (const transfer of state.transfers) {
+    if (transfer.cluster !== cluster) continue;
+    const machines = surveys.seen.get(transfer.job.path)?.machines ?? [];
+    addSurveyedServers(transfer, state.config.confirm === null ? atOtherPorts(transfer, machines) : machines);
+    reportClockSkew(transfer, machines, now, out);
+  }
+}
+
+/**
+ * Returns the servers on other ports. Peers do not report them (see `client/peer-names.ts`), but the upload waits for them too.
+ */
+function atOtherPorts(
+  { accepted }: UploadTransfer,
+  machines: readonly SurveyedServer[],
+): readonly SurveyedServer[] {
+  const portOf = (address: Address): string => address.slice(hostOf(address).length);
+  const ports = new Set([...accepted].map(portOf));
+  return ports.size === 0
+    ? []
+    : machines.filter(({ addresses }) => !addresses.some((each) => ports.has(portOf(each))));
+}
+
+/** Stores the survey's current results for each path that is being uploaded. */
+function storeResults(state: UploaderState, { surveys }: UploadCluster, survey: SurveyState): void {
+  for (const { job, cluster } of state.transfers) {
+    if (cluster.surveys !== surveys) continue;
+    const { path } = job;
+    const members = currentMembers(
+      cluster,
+      survey,
+      surveyResults(survey, path),
+      surveys.seen.get(path)?.machines ?? [],
+    );
+    const machines = members.filter(({ isConfigured }) => isConfigured !== false);
+    const byMachine = new Map(
+      machines.flatMap((each) => (each.machine === null ? [] : [[each.machine, each]])),
+    );
+    surveys.seen.set(path, { machines, byMachine });
+  }
+}
+
+/**
+ * Adds responding servers that no peer has reported to the transfer. Also records the address of a known server whose
+ * name does not resolve for this client, or resolves to several servers.
+ */
+function addSurveyedServers(transfer: UploadTransfer, machines: readonly SurveyedServer[]): void {
+  const { cluster, discovered, machineAt } = transfer;
+  const shared = sharedNames(transfer);
+  for (const { address, machine, answered } of machines) {
+    if (!answered || machine === null) continue;
+    const peerName = discovered.get(machine as MachineId);
+    if (peerName !== undefined) {
+      if (shared.has(peerName) || cluster.candidates.get(peerName)?.length === 0)
+        machineAt.set(address, machine as MachineId);
+      continue;
+    }
+    if (!discoverServerAt(transfer, machine as MachineId, address)) return;
+  }
+}
+
+/** Returns the servers with a duplicate machine ID. A message that carries such an ID could refer to any of them. */
+export function duplicateIdServersOf({ cluster, job }: UploadTransfer): readonly SurveyedServer[] {
+  return (cluster.surveys.seen.get(job.path)?.machines ?? []).filter(({ isCopy }) => isCopy);
+}
+
+export function surveyedServerAt({ cluster, job }: UploadTransfer, address: Address): SurveyedServer | null {
+  const machines = cluster.surveys.seen.get(job.path)?.machines ?? [];
+  return machines.find(({ addresses }) => addresses.includes(address)) ?? null;
+}

@@ -1,0 +1,365 @@
+/**
+ * Offers an upload to servers of a cluster, and handles their responses and receipts.
+ *
+ * Peers that servers have reported as configured for the path are tried before the remaining entry points.
+ */
+import { escapeBytes } from "../../../core/index/format/escape.ts";
+import { findNonUtf8File } from "../../../core/index/format/non-utf8-names.ts";
+import type { Effect } from "../../../boundary/effect.ts";
+import type { Address, ConnId, ImageId, MachineId, MonoMs, Now } from "../../../core/model/ids.ts";
+import { shuffle } from "../../../core/base/prng.ts";
+import type { ServerName } from "../../../boundary/upload-events.ts";
+import {
+  sendRpcRequest,
+  handleConnClosed,
+  connectionTo,
+  mayDial,
+  sendRpcMessage,
+  connSupports,
+} from "../../../rpc/connections.ts";
+import { PUSHED_INDEX_BYTES_MAX } from "../../../core/wire/limits.ts";
+import { machineAtAddress, serverNameOf } from "../cluster/addresses.ts";
+import { isLaggingRejection } from "./lagging-servers.ts";
+import { TIMESTAMP_IN_FUTURE } from "../cluster/clock-skew.ts";
+import { DIRECT_OFFERS_MAX, directOfferTargets } from "./direct-offers.ts";
+import { outstandingServerNames } from "../progress/completion.ts";
+import type { Notification, Request, Response } from "../../../core/wire/messages/message.ts";
+import { discoverServer, discoverHosts, resolveCandidate, qualifiedName } from "../cluster/discovery.ts";
+import { connectionLimitFor, usableConnections, assignShares, isClusterAddress } from "./share-assignment.ts";
+import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
+
+/** Rejection reasons that apply to one server only, so that another server may still accept the upload. */
+const TRY_ELSEWHERE_REASONS = ["no_config"];
+/** Rejection reasons that mean another version has superseded ours. Every server will eventually report the same. */
+const SUPERSEDED_REASONS = ["superseded_by_newer", "older_than_present", "taken_back", "canary_failed"];
+/** Rejection reasons that concern our signature, and so hold even if the server already has the image. */
+const SIGNATURE_REASONS = [
+  "signature_mismatch",
+  "already_removed",
+  "dir_is_append_only",
+  TIMESTAMP_IN_FUTURE,
+];
+/** Rejection reasons that a weak append tolerates: the path already has an image, or one is being downloaded there. */
+const ALREADY_EXISTS = "already_exists";
+const DOWNLOAD_IN_PROGRESS = "already_uploading_different_version";
+const BUSY_RETRY_MS = 5_000;
+/** Reason code for a server whose release does not support canary uploads. */
+const CANARY_UNSUPPORTED = "canary_unknown";
+
+/** Dials servers until the transfer has enough connections, preferring reported peers to entry points. */
+export function connectTransfer(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): void {
+  const { cluster } = transfer;
+  for (const name of cluster.candidates.keys()) resolveCandidate(state, cluster, name, out);
+  const connections = connectionLimitFor(state, transfer);
+  if (transfer.conns.size >= connections) return;
+  let left = connections - usableConnections(state, transfer).length;
+  if (left <= 0) return;
+  // Filter before shuffling, because in a large cluster there is usually no server left to dial.
+  const isDialable = (address: Address): boolean =>
+    !transfer.rejected.has(address) &&
+    !state.links.dialled.has(address) &&
+    mayDial(state.links, address, now.mono);
+  const reported: Address[] = [];
+  for (const addresses of cluster.candidates.values())
+    for (const address of addresses ?? []) if (isDialable(address)) reported.push(address);
+  const initial = [...cluster.initial].filter(isDialable);
+  for (const address of new Set([...shuffle(state.prng, reported), ...shuffle(state.prng, initial)])) {
+    if (left === 0) break;
+    if (connectionTo(state.links, address, now.mono, out) !== null) left -= 1;
+  }
+}
+
+export function announceTransfer(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): void {
+  const connections = connectionLimitFor(state, transfer);
+  for (const address of directOfferTargets(transfer)) {
+    if (transfer.conns.size >= connections + DIRECT_OFFERS_MAX) break;
+    transfer.cluster.named.add(address); // notifications are accepted only from known addresses
+    const conn = connectionTo(state.links, address, now.mono, out);
+    if (conn !== null) sendOffer(state, transfer, { conn, oldImage: null }, now, out);
+  }
+  if (transfer.conns.size >= connections) return;
+  for (const conn of usableConnections(state, transfer)) {
+    if (transfer.conns.size >= connections) return;
+    sendOffer(state, transfer, { conn, oldImage: transfer.job.oldImage }, now, out);
+  }
+}
+
+/** Sends the upload request, if the connection is open and does not carry this transfer yet. */
+function sendOffer(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  { conn, oldImage }: { readonly conn: ConnId; readonly oldImage: ImageId | null },
+  now: Now,
+  out: Effect[],
+): void {
+  const { job, signed, source } = transfer;
+  const image = source.index?.image;
+  if (signed === null || image === undefined) return;
+  const connection = state.links.conns.get(conn);
+  if (transfer.conns.has(conn) || connection?.open !== true) return;
+  if (now.mono < (transfer.busyUntil.get(connection.address) ?? 0)) return;
+  // Do not retry a superseded upload: 0.6.12 does not compare timestamps, so it would replace the newer version.
+  if (transfer.supersededAt !== null && transfer.busyUntil.has(connection.address)) return;
+  const upload = { path: job.path, image, ...signed };
+  if (signed.canary !== undefined && !connSupports(state.links, conn, "canary")) {
+    refuseCanary(transfer, connection.address, out);
+    return;
+  }
+  const request: Request =
+    job.mode === "replace" ? { type: "ReplaceDir", oldImage, ...upload } : { type: "AppendDir", ...upload };
+  sendRpcMessage(
+    state.links,
+    conn,
+    { kind: "notification", notification: { type: "PublishImage", image } },
+    out,
+  );
+  const until = (now.mono + state.config.limits.requestMs * 3) as MonoMs;
+  if (
+    sendRpcRequest(
+      state.links,
+      conn,
+      request,
+      until,
+      { kind: "upload", at: state.transfers.indexOf(transfer), conn },
+      out,
+    )
+  ) {
+    transfer.conns.set(conn, "asked");
+    transfer.announced = true;
+    // Must precede the index, so that the server knows its share before it requests blocks.
+    assignShares(state, transfer, out);
+    const { text } = source;
+    if (text !== null && text.length <= PUSHED_INDEX_BYTES_MAX && connSupports(state.links, conn, "follow"))
+      sendRpcMessage(
+        state.links,
+        conn,
+        { kind: "notification", notification: { type: "Index", image, text } },
+        out,
+      );
+  }
+}
+
+/**
+ * Treats a server without canary support as rejecting the upload, because it would commit and spread the version at
+ * once.
+ */
+function refuseCanary(transfer: UploadTransfer, host: Address, out: Effect[]): void {
+  const subject = reportSubjectOf(transfer);
+  transfer.rejected.set(host, { reason: CANARY_UNSUPPORTED, fatal: true });
+  if (subject !== null)
+    emitReport(out, { type: "rejected", host, reason: CANARY_UNSUPPORTED, fatal: true, ...subject });
+}
+
+/**
+ * Returns true if the upload stops a release. 0.6.12 cannot cancel a download, so it rejects this until the download
+ * ends.
+ */
+function stopsRelease({ job }: UploadTransfer): boolean {
+  return job.signedAt !== undefined && job.oldImage === null;
+}
+
+/** Handles a server's response to an upload request. */
+export function handleUploadResponse(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  conn: ConnId,
+  message: Response,
+  now: Now,
+  out: Effect[],
+): void {
+  const address = state.links.conns.get(conn)?.address;
+  const subject = reportSubjectOf(transfer);
+  if (address === undefined || subject === null) return;
+  if (message.type === "Error") {
+    transfer.conns.delete(conn);
+    transfer.rejected.set(address, { reason: message.text, fatal: true });
+    return emitReport(out, {
+      type: "rejected",
+      host: address,
+      reason: message.text,
+      fatal: true,
+      ...subject,
+    });
+  }
+  if (message.type !== "AppendDir" && message.type !== "ReplaceDir") return;
+  discoverHosts(transfer, address, message.hosts, message.details);
+  const isWeak = transfer.job.mode === "append_weak";
+  if (message.reason === DOWNLOAD_IN_PROGRESS && (isWeak || stopsRelease(transfer))) {
+    // The server is downloading another image. Retry until it has committed or aborted that download.
+    if (!transfer.busyUntil.has(address))
+      emitReport(out, {
+        type: "rejected",
+        host: address,
+        reason: DOWNLOAD_IN_PROGRESS,
+        fatal: false,
+        ...subject,
+      });
+    transfer.busyUntil.set(address, (now.mono + BUSY_RETRY_MS) as MonoMs);
+    transfer.conns.delete(conn);
+    return;
+  }
+  transfer.busyUntil.delete(address);
+  const weak = isWeak && message.reason === ALREADY_EXISTS;
+  if (message.accepted || weak) {
+    transfer.conns.set(conn, "accepted");
+    transfer.accepted.add(address);
+    if (weak) {
+      transfer.doneAt.add(address);
+      transfer.foundExistingImage = true;
+    }
+    return emitReport(out, { type: "accepted", host: address, ...subject });
+  }
+  const reason = message.reason ?? "unknown";
+  const isBehind = isLaggingRejection(transfer, reason);
+  const fatal = !TRY_ELSEWHERE_REASONS.includes(reason) && !isBehind;
+  if (SUPERSEDED_REASONS.includes(reason)) transfer.supersededAt ??= now.mono;
+  if (reason === TIMESTAMP_IN_FUTURE && transfer.clocks === "alike") transfer.clocks = "wanted";
+  transfer.conns.delete(conn);
+  transfer.rejected.set(address, { reason, fatal });
+  if (!isBehind) emitReport(out, { type: "rejected", host: address, reason, fatal, ...subject });
+}
+
+/** Handles a receipt or an abort notification, which the sender may have forwarded for a peer. */
+export function handleUploadNotification(
+  state: UploaderState,
+  conn: ConnId,
+  message: Notification,
+  now: Now,
+  out: Effect[],
+): void {
+  if (message.type !== "ReceivedImage" && message.type !== "AbortedImage") return;
+  const address = state.links.conns.get(conn)?.address;
+  for (const transfer of state.transfers) {
+    const subject = reportSubjectOf(transfer);
+    if (subject === null || transfer.job.path !== message.path || address === undefined) continue;
+    if (!isClusterAddress(transfer, address)) continue;
+    if (message.image !== subject.image) {
+      // A receipt for another image does not count for ours, but it means that a weak append can be retried now.
+      if (transfer.job.mode === "append_weak") transfer.busyUntil.clear();
+      continue;
+    }
+    // If the server has not responded to us yet, this abort refers to another client's earlier upload of the same
+    // image.
+    if (message.type === "AbortedImage" && !message.forwarded && transfer.conns.get(conn) === "asked")
+      continue;
+    const { machine, hostname: host } = message;
+    if (!discoverServer(transfer, machine, qualifiedName(transfer.cluster, address, host))) continue;
+    if (!message.forwarded) transfer.machineAt.set(address, machine);
+    if (message.type === "AbortedImage") {
+      const detail = message.detail === undefined ? {} : { detail: message.detail };
+      if (SUPERSEDED_REASONS.includes(message.reason)) transfer.supersededAt ??= now.mono;
+      if (!transfer.aborted.has(machine))
+        emitReport(out, {
+          type: "aborted",
+          host,
+          machine,
+          ...identityOf(transfer, machine),
+          ...reasonOf(transfer, message.reason),
+          ...detail,
+          hooks: message.hooks ?? null,
+          ...subject,
+        });
+      transfer.aborted.set(machine, message.reason);
+      if (!message.forwarded) {
+        transfer.conns.delete(conn);
+        transfer.rejected.set(address, { reason: message.reason, fatal: true, ...detail });
+      }
+      continue;
+    }
+    if (!message.forwarded) {
+      transfer.doneAt.add(address);
+      transfer.rejected.delete(address); // the server was busy or aborted, but has since fetched the image from a peer
+    }
+    if (message.hooks?.after === "failed") transfer.hookFailed.add(machine);
+    if (transfer.receipts.has(machine)) {
+      if (message.hooks !== undefined)
+        emitReport(out, { type: "hooks", machine, hooks: message.hooks, ...subject });
+      continue;
+    }
+    transfer.receipts.set(machine, host);
+    transfer.aborted.delete(machine);
+    if (message.forwarded) clearRejection(transfer, machine);
+    emitReport(out, {
+      type: "received",
+      host,
+      machine,
+      ...identityOf(transfer, machine),
+      forwarded: message.forwarded,
+      waitingFor: outstandingServerNames(transfer),
+      hooks: message.hooks ?? null,
+      ...subject,
+    });
+    transfer.safe = true;
+    emitReport(out, { type: "safe", servers: transfer.receipts.size, ...subject });
+  }
+}
+
+/**
+ * Clears a server's rejection after a peer has forwarded its receipt. Rejections about a newer version or about our
+ * signature stay, because the receipt may predate that version and does not cover the signature.
+ */
+function clearRejection(transfer: UploadTransfer, machine: MachineId): void {
+  const { rejected } = transfer;
+  for (const [address, { reason }] of rejected) {
+    if (SUPERSEDED_REASONS.includes(reason) || SIGNATURE_REASONS.includes(reason)) continue;
+    if (machineAtAddress(transfer, address) === machine) rejected.delete(address);
+  }
+}
+
+/** Adds the offending file name to an `index_not_text` abort, because the server sends only the reason code. */
+function reasonOf(
+  { source }: UploadTransfer,
+  reason: string,
+): { readonly reason: string; readonly file?: string } {
+  const file = reason === "index_not_text" && source.index !== null ? findNonUtf8File(source.index) : null;
+  return file === null ? { reason } : { reason, file: escapeBytes(file) };
+}
+
+/**
+ * Returns a machine's address and host name for a report. The `host` in a receipt may be just a name from a peer list.
+ */
+function identityOf(transfer: UploadTransfer, machine: MachineId): Pick<ServerName, "address" | "hostname"> {
+  const { address, hostname } = serverNameOf(transfer, machine);
+  return { address, hostname };
+}
+
+export function handleUploadConnectionClosed(
+  state: UploaderState,
+  conn: ConnId,
+  now: Now,
+  out: Effect[],
+): void {
+  const address = state.links.conns.get(conn)?.address;
+  const wasOpen = state.links.conns.get(conn)?.open === true;
+  handleConnClosed(state.links, conn, now.mono);
+  for (const transfer of state.transfers) {
+    if (!transfer.conns.delete(conn) && wasOpen) continue;
+    if (!wasOpen && transfer.signed !== null && address !== undefined)
+      reportUnreachable(transfer, address, out);
+  }
+}
+
+/** Reports the entry points that could not be reached while the source was still being scanned and signed. */
+export function reportUnreachableEntryPoints(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  out: Effect[],
+): void {
+  for (const address of transfer.cluster.initial)
+    if (state.links.failures.has(address)) reportUnreachable(transfer, address, out);
+}
+
+function reportUnreachable({ cluster }: UploadTransfer, host: Address, out: Effect[]): void {
+  if (!cluster.initial.has(host)) return;
+  emitReport(out, { type: "unreachable", cluster: cluster.job.name, host, reason: "no connection" });
+}

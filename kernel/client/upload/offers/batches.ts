@@ -1,0 +1,86 @@
+/**
+ * Sends a large number of uploads to a cluster in batches.
+ *
+ * A server tracks at most 256 paths and images per connection (`watchesPerConnMax`), and forgets them only when the
+ * connection closes. Each batch therefore uses its own connections.
+ *
+ *   queued -> in the current batch -> finished
+ *      ^-----------/  some server has the image, but the upload is slow to finish: it is offered again after the others
+ */
+import type { Effect } from "../../../boundary/effect.ts";
+import type { Now } from "../../../core/model/ids.ts";
+import { isClusterAddress } from "./share-assignment.ts";
+import type { UploadCluster, UploadTransfer, UploadBatch, UploaderConfig, UploaderState } from "../state.ts";
+import { finishIfDecided } from "../progress/completion.ts";
+
+/**
+ * An upload that only awaits more receipts is requeued this long after its early-success time, and within a minute at
+ * most.
+ */
+const REQUEUE_DELAY_MS = 1_000;
+const BATCH_MS_MAX = 60_000;
+
+/**
+ * Creates the first batch for a cluster and queues the rest.
+ *
+ * @param all all uploads to the cluster
+ */
+export function createFirstBatch(
+  cluster: UploadCluster,
+  all: readonly UploadTransfer[],
+  { turnUploads }: UploaderConfig,
+): UploadBatch {
+  const [transfers, waiting] = [all.slice(0, turnUploads), all.slice(turnUploads)];
+  return { cluster, transfers, waiting, closing: [], isUnreachable: false };
+}
+
+export function activeTransfers({ batches }: UploaderState): readonly UploadTransfer[] {
+  return batches.flatMap(({ transfers }) => transfers);
+}
+
+/** Starts the next batch once the connections of the previous one have closed. */
+export function beginBatch({ links, config }: UploaderState, batch: UploadBatch, now: Now): void {
+  if (batch.transfers.length > 0 || batch.closing.some((conn) => links.conns.has(conn))) return;
+  batch.transfers = batch.waiting.splice(0, config.turnUploads);
+  for (const transfer of batch.transfers) {
+    transfer.begunAt ??= now.mono;
+    transfer.batchStartedAt = now.mono;
+    if (!batch.isUnreachable) transfer.disconnectedSince = now.mono;
+  }
+}
+
+/** Ends the current batch if other uploads are queued and each of its transfers has finished or can be requeued. */
+export function endBatch(state: UploaderState, batch: UploadBatch, now: Now, out: Effect[]): void {
+  expireQueuedUploads(state, batch, now, out);
+  const { transfers, waiting } = batch;
+  const [first] = transfers;
+  if (first === undefined || waiting.length === 0) return;
+  if (!transfers.every((each) => canLeaveBatch(state, each, now))) return;
+  batch.closing = [...state.links.conns]
+    .filter(([, { address, open }]) => open && isClusterAddress(first, address))
+    .map(([conn]) => conn);
+  for (const conn of batch.closing) out.push({ kind: "close", conn });
+  batch.isUnreachable = transfers.every(({ finished }) => finished?.why === "unreachable");
+  waiting.push(...transfers.filter(({ finished }) => finished === null));
+  batch.transfers = [];
+}
+
+function canLeaveBatch(
+  { config }: UploaderState,
+  { finished, unreportedSince, safe, batchStartedAt }: UploadTransfer,
+  now: Now,
+): boolean {
+  if (finished !== null) return unreportedSince === null;
+  return safe && now.mono - batchStartedAt >= Math.min(BATCH_MS_MAX, config.earlyMs + REQUEUE_DELAY_MS);
+}
+
+/** Applies the deadline to the uploads that are still queued. */
+function expireQueuedUploads(state: UploaderState, batch: UploadBatch, now: Now, out: Effect[]): void {
+  const expired = batch.waiting.filter(({ startedAt }) => now.mono - startedAt >= state.config.deadlineMs);
+  if (expired.length === 0) return;
+  for (const transfer of expired) if (transfer.finished === null) finishIfDecided(state, transfer, now, out);
+  // Keep a failed upload in the queue until it has been reported, which happens only within a batch.
+  batch.waiting = batch.waiting.filter(
+    ({ finished, unreportedSince }) => finished === null || unreportedSince !== null,
+  );
+}

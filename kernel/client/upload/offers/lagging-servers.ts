@@ -1,0 +1,27 @@
+/**
+ * Recognises rejections from lagging servers when an existing image is signed again, as in a rollback.
+ *
+ * A server that does not have the expected old image rejects a conditional replace. Before re-signing, the client has
+ * already checked that condition across the cluster, so such a server is merely behind and will get the version from
+ * its peers. The rejection is reported only if no server receives the upload.
+ */
+import type { Effect } from "../../../boundary/effect.ts";
+import type { UploadSubject } from "../../../boundary/upload-events.ts";
+import { emitReport, type UploadTransfer } from "../state.ts";
+
+const OLD_IMAGE_MISMATCH = "replace_doesnt_match_index";
+
+export function isLaggingRejection({ job }: UploadTransfer, reason: string): boolean {
+  return reason === OLD_IMAGE_MISMATCH && job.known !== undefined;
+}
+
+/** Reports the suppressed rejections, once the upload has ended without any server receiving it. */
+export function reportLaggingRejections(
+  transfer: UploadTransfer,
+  subject: UploadSubject,
+  out: Effect[],
+): void {
+  for (const [host, { reason }] of transfer.rejected)
+    if (isLaggingRejection(transfer, reason))
+      emitReport(out, { type: "rejected", host, reason, fatal: true, ...subject });
+}

@@ -1,0 +1,244 @@
+/**
+ * Decides when a transfer has succeeded or failed, and builds its progress and completion reports.
+ *
+ * The success rules are those of 0.6.12: all servers have the image, or enough of them do after the early-success time.
+ * In addition, a transfer fails immediately when success has become impossible.
+ */
+import { assert } from "../../../core/base/assert.ts";
+import type { Effect } from "../../../boundary/effect.ts";
+import type { Address, MachineId, Now } from "../../../core/model/ids.ts";
+import type { EarlyRule, UploadProgress, UploadEndReason } from "../../../boundary/upload-events.ts";
+import { unqualifiedPeerName } from "../../peer-names.ts";
+import { addressesOfMachine, machineIdentifiedAt } from "../cluster/addresses.ts";
+import { awaitsClocks, awaitsPeerDiscovery, awaitsFailureDiagnosis } from "../cluster/surveys.ts";
+import { reportLaggingRejections } from "../offers/lagging-servers.ts";
+import {
+  isUploadConfirmed,
+  hasPermanentRejection,
+  haveAllServersDecided,
+  isUnconfirmable,
+} from "./confirm.ts";
+import { isHeldForDepartedCanary } from "../cluster/membership-changes.ts";
+import { bytesPerSecond, estimateRemainingMs } from "./throughput.ts";
+import { countAcceptingServers, serversWithImage, serversMissingImage } from "../cluster/server-lists.ts";
+import { updateOverallPercent } from "./server-progress.ts";
+import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
+import { explainMissing, unconfirmedServersOf } from "./wait-reasons.ts";
+
+/** An upload that was never offered fails after no server has been reachable for this long. */
+const UNREACHABLE_TIMEOUT_MS = 3_000;
+
+/** After our version is superseded, how long we wait for the remaining servers to report their outcome. */
+const SUPERSEDED_GRACE_MS = 3_000;
+
+/** Finishes the transfer if its outcome is known and no explanation is still being gathered. */
+export function finishIfDecided(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): void {
+  if (transfer.conns.size > 0) transfer.disconnectedSince = null;
+  else transfer.disconnectedSince ??= now.mono;
+  const why = decideOutcome(state, transfer, now);
+  transfer.decidedAt = why === null ? null : (transfer.decidedAt ?? now.mono);
+  if (why === null || (why !== "deadline" && awaitsClocks(transfer, now, out))) return;
+  if (why === "received" && awaitsPeerDiscovery(state, transfer, now)) return;
+  const isReceivedByAll = why === "received" && !hasPermanentRejection(transfer);
+  const ok = isReceivedByAll && transfer.hookFailed.size === 0;
+  transfer.finished = { ok, why: ok || why !== "received" ? why : isReceivedByAll ? "hook" : "rejected" };
+  transfer.unreportedSince = now.mono;
+  reportOutcome(state, transfer, now, out);
+}
+
+/**
+ * Reports the outcome. A failure is delayed until a survey shows why other servers are missing the image. If the
+ * servers that rejected the upload send receipts during that delay, the outcome is withdrawn and `finishIfDecided` decides again.
+ */
+export function reportOutcome(state: UploaderState, transfer: UploadTransfer, now: Now, out: Effect[]): void {
+  const { finished, unreportedSince, accepted } = transfer;
+  if (finished === null || unreportedSince === null) return;
+  if (
+    finished.why === "rejected" &&
+    !hasPermanentRejection(transfer) &&
+    decideOutcome(state, transfer, now) !== "rejected"
+  ) {
+    transfer.finished = null;
+    transfer.unreportedSince = null;
+    return;
+  }
+  const isEarly =
+    !finished.ok && finished.why !== "deadline" && finished.why !== "may_not_read" && accepted.size > 0;
+  const hasUnexplainedServers =
+    isEarly && serversMissingImage(transfer).some(({ refusal }) => refusal === null);
+  if (hasUnexplainedServers && awaitsFailureDiagnosis(state, transfer, now, out)) return;
+  transfer.unreportedSince = null;
+  const subject = reportSubjectOf(transfer);
+  assert(subject !== null, "a finished transfer has an index");
+  if (transfer.receipts.size === 0) reportLaggingRejections(transfer, subject, out);
+  emitReport(out, {
+    type: "finished",
+    ...finished,
+    servers: [...transfer.receipts.values()],
+    known: countKnownServers(transfer),
+    elapsedMs: unreportedSince - transfer.startedAt,
+    ...subject,
+    ...transferProgressOf(state, transfer),
+  });
+}
+
+export function transferProgressOf(state: UploaderState, transfer: UploadTransfer): UploadProgress {
+  const { config } = state;
+  const bytesTotal = transfer.source.index?.totalBytes ?? 0;
+  const servers = { holders: serversWithImage(transfer), missing: explainMissing(state, transfer) };
+  const percentDone = updateOverallPercent(transfer, servers);
+  return {
+    bytes: transfer.servedBytes,
+    bytesTotal,
+    accepted: [...transfer.accepted],
+    received: [...transfer.receipts.values()],
+    waitingFor: outstandingServerNames(transfer),
+    ...servers,
+    unconfirmed: unconfirmedServersOf(state, transfer),
+    unmet: unmetRules(config, countReceipts(transfer), countKnownServers(transfer)),
+    held: percentDone,
+    bytesPerSecond: bytesPerSecond(transfer.meter),
+    remainingMs: estimateRemainingMs(transfer.meter, bytesTotal, percentDone),
+  };
+}
+
+/**
+ * Returns the early-success rules that are not met. Empty until a server has the image, and with `--confirm`, which has
+ * none.
+ */
+export function unmetRules(
+  config: UploaderState["config"],
+  receiptCount: number,
+  known: number,
+): readonly EarlyRule[] {
+  if (config.confirm !== null || receiptCount === 0) return [];
+  const late: readonly EarlyRule[] = config.earlyMs > config.deadlineMs ? ["timeout"] : [];
+  return [...unmetCounts(config, receiptCount, known), ...late];
+}
+
+function unmetCounts(
+  { earlyHosts, earlyShare }: UploaderState["config"],
+  receiptCount: number,
+  known: number,
+): readonly EarlyRule[] {
+  const required = { hosts: earlyHosts, fraction: Math.ceil((known * earlyShare) / 1000) };
+  return (["hosts", "fraction"] as const).filter((rule) => receiptCount < Math.min(known, required[rule]));
+}
+
+/** Returns the names of the servers that have not reported an outcome yet. */
+export function outstandingServerNames(transfer: UploadTransfer): readonly string[] {
+  const names: string[] = [];
+  for (const [machine, name] of transfer.discovered)
+    if (!hasOutcome(transfer, machine)) names.push(unqualifiedPeerName(name));
+  return names;
+}
+
+function hasFatalRejection({ rejected }: UploadTransfer): boolean {
+  return [...rejected.values()].some(({ fatal }) => fatal);
+}
+
+/** Counts the receipts, excluding those of servers that have left the cluster. */
+function countReceipts({ receipts, discovered }: UploadTransfer): number {
+  let count = 0;
+  for (const machine of receipts.keys()) if (discovered.has(machine)) count += 1;
+  return count;
+}
+
+/** Returns the number of servers that are known to be configured for the path. */
+function countKnownServers(transfer: UploadTransfer): number {
+  return Math.max(transfer.discovered.size, countAcceptingServers(transfer));
+}
+
+/** Returns true if a server has the image, has aborted the download, or has permanently rejected the upload. */
+function hasOutcome(transfer: UploadTransfer, machine: MachineId): boolean {
+  const { receipts, aborted, rejected } = transfer;
+  if (receipts.has(machine) || aborted.has(machine)) return true;
+  if (rejected.size === 0) return false;
+  for (const [address, { fatal }] of rejected)
+    if (fatal && machineIdentifiedAt(transfer, address) === machine) return true;
+  // A rejection from an older server carries no machine ID, so match it by address.
+  const addresses = addressesOfMachine(transfer, machine);
+  return addresses.length > 0 && addresses.every((address) => rejected.get(address)?.fatal === true);
+}
+
+/**
+ * Returns true if the server at this address has the image. If its connection has closed, we rely on a receipt that a
+ * peer has forwarded under the server's name.
+ */
+function isDoneAt(transfer: UploadTransfer, address: Address): boolean {
+  if (transfer.doneAt.has(address)) return true;
+  for (const machine of transfer.receipts.keys())
+    if (addressesOfMachine(transfer, machine).includes(address)) return true;
+  return false;
+}
+
+/**
+ * Applies the success rules of 0.6.12: all servers have the image, or enough of them do after the early-success time.
+ */
+function isReceived({ config }: UploaderState, transfer: UploadTransfer, elapsed: number): boolean {
+  const { accepted, doneAt, rejected } = transfer;
+  const hasOfferInFlight = [...transfer.conns.values()].includes("asked");
+  const allDone =
+    [...accepted].some((address) => doneAt.has(address)) &&
+    [...accepted].every((address) => isDoneAt(transfer, address) || rejected.has(address));
+  if (!hasOfferInFlight && allDone) {
+    const allReported = [...transfer.discovered.keys()].every((machine) => hasOutcome(transfer, machine));
+    if (allReported || transfer.job.mode === "append_weak") return true;
+  }
+  if (elapsed < config.earlyMs) return false;
+  const known = countKnownServers(transfer);
+  const isAnyNeeded = known > 0 && Math.max(config.earlyHosts, config.earlyShare) > 0;
+  return isAnyNeeded && unmetCounts(config, countReceipts(transfer), known).length === 0;
+}
+
+function decideOutcome(state: UploaderState, transfer: UploadTransfer, now: Now): UploadEndReason | null {
+  const { config } = state;
+  const elapsed = now.mono - transfer.startedAt;
+  const hasOfferInFlight = [...transfer.conns.values()].includes("asked");
+  const { accepted, rejected } = transfer;
+  if (config.confirm !== null && !transfer.foundExistingImage) {
+    if (isUploadConfirmed(transfer, config.confirm)) return "received";
+    if (hasPermanentRejection(transfer) && !hasOfferInFlight && haveAllServersDecided(transfer))
+      return "rejected";
+    if (isUnconfirmable(transfer, config.confirm)) return "may_not_read";
+  } else if (isReceived(state, transfer, now.mono - (transfer.begunAt ?? now.mono))) return "received";
+  if (transfer.hasLostBlock) return "source";
+  if (isHeldForDepartedCanary(transfer)) return "canary_left";
+  if (transfer.supersededAt !== null && now.mono - transfer.supersededAt >= SUPERSEDED_GRACE_MS)
+    return "rejected";
+  if (elapsed >= config.deadlineMs) return "deadline";
+  const { cluster } = transfer;
+  // After `no_config`, a peer whose name is still unresolved may serve the path. After any other rejection, none can
+  // help.
+  const awaitsOtherServers = [...cluster.candidates.values()].includes(null) && !hasFatalRejection(transfer);
+  const busy = cluster.resolving > 0 || hasOfferInFlight || awaitsOtherServers;
+  // A server can reject an upload after accepting it, if a newer image arrives or it restarts without ours.
+  const isStillAccepted = [...accepted].some((address) => !rejected.has(address));
+  if (!isStillAccepted && !busy) {
+    const addresses = [...cluster.initial, ...[...cluster.candidates.values()].flatMap((each) => each ?? [])];
+    const failed = (address: Address): boolean =>
+      !state.links.dialled.has(address) && (state.links.failures.get(address)?.count ?? 0) > 0;
+    if (addresses.length > 0 && addresses.every((address) => transfer.rejected.has(address)))
+      return "rejected";
+    const isExhausted = addresses.every((address) => transfer.rejected.has(address) || failed(address));
+    if (isExhausted && transfer.rejected.size > 0) return "rejected";
+    // A server may still need blocks that only we have, so keep reconnecting for as long as servers wait for a block
+    // source.
+    const disconnectedMs = now.mono - (transfer.disconnectedSince ?? now.mono);
+    const timeoutMs = transfer.announced ? config.limits.abandonMs : UNREACHABLE_TIMEOUT_MS;
+    if (isExhausted && disconnectedMs >= timeoutMs) return "unreachable";
+  }
+  // Fail if every server that accepted the upload has aborted it.
+  if (
+    transfer.accepted.size > 0 &&
+    transfer.conns.size === 0 &&
+    transfer.aborted.size >= transfer.accepted.size
+  )
+    return "rejected";
+  return null;
+}

@@ -1,0 +1,303 @@
+/**
+ * Implements `--confirm`: polls each server for its index of the path until that equals the uploaded index, byte for
+ * byte. A server that supports `index-differences` verifies its own index and sends only the image ID.
+ *
+ * We poll the servers that:
+ *
+ * - a peer reports as configured for the path, in a response to the upload or to a poll
+ * - have sent a receipt, directly or through a peer
+ * - were offered the upload
+ * - are in a peer list but have never been seen, because they may be configured for the path
+ *
+ * `relayed-confirm.ts` polls the servers that the client cannot reach directly.
+ */
+import type { Effect } from "../../../boundary/effect.ts";
+import type { Address, ConnId, MachineId, MonoMs, Now } from "../../../core/model/ids.ts";
+import { sendRpcRequest, connectionTo, isConnOpen, connSupports } from "../../../rpc/connections.ts";
+import { isIndexOf } from "../source/re-sign.ts";
+import { isUndecidedConflict } from "../replace-outcome.ts";
+import type { SurveyedServer } from "../../survey/survey.ts";
+import { MAY_NOT_READ } from "../../../boundary/security-mode.ts";
+import { equalBytes } from "../../../core/base/text.ts";
+import type { Response } from "../../../core/wire/messages/message.ts";
+import { confirmerOf, recordConfirmation } from "./confirmations.ts";
+import { duplicateIdServersOf, surveyedServerAt } from "../cluster/surveys.ts";
+import { addressesOfMachine } from "../cluster/addresses.ts";
+import { discoverHosts, resolveCandidate, sharedNames } from "../cluster/discovery.ts";
+import {
+  type ConfirmRequirement,
+  emitReport,
+  reportSubjectOf,
+  type UploadTransfer,
+  type UploaderState,
+} from "../state.ts";
+
+const POLL_BACKOFF_MS = 2_000;
+const POLL_BACKOFF_MS_MAX = 30_000; // matches the longest reconnection backoff
+const POLLS_IN_FLIGHT_MAX = 8; // each response may be an index of several megabytes
+/**
+ * Number of surveys that try to read a confirming server's status pages before we give up, since a proxy may block
+ * them.
+ */
+const SURVEYS_MIN = 3;
+
+/**
+ * Polls servers for confirmation: immediately after their receipt, and otherwise periodically, because a receipt can be
+ * lost.
+ */
+export function pollForConfirmations(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): void {
+  if (state.config.confirm === null || transfer.receipts.size === 0) return;
+  const { confirmPolls, receipts, doneAt } = transfer;
+  for (const name of transfer.discovered.values()) resolveCandidate(state, transfer.cluster, name, out);
+  let inFlight = [...confirmPolls.values()].filter((poll) => poll.open && now.mono < poll.until).length;
+  for (const [server, serverAddresses] of serversToConfirm(transfer)) {
+    const reported =
+      receipts.has(server as MachineId) || serverAddresses.some((address) => doneAt.has(address));
+    for (const address of serverAddresses) {
+      if (inFlight >= POLLS_IN_FLIGHT_MAX) return;
+      if (transfer.confirmed.has(address)) continue;
+      const before = confirmPolls.get(address) ?? {
+        open: false,
+        until: nextPollTime(now, 1),
+        reported: false,
+        tries: 0,
+      };
+      confirmPolls.set(address, before);
+      const hasNewReceipt = reported && !before.reported;
+      if (now.mono < before.until && (before.open || !hasNewReceipt)) continue;
+      const conn = connectionTo(state.links, address, now.mono, out);
+      if (conn === null || !isConnOpen(state.links, conn)) continue;
+      const until = (now.mono + state.config.limits.requestMs * 3) as MonoMs;
+      const tag = { kind: "confirm", at: state.transfers.indexOf(transfer), conn } as const;
+      if (
+        !sendRpcRequest(
+          state.links,
+          conn,
+          { type: "GetIndexAt", path: transfer.job.path, idOnly: true },
+          until,
+          tag,
+          out,
+        )
+      )
+        continue;
+      confirmPolls.set(address, { open: true, until, reported, tries: hasNewReceipt ? 1 : before.tries + 1 });
+      inFlight += 1;
+    }
+  }
+}
+
+/**
+ * Returns the time of the next poll. It backs off exponentially, because each response may be an index of several
+ * megabytes.
+ */
+function nextPollTime(now: Now, tries: number): MonoMs {
+  return (now.mono + Math.min(POLL_BACKOFF_MS_MAX, POLL_BACKOFF_MS * 2 ** Math.min(tries - 1, 16))) as MonoMs;
+}
+
+export function handleConfirmResponse(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  conn: ConnId,
+  message: Response,
+  now: Now,
+  out: Effect[],
+): void {
+  const address = state.links.conns.get(conn)?.address;
+  const subject = reportSubjectOf(transfer);
+  if (address === undefined || subject === null) return;
+  const poll = transfer.confirmPolls.get(address);
+  if (poll !== undefined) Object.assign(poll, { open: false, until: nextPollTime(now, poll.tries) });
+  const responder = message.type === "GetIndexAt" ? (message.details?.machine ?? null) : null;
+  if (responder !== null && !isMember(transfer, address, responder)) {
+    transfer.cluster.book.machineAt.set(address, responder);
+    return;
+  }
+  if (message.type === "Error" && message.text === MAY_NOT_READ) transfer.unreadable.add(address);
+  if (message.type !== "GetIndexAt") return;
+  transfer.unreadable.delete(address);
+  discoverHosts(transfer, address, message.hosts, message.details);
+  const { text } = transfer.source;
+  if (message.data === null || message.isOwing === true) return;
+  const isId = text === null || connSupports(state.links, conn, "index-differences");
+  if (isId ? !isIndexOf(message.data, subject.image) : !equalBytes(message.data, text)) return;
+  const isFirstConfirmation = responder === null || confirmerOf(transfer, responder, []) === null;
+  recordConfirmation(transfer, address, responder);
+  if (isFirstConfirmation)
+    emitReport(out, {
+      type: "confirmed",
+      host: address,
+      servers: countConfirmedServers(transfer),
+      ...subject,
+    });
+}
+
+/** Returns false for a server of another cluster, which a private address may lead to from the client's network. */
+function isMember(
+  { cluster, job, discovered, accepted }: UploadTransfer,
+  address: Address,
+  machine: MachineId,
+): boolean {
+  const isSurveyed = cluster.surveys.seen.get(job.path)?.byMachine.has(machine) === true;
+  return isSurveyed || discovered.has(machine) || cluster.initial.has(address) || accepted.has(address);
+}
+
+/**
+ * Returns true if the required servers have confirmed the image, and no server has a conflicting upload that may
+ * replace it.
+ */
+export function isUploadConfirmed(transfer: UploadTransfer, required: ConfirmRequirement): boolean {
+  const unconfirmed = [...serversToConfirm(transfer)].filter(
+    ([server, serverAddresses]) => !hasConfirmed(transfer, server, serverAddresses),
+  );
+  if (required === "all")
+    return (
+      transfer.confirmed.size > 0 &&
+      unconfirmed.length === 0 &&
+      !transfer.hasTooManyServers &&
+      haveAllListedConfirmed(transfer)
+    );
+  if (countConfirmedServers(transfer) < required) return false;
+  return !unconfirmed.some(([, serverAddresses]) =>
+    serverAddresses.some((address) => mayStillAdopt(transfer, address)),
+  );
+}
+
+/**
+ * Returns true if every machine in the servers' peer lists has confirmed the image, including any that no peer has ever
+ * seen.
+ */
+function haveAllListedConfirmed(transfer: UploadTransfer): boolean {
+  const { seen, completedCount } = transfer.cluster.surveys;
+  const machines = seen.get(transfer.job.path)?.machines ?? [];
+  const isAccountedFor = ({ machine, addresses, answered }: SurveyedServer): boolean =>
+    confirmerOf(transfer, machine, addresses) !== null && (answered || completedCount >= SURVEYS_MIN);
+  return machines.length > 0 && machines.every(isAccountedFor);
+}
+
+/** Returns true if so many servers deny this user read access to the path that confirmation cannot succeed. */
+export function isUnconfirmable(transfer: UploadTransfer, required: ConfirmRequirement): boolean {
+  const { unreadable } = transfer;
+  if (unreadable.size === 0) return false;
+  const deniesRead = (serverAddresses: readonly Address[]): boolean =>
+    serverAddresses.some((address) => unreadable.has(address));
+  return (
+    required === "all" ||
+    [...serversToConfirm(transfer).values()].filter((serverAddresses) => !deniesRead(serverAddresses))
+      .length < required
+  );
+}
+
+/** Returns true if every server has either confirmed the image, rejected it permanently or aborted its download. */
+export function haveAllServersDecided(transfer: UploadTransfer): boolean {
+  const { aborted, rejected, confirmed: confirmedAddresses } = transfer;
+  const refuses = (address: Address) =>
+    rejected.get(address)?.fatal === true && !mayStillAdopt(transfer, address);
+  const hasFailed = (server: string, serverAddresses: readonly Address[]) =>
+    aborted.has(server as MachineId) || serverAddresses.some(refuses);
+  return (
+    confirmedAddresses.size > 0 &&
+    [...serversToConfirm(transfer)].every(
+      ([server, serverAddresses]) =>
+        hasConfirmed(transfer, server, serverAddresses) || hasFailed(server, serverAddresses),
+    )
+  );
+}
+
+/**
+ * Returns true if some server has permanently rejected or aborted the upload, and has not confirmed the image since.
+ */
+export function hasPermanentRejection(transfer: UploadTransfer): boolean {
+  const { aborted, rejected } = transfer;
+  const holding = [...serversToConfirm(transfer)].filter(([server, serverAddresses]) =>
+    hasConfirmed(transfer, server, serverAddresses),
+  );
+  const machines = new Set(holding.map(([server]) => server));
+  const addresses = new Set(holding.flatMap(([, serverAddresses]) => serverAddresses));
+  return (
+    [...aborted.keys()].some((machine) => !machines.has(machine)) ||
+    [...rejected].some(([address, { fatal }]) => fatal && !addresses.has(address))
+  );
+}
+
+/** Returns true if a server rejected the upload because of a conflict that we may still win through anti-entropy. */
+function mayStillAdopt({ rejected }: UploadTransfer, address: Address): boolean {
+  return isUndecidedConflict(rejected.get(address)?.reason ?? "");
+}
+
+export function countConfirmedServers(transfer: UploadTransfer): number {
+  return new Set(
+    [...serversToConfirm(transfer)].flatMap(
+      ([server, serverAddresses]) => confirmerFor(transfer, server, serverAddresses) ?? [],
+    ),
+  ).size;
+}
+
+function hasConfirmed(
+  transfer: UploadTransfer,
+  server: string,
+  serverAddresses: readonly Address[],
+): boolean {
+  return confirmerFor(transfer, server, serverAddresses) !== null;
+}
+
+/**
+ * Returns the identity whose confirmation counts for a server, or null if it has not confirmed.
+ *
+ * @param server a key of `serversToConfirm`: a machine ID or an address
+ */
+function confirmerFor(
+  transfer: UploadTransfer,
+  server: string,
+  serverAddresses: readonly Address[],
+): string | null {
+  if (transfer.discovered.has(server as MachineId)) return confirmerOf(transfer, server, serverAddresses);
+  // A server that we know only by address may have confirmed at another address, through a port forward.
+  const seen = surveyedServerAt(transfer, server as Address);
+  const elsewhere = seen === null || seen.isCopy ? null : confirmerOf(transfer, seen.machine, []);
+  return elsewhere ?? confirmerOf(transfer, null, serverAddresses);
+}
+
+/**
+ * Returns the servers that must be polled, with their addresses.
+ *
+ * Discovered servers are keyed by machine ID; one whose name does not resolve has no address and cannot be polled.
+ * Other servers that accepted the upload, or may still adopt it, are keyed by address. So are servers with a duplicate
+ * machine ID, and the unidentified addresses of a shared name, so that one server cannot confirm on behalf of another.
+ */
+function serversToConfirm(transfer: UploadTransfer): ReadonlyMap<string, readonly Address[]> {
+  const { cluster, discovered, machineAt, accepted, rejected } = transfer;
+  const servers = new Map<string, Address[]>();
+  const shared = sharedNames(transfer);
+  for (const [machine, name] of discovered)
+    servers.set(machine, [
+      ...(shared.has(name) ? addressesOfMachine(transfer, machine) : (cluster.candidates.get(name) ?? [])),
+    ]);
+  for (const [address, machine] of machineAt) servers.get(machine)?.push(address);
+  for (const [machine, seen] of cluster.surveys.seen.get(transfer.job.path)?.byMachine ?? []) {
+    const serverAddresses = servers.get(machine);
+    if (seen.answered && serverAddresses?.includes(seen.address) === false)
+      serverAddresses.push(seen.address);
+  }
+  const named = new Set([...servers.values()].flat());
+  const others = [
+    ...accepted,
+    ...[...rejected.keys()].filter((address) => mayStillAdopt(transfer, address)),
+    ...[...shared].flatMap((name) => cluster.candidates.get(name) ?? []),
+  ];
+  for (const address of others) if (!named.has(address)) servers.set(address, [address]);
+  if (shared.size > 0)
+    for (const [machine, name] of discovered)
+      if (shared.has(name) && servers.get(machine)?.length === 0) servers.delete(machine);
+  for (const { machine, address, addresses } of duplicateIdServersOf(transfer)) {
+    for (const [server, serverAddresses] of servers)
+      if (server === machine || serverAddresses.some((each) => addresses.includes(each)))
+        servers.delete(server);
+    servers.set(address, [...addresses]);
+  }
+  return servers;
+}

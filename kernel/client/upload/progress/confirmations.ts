@@ -1,0 +1,53 @@
+/**
+ * Records which servers have confirmed an upload.
+ *
+ * A confirmation counts for the machine that sent it, not for the address that we dialled. Behind a port forward or a
+ * load balancer, several addresses may lead to one machine, and one address to several machines.
+ */
+import type { Address, MachineId } from "../../../core/model/ids.ts";
+import type { UploadTransfer } from "../state.ts";
+import { surveyedServerAt } from "../cluster/surveys.ts";
+
+/**
+ * Records a confirmation that arrived from `address`.
+ *
+ * @param responder the sender's machine ID, or null for an older server, which does not report it
+ */
+export function recordConfirmation(
+  transfer: UploadTransfer,
+  address: Address,
+  responder: MachineId | null,
+): void {
+  transfer.confirmed.add(address);
+  if (responder === null) return;
+  transfer.confirmedAt.set(address, responder);
+  transfer.confirmedMachines.add(responder);
+}
+
+/**
+ * Returns the identity whose confirmation counts for a server, or null if there is none. Equal results mean the same
+ * server.
+ *
+ * @param machine the server's machine ID, or null if it is known only by its addresses
+ */
+export function confirmerOf(
+  transfer: UploadTransfer,
+  machine: string | null,
+  addresses: readonly Address[],
+): string | null {
+  const byMachine = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine;
+  const hasDuplicateId = machine !== null && byMachine?.get(machine)?.isCopy === true;
+  if (!hasDuplicateId && transfer.confirmedMachines.has(machine as MachineId)) return machine;
+  for (const address of addresses) {
+    if (!transfer.confirmed.has(address)) continue;
+    const responder = transfer.confirmedAt.get(address);
+    const surveyedServer = surveyedServerAt(transfer, address);
+    if (surveyedServer?.isMisrouted === true && responder !== surveyedServer.machine) continue;
+    if (responder === undefined) return address;
+    if (surveyedServer?.isCopy === true) return surveyedServer.address;
+    const wasReplaced =
+      machine !== null && byMachine?.has(machine) === false && surveyedServer?.machine === responder;
+    if (machine === null || machine === responder || wasReplaced) return responder;
+  }
+  return null;
+}

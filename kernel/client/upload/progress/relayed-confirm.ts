@@ -1,0 +1,144 @@
+/**
+ * Implements `--confirm` for servers to which the client has no connection, by fetching their `/confirmation/PATH/`
+ * page through a relay.
+ *
+ * Older servers do not have that page. Such a server counts as confirmed if it has sent a receipt, which it does after
+ * its hooks, and its relayed pages still list the image with no download at the path.
+ */
+import type { Effect } from "../../../boundary/effect.ts";
+import { type Address, type MachineId, type MonoMs, type Now, parentOf } from "../../../core/model/ids.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import {
+  isJsonObject,
+  listPagePath,
+  machineIdFieldOf,
+  parseJsonPage,
+  stringFieldOf,
+} from "../../../boundary/status/status-page-parser.ts";
+import {
+  confirmationPagePath,
+  type PageResponse,
+  parseRelayResponse,
+  printRelayRequest,
+} from "../../../boundary/status/relay.ts";
+import { isConnOpen } from "../../../rpc/connections.ts";
+import type { SurveyedServer } from "../../survey/survey.ts";
+import { addressesOfMachine, machineIdentifiedAt } from "../cluster/addresses.ts";
+import { countConfirmedServers } from "./confirm.ts";
+import { confirmerOf, recordConfirmation } from "./confirmations.ts";
+import {
+  type RelayedPoll,
+  emitReport,
+  reportSubjectOf,
+  type UploadTransfer,
+  type UploaderState,
+  type UploaderOperation,
+} from "../state.ts";
+
+/** How long we wait for a direct connection before using a relay, unless a survey has already needed one. */
+const DIRECT_FIRST_MS = 2_000;
+const BACKOFF_MS = 500;
+const BACKOFF_MS_MAX = 10_000;
+const IN_FLIGHT_MAX = 16;
+
+type RelayedConfirmRequest = Extract<UploaderOperation, { kind: "relayed_confirm" }>;
+
+export function pollThroughRelays(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): void {
+  if (state.config.confirm === null || transfer.receipts.size === 0) return;
+  const { cluster, job, relayedPolls } = transfer;
+  let inFlight = [...relayedPolls.values()].filter(({ isInFlight }) => isInFlight).length;
+  for (const server of cluster.surveys.seen.get(job.path)?.machines ?? []) {
+    if (inFlight >= IN_FLIGHT_MAX) return;
+    const { address, addresses, machine, relayRoute } = server;
+    if (relayRoute === undefined || machine === null || confirmerOf(transfer, machine, addresses) !== null)
+      continue;
+    if (isConnected(state, transfer, server)) {
+      if (relayedPolls.get(address)?.attempts === 0) relayedPolls.delete(address);
+      continue;
+    }
+    const poll = relayedPolls.get(address) ?? createPoll(server, now);
+    relayedPolls.set(address, poll);
+    const hasNewReceipt =
+      poll.attempts > 0 && !poll.hadReceipt && transfer.receipts.has(machine as MachineId);
+    if (poll.isInFlight || (now.mono < poll.nextAt && !hasNewReceipt)) continue;
+    poll.isInFlight = true;
+    poll.hadReceipt = transfer.receipts.has(machine as MachineId);
+    poll.attempts = hasNewReceipt ? 1 : poll.attempts + 1;
+    inFlight += 1;
+    const { relay, target } = relayRoute;
+    const pages = poll.isOlderServer
+      ? ["/status/", "/downloading/", listPagePath(parentOf(job.path) ?? job.path)]
+      : [confirmationPagePath(job.path)];
+    const op = registerOperation(state, { kind: "relayed_confirm", transfer, server, relay, poll, pages });
+    const path = printRelayRequest({ ...target, pages, isRetry: poll.attempts > 1 });
+    out.push({ kind: "http_get", op, address: relay, path, extendedTimeout: true });
+  }
+}
+
+export function handleRelayedPollResponse(
+  request: RelayedConfirmRequest,
+  body: Uint8Array | null,
+  now: Now,
+  out: Effect[],
+): void {
+  const { transfer, server, relay, poll, pages } = request;
+  poll.isInFlight = false;
+  const backoffMs = Math.min(BACKOFF_MS_MAX, BACKOFF_MS * 2 ** Math.min(poll.attempts - 1, 16));
+  poll.nextAt = (now.mono + backoffMs) as MonoMs;
+  const responses = parseRelayResponse(parseJsonPage(body), pages.length) ?? [];
+  const [first] = responses;
+  const subject = reportSubjectOf(transfer);
+  if (first === undefined || subject === null || transfer.finished !== null) return;
+  if (first.status === 401 || first.status === 403) transfer.unreadable.add(server.address);
+  if (first.status === 200) transfer.unreadable.delete(server.address);
+  const image = poll.isOlderServer ? listedImage(request, responses) : confirmedImage(server, first);
+  if (first.machine === undefined && first.status === 404 && !poll.isOlderServer) {
+    poll.isOlderServer = true;
+    poll.nextAt = now.mono;
+  }
+  if (first.machine !== undefined) poll.isOlderServer = false;
+  if (image !== subject.image || confirmerOf(transfer, server.machine, server.addresses) !== null) return;
+  recordConfirmation(transfer, server.address, server.machine as MachineId);
+  const servers = countConfirmedServers(transfer);
+  emitReport(out, { type: "confirmed", host: server.address, relayedBy: relay, servers, ...subject });
+}
+
+function createPoll({ relayedBy }: SurveyedServer, now: Now): RelayedPoll {
+  const nextAt = (now.mono + (relayedBy === undefined ? DIRECT_FIRST_MS : 0)) as MonoMs;
+  return { isInFlight: false, nextAt, attempts: 0, hadReceipt: false, isOlderServer: false };
+}
+
+/** Returns true if `confirm.ts` is polling this same machine over an open connection. */
+function isConnected({ links }: UploaderState, transfer: UploadTransfer, server: SurveyedServer): boolean {
+  const machine = server.machine as MachineId;
+  const reaches = (address: Address): boolean => {
+    const conn = links.dialled.get(address);
+    if (conn === undefined || !isConnOpen(links, conn)) return false;
+    const isPolled = transfer.confirmPolls.has(address) && !transfer.confirmed.has(address);
+    return isPolled && (machineIdentifiedAt(transfer, address) ?? machine) === machine;
+  };
+  const machineAddresses = server.isCopy ? [] : addressesOfMachine(transfer, machine);
+  return server.isMisrouted !== true && [...server.addresses, ...machineAddresses].some(reaches);
+}
+
+function confirmedImage(server: SurveyedServer, { machine, page }: PageResponse): string | null {
+  return page !== null && machine === server.machine ? stringFieldOf(page, "image") : null;
+}
+
+function listedImage(
+  { transfer, server, poll }: RelayedConfirmRequest,
+  responses: readonly PageResponse[],
+): string | null {
+  const [status, downloading, listing] = responses.map(({ page }) => page ?? undefined);
+  const { path } = transfer.job;
+  if (status === undefined || downloading === undefined || listing === undefined) return null;
+  if (!poll.hadReceipt || machineIdFieldOf(status) !== server.machine || Object.hasOwn(downloading, path))
+    return null;
+  const entry = listing[path.slice(path.lastIndexOf("/") + 1)];
+  return isJsonObject(entry) ? stringFieldOf(entry, "image") : null;
+}

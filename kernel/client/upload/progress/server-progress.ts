@@ -1,0 +1,148 @@
+/**
+ * Tracks the download progress of each server by polling the `/downloading/` page of those that are missing the image.
+ *
+ * Progress counts only the blocks that a server has to fetch, not files that it reuses, so it always runs from 0 to 1.
+ */
+import type { Effect } from "../../../boundary/effect.ts";
+import type { Address, VPath } from "../../../core/model/ids.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import {
+  isJsonObject,
+  type JsonPage,
+  parseJsonPage,
+  stringFieldOf,
+} from "../../../boundary/status/status-page-parser.ts";
+import type { UploadProgress } from "../../../boundary/upload-events.ts";
+import { parseRelayResponse, printRelayRequest } from "../../../boundary/status/relay.ts";
+import { MASK_WHOLE } from "../../../core/wire/packets/packet.ts";
+import { parseReportedDownload } from "../../survey/download-status.ts";
+import type { DownloadPoll } from "../cluster/cluster-view.ts";
+import { serversMissingImage } from "../cluster/server-lists.ts";
+import {
+  emitReport,
+  reportSubjectOf,
+  type UploadTransfer,
+  type UploaderState,
+  type UploaderOperation,
+} from "../state.ts";
+import { surveyedServerAt } from "../cluster/surveys.ts";
+
+/** Maximum number of servers polled per round. Larger clusters are polled in rotation. */
+const POLLS_PER_ROUND_MAX = 16;
+/** Number of progress bits in a download's mask, not counting the bit for the index. */
+const MASK_SLICES = 15;
+const DOWNLOADING_PAGE = "/downloading/";
+
+export function pollServerProgress(state: UploaderState, out: Effect[]): void {
+  const inFlight = new Set<Address>();
+  for (const waiting of state.waiting.values()) if (waiting.kind === "share") inFlight.add(waiting.address);
+  for (const { cluster, transfers: inBatch } of state.batches) {
+    const transfers = inBatch.filter(({ finished }) => finished === null);
+    const addresses = transfers.flatMap((transfer) =>
+      serversMissingImage(transfer).flatMap(({ address, refusal, silence }) =>
+        address === null || refusal !== null || (silence !== null && silence.contact !== "tcp_only")
+          ? []
+          : [address],
+      ),
+    );
+    const all = [...new Set(addresses)];
+    const { pollCursor } = cluster;
+    const next = [...all.slice(pollCursor), ...all.slice(0, pollCursor)].slice(0, POLLS_PER_ROUND_MAX);
+    cluster.pollCursor = all.length === 0 ? 0 : (pollCursor + next.length) % all.length;
+    for (const address of next.filter((each) => !inFlight.has(each))) {
+      const acceptedTransfers = transfers.filter(({ accepted }) => accepted.has(address));
+      const [seen] = transfers.slice(0, 1).map((transfer) => surveyedServerAt(transfer, address));
+      const route = seen?.relayedBy === undefined ? undefined : seen.relayRoute;
+      const op = registerOperation(state, {
+        kind: "share",
+        cluster,
+        address,
+        taken: acceptedTransfers,
+        isRelayed: route !== undefined,
+      });
+      const path =
+        route === undefined
+          ? DOWNLOADING_PAGE
+          : printRelayRequest({ ...route.target, pages: [DOWNLOADING_PAGE], isRetry: false });
+      out.push({ kind: "http_get", op, address: route?.relay ?? address, path });
+    }
+  }
+}
+
+export function handleProgressResponse(
+  { transfers }: UploaderState,
+  { cluster, address, taken: acceptedTransfers, isRelayed }: Extract<UploaderOperation, { kind: "share" }>,
+  body: Uint8Array | null,
+  out: Effect[],
+): void {
+  const page = isRelayed
+    ? (parseRelayResponse(parseJsonPage(body), 1)?.[0]?.page ?? null)
+    : parseJsonPage(body);
+  for (const transfer of transfers) {
+    if (transfer.cluster !== cluster) continue;
+    if (page === null) {
+      const failures = (transfer.polls.get(address)?.failures ?? 0) + 1;
+      transfer.polls.set(address, { failures, download: null });
+      continue;
+    }
+    transfer.polls.set(address, { failures: 0, download: downloadIn(page, transfer) });
+    const before = transfer.serverProgress.get(address) ?? 0;
+    const reported = progressIn(page, transfer.job.path, transfer.source.index?.image ?? null);
+    // The page lists neither finished nor unstarted downloads, so treat a missing entry as finished only if it had
+    // begun.
+    const hasBegun = before > 0 || acceptedTransfers.includes(transfer);
+    const fraction = Math.max(before, reported ?? (hasBegun ? 1 : 0));
+    transfer.serverProgress.set(address, fraction);
+    const subject = reportSubjectOf(transfer);
+    if (fraction === 1 && before < 1 && subject !== null)
+      emitReport(out, { type: "whole", address, ...subject });
+  }
+}
+
+function downloadIn(page: JsonPage, { job, source }: UploadTransfer): DownloadPoll["download"] {
+  const download = parseReportedDownload(page, job.path);
+  if (download === null || download.image !== source.index?.image) return null;
+  const { hold, hasSource } = download;
+  if (hold?.isChecked === true) return { cause: "check" };
+  const isComplete = progressIn(page, job.path, download.image) === 1;
+  if (!hasSource && !isComplete) return { cause: "no_source" };
+  return hold === null ? { cause: "fetching" } : { cause: "canary", waitsFor: hold.waitsFor };
+}
+
+/** Returns the fraction of the download that is complete, or null if the server is not downloading this image. */
+function progressIn(page: JsonPage, path: VPath, image: string | null): number | null {
+  const entry = page[path];
+  if (!isJsonObject(entry) || stringFieldOf(entry, "image_id") !== image) return null;
+  const { new_blocks: all, missing_blocks: missing, mask } = entry;
+  if (isCount(all) && isCount(missing)) return all === 0 ? 0 : 1 - Math.min(missing, all) / all;
+  if (!isCount(mask)) return 0;
+  let slices = 0;
+  for (let slice = 0; slice < MASK_SLICES; slice++)
+    slices += (mask & MASK_WHOLE & (1 << slice)) === 0 ? 0 : 1;
+  return slices / MASK_SLICES;
+}
+
+function isCount(value: unknown): value is number {
+  return typeof value === "number" && Number.isSafeInteger(value) && value >= 0;
+}
+
+/**
+ * Returns the overall progress in percent, or null until a server has reported any. Unresponsive and rejecting servers
+ * are excluded. The value never decreases, even when another server is discovered.
+ */
+export function updateOverallPercent(
+  transfer: UploadTransfer,
+  { holders = [], missing = [] }: Partial<UploadProgress>,
+): number | null {
+  const outstanding = missing.filter(
+    ({ refusal, silence, cause }) => refusal === null && silence === null && cause !== "unreachable",
+  );
+  const known = outstanding.flatMap(({ share }) => share ?? []);
+  if (known.length === 0 && (outstanding.length > 0 || holders.length === 0)) return transfer.percent;
+  const mean = known.reduce((sum, share) => sum + share, 0) / Math.max(1, known.length);
+  const percent = Math.floor(
+    (100 * (holders.length + mean * outstanding.length)) / (holders.length + outstanding.length),
+  );
+  transfer.percent = Math.max(transfer.percent ?? 0, percent);
+  return transfer.percent;
+}

@@ -1,0 +1,216 @@
+/**
+ * Explains why an upload is still waiting: determines a cause for each outstanding server, and reports causes when they
+ * appear or change.
+ *
+ * Nothing here affects the outcome. A cause is reported once it has held for two consecutive evaluations, and the
+ * interval between reports grows, so that a flapping server or a large cluster cannot flood a log.
+ */
+import type { Effect } from "../../../boundary/effect.ts";
+import type { Address, MachineId, MonoMs, Now } from "../../../core/model/ids.ts";
+import type { OutstandingServer } from "../../../boundary/upload-events.ts";
+import type { PendingHook } from "../../../boundary/status/server-status.ts";
+import type { SurveyedServer } from "../../survey/survey.ts";
+import { addressesOfMachine, machineAtAddress } from "../cluster/addresses.ts";
+import type { DownloadPoll, WaitLog } from "../cluster/cluster-view.ts";
+import { countConfirmedServers } from "./confirm.ts";
+import { confirmerOf } from "./confirmations.ts";
+import { serversWithImage, serversMissingImage } from "../cluster/server-lists.ts";
+import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
+import { surveyedServerAt } from "../cluster/surveys.ts";
+
+/** Delay before the first evaluation. Most uploads finish sooner, and report no wait. */
+const FIRST_EVALUATION_MS = 2_000;
+/**
+ * After this time the first requests to a server have succeeded or timed out, so an unknown cause is reported as
+ * unknown.
+ */
+const CAUSE_FOUND_MS = 6_000;
+const EVALUATION_INTERVAL_MS = 1_000;
+const REPORT_INTERVAL_MS_MAX = 30_000;
+
+export function createWaitLog(): WaitLog {
+  const never = 0 as MonoMs;
+  return {
+    previous: new Map(),
+    reported: new Map(),
+    isShortfallReported: false,
+    reports: 0,
+    servedBytes: 0,
+    evaluateAt: never,
+    reportAt: never,
+  };
+}
+
+export function reportWait(state: UploaderState, transfer: UploadTransfer, now: Now, out: Effect[]): void {
+  const { waitLog: log, begunAt, finished } = transfer;
+  const subject = reportSubjectOf(transfer);
+  if (subject === null || begunAt === null || finished !== null) return;
+  if (now.mono < Math.max(begunAt + FIRST_EVALUATION_MS, log.evaluateAt)) return;
+  log.evaluateAt = (now.mono + EVALUATION_INTERVAL_MS) as MonoMs;
+  const isSending = transfer.servedBytes > log.servedBytes;
+  log.servedBytes = transfer.servedBytes;
+
+  const awaited = awaitedServers(state, transfer);
+  const stable = awaited.filter((server) => log.previous.get(keyOf(server)) === server.cause);
+  log.previous = new Map(awaited.map((server) => [keyOf(server), server.cause ?? "pending"]));
+  // While the client is sending blocks, its progress report already accounts for servers that are simply not finished.
+  const isWorthReporting = ({ cause, address }: OutstandingServer): boolean =>
+    cause === "pending"
+      ? !isSending && (hasResponded(transfer, address) || now.mono >= begunAt + CAUSE_FOUND_MS)
+      : cause !== "fetching" || !isSending;
+  const changed = stable.filter(
+    (server) => log.reported.get(keyOf(server)) !== summaryOf(transfer, server) && isWorthReporting(server),
+  );
+  const shortfall = log.isShortfallReported ? null : shortfallOf(state, transfer, awaited);
+  if ((changed.length === 0 && shortfall === null) || now.mono < log.reportAt) return;
+
+  for (const server of changed) log.reported.set(keyOf(server), summaryOf(transfer, server));
+  log.isShortfallReported ||= shortfall !== null;
+  log.reports += 1;
+  log.reportAt = (now.mono +
+    Math.min(REPORT_INTERVAL_MS_MAX, log.reports * EVALUATION_INTERVAL_MS)) as MonoMs;
+  emitReport(out, { type: "waiting", servers: awaited, changed, shortfall, ...subject });
+}
+
+/**
+ * Returns the key for detecting changes. It includes whether a survey found a download problem, so that this is
+ * reported too.
+ */
+function summaryOf({ job }: UploadTransfer, { cause = "pending", problems }: OutstandingServer): string {
+  // A download that starts or ends normally does not count as a change of cause.
+  const kind = cause === "fetching" ? "pending" : cause;
+  return problems.some(({ about }) => about === `download ${job.path}`) ? `${kind} with problem` : kind;
+}
+
+function hasResponded({ polls }: UploadTransfer, address: Address | null): boolean {
+  return address !== null && polls.get(address)?.failures === 0;
+}
+
+function keyOf({ machine, address }: Pick<OutstandingServer, "machine" | "address">): string {
+  return address ?? machine ?? "";
+}
+
+/**
+ * Returns the servers that can delay completion. Without `--confirm`, that excludes servers that no peer has ever seen.
+ */
+function awaitedServers(state: UploaderState, transfer: UploadTransfer): readonly OutstandingServer[] {
+  const isAwaited = ({ machine, address, cause }: OutstandingServer): boolean =>
+    cause !== undefined &&
+    (state.config.confirm !== null ||
+      transfer.discovered.has(machine as MachineId) ||
+      (address !== null &&
+        (transfer.accepted.has(address) || offersInFlight(state, transfer).includes(address))));
+  return [...explainMissing(state, transfer).filter(isAwaited), ...unconfirmedServersOf(state, transfer)];
+}
+
+/**
+ * Detects that `--confirm N` cannot succeed until a server is added, because all known servers have confirmed but are
+ * too few.
+ */
+function shortfallOf(
+  { config: { confirm } }: UploaderState,
+  transfer: UploadTransfer,
+  awaited: readonly OutstandingServer[],
+): { readonly required: number; readonly confirmed: number } | null {
+  if (typeof confirm !== "number" || awaited.length > 0) return null;
+  const confirmed = countConfirmedServers(transfer);
+  return confirmed > 0 && confirmed < confirm ? { required: confirm, confirmed } : null;
+}
+
+/** Returns the servers that have sent no receipt, with a cause for each one that has not rejected the upload. */
+export function explainMissing(state: UploaderState, transfer: UploadTransfer): readonly OutstandingServer[] {
+  const missing = [...serversMissingImage(transfer)];
+  const inFlight = offersInFlight(state, transfer);
+  // Add the entry points that have not responded yet, because nothing else knows about them.
+  for (const address of inFlight) {
+    const machine = machineAtAddress(transfer, address);
+    const isKnown = (each: OutstandingServer): boolean =>
+      each.address === address || (machine !== null && each.machine === machine);
+    if (missing.some(isKnown) || (machine !== null && transfer.receipts.has(machine))) continue;
+    if (surveyedServerAt(transfer, address) !== null) continue;
+    missing.push({
+      machine,
+      address,
+      hostname: null,
+      refusal: null,
+      problems: [],
+      silence: null,
+      isUnread: true,
+    });
+  }
+  return missing.map((server) =>
+    server.refusal === null ? { ...server, ...explain(transfer, server, inFlight) } : server,
+  );
+}
+
+function explain(
+  transfer: UploadTransfer,
+  { machine, address }: OutstandingServer,
+  inFlight: readonly Address[],
+): Pick<OutstandingServer, "cause" | "share" | "waitsFor"> {
+  if (address === null) return { cause: "pending" };
+  const poll = transfer.polls.get(address);
+  const known = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine ?? "");
+  const surveyedServer = known?.isCopy === false ? known : surveyedServerAt(transfer, address);
+  // Omit the progress of an unreachable server, because its last report may be stale.
+  if (isUnreachable(transfer, surveyedServer, poll)) return { cause: "unreachable" };
+  const share = transfer.serverProgress.get(address);
+  const progress = share === undefined ? {} : { share };
+  if (poll !== undefined && poll.download !== null) return { ...poll.download, ...progress };
+  if (inFlight.includes(address)) return { cause: "no_response", ...progress };
+  const isForOurImage = ({ path, image }: PendingHook): boolean =>
+    path === transfer.job.path && image === transfer.source.index?.image;
+  return {
+    cause: surveyedServer?.afterPending?.some(isForOurImage) === true ? "after" : "pending",
+    ...progress,
+  };
+}
+
+/**
+ * Number of consecutive failed polls after which a server counts as unreachable. A single response may just be late.
+ */
+const POLL_FAILURES_MAX = 2;
+
+function isUnreachable(
+  transfer: UploadTransfer,
+  surveyedServer: SurveyedServer | null,
+  poll: DownloadPoll | undefined,
+): boolean {
+  if (surveyedServer?.answered === false) return true;
+  if ((poll?.failures ?? 0) < POLL_FAILURES_MAX) return false;
+  // Behind a tunnel every direct poll fails, which says nothing about the server until a survey has tried a relay.
+  const { book } = transfer.cluster;
+  const isDirect = (dialled: Address): boolean =>
+    book.listedAt.get(book.machineAt.get(dialled) as MachineId) === dialled;
+  return surveyedServer !== null || [...transfer.accepted].some(isDirect);
+}
+
+/** Returns the addresses at which the upload request is in flight. */
+function offersInFlight({ links }: UploaderState, { conns }: UploadTransfer): readonly Address[] {
+  return [...conns].flatMap(([conn, phase]) =>
+    phase === "asked" ? (links.conns.get(conn)?.address ?? []) : [],
+  );
+}
+
+/** With `--confirm`, returns the servers that have sent a receipt but have not confirmed the image yet. */
+export function unconfirmedServersOf(
+  { config }: UploaderState,
+  transfer: UploadTransfer,
+): readonly OutstandingServer[] {
+  const { discovered, cluster, job } = transfer;
+  if (config.confirm === null || transfer.foundExistingImage) return [];
+  const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
+  return serversWithImage(transfer).flatMap((name) => {
+    const machine = name.machine as MachineId;
+    if (!discovered.has(machine)) return [];
+    const known = byMachine?.get(machine);
+    const surveyedServer =
+      known?.isCopy === true && name.address !== null ? surveyedServerAt(transfer, name.address) : known;
+    const machineAddresses = surveyedServer?.isCopy === true ? [] : addressesOfMachine(transfer, machine);
+    const addresses = [name.address ?? [], surveyedServer?.addresses ?? [], machineAddresses].flat();
+    if (confirmerOf(transfer, machine, addresses) !== null) return [];
+    const { problems = [], silence = null } = surveyedServer ?? {};
+    const unread = surveyedServer?.answered === true ? {} : ({ isUnread: true } as const);
+    return [{ ...name, refusal: null, problems, silence, cause: "unconfirmed" as const, ...unread }];
+  });
+}

@@ -1,0 +1,224 @@
+/**
+ * Queries servers for the latest signed timestamp of each path, so that the upload is signed with a later one even if
+ * the client's clock is behind.
+ *
+ * The status pages are usually fetched while the sources are being scanned, so this adds no delay. We do not wait for
+ * unresponsive servers.
+ *
+ *   per server:  newest versions of our paths -----------------------> verify far-future timestamps -> done | failed
+ *                 \-> page missing: base directories -> listings -/
+ */
+import { nextUploadTimestamp, versionOf, ROLLBACK_OFFSET_MS } from "../../../reconciliation/version.ts";
+import type { Effect } from "../../../boundary/effect.ts";
+import { joinVPath, type MonoMs, type Now, parentOf, type VPath } from "../../../core/model/ids.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import {
+  isJsonObject,
+  listPagePath,
+  newestPagePaths,
+  type JsonPage,
+  parseJsonPage,
+  stringFieldOf,
+} from "../../../boundary/status/status-page-parser.ts";
+import { parseRfc3339 } from "../../../core/base/rfc3339.ts";
+import { uploadPayload } from "../../../signatures/payload.ts";
+import { signatureChecksFor, findSigners, type TrustedSigners } from "../../../signatures/signers.ts";
+import { parseSignedStateEntry } from "../../survey/download-status.ts";
+import type {
+  UploadCluster,
+  TimestampQuery,
+  UploadTransfer,
+  UploaderState,
+  UploaderOperation,
+} from "../state.ts";
+
+/** Number of servers to query per cluster. It equals the default number of upload connections. */
+const QUERIES_MAX = 3;
+/** How far ahead of its own clock a server allows a signature to be. */
+const FUTURE_TOLERANCE_MS = 300_000;
+/** How long we wait for the other servers after the first one has responded. */
+const STRAGGLER_WAIT_MS = 250;
+/** The last millisecond of the year 9999. A 0.6.12 server crashes when it prints a later time on a status page. */
+const TIMESTAMP_MS_MAX = 253_402_300_799_999;
+const NO_SIGNERS: TrustedSigners = { keys: [] };
+
+type TimestampPageRequest = Extract<UploaderOperation, { kind: "page" }>;
+
+/**
+ * Queries the first few entry points of each cluster, replacing any that fail. Waits until every source is known to
+ * exist.
+ */
+export function queryLatestTimestamps(state: UploaderState, now: Now, out: Effect[]): void {
+  if (state.config.lookMs === 0) return;
+  for (const source of state.sources.values()) if (source.phase === "walking") return;
+  state.timestampQueryDeadline ??= (now.mono + state.config.lookMs) as MonoMs;
+  if (now.mono >= state.timestampQueryDeadline) return;
+  for (const cluster of state.clusters) {
+    for (const address of cluster.initial) {
+      if (
+        [...cluster.timestampQueries.values()].filter(({ phase }) => phase !== "failed").length >= QUERIES_MAX
+      )
+        break;
+      if (cluster.timestampQueries.has(address)) continue;
+      const pages = newestPagePaths(pathsOf(state, cluster, now));
+      if (pages.length === 0) break;
+      const query: TimestampQuery = { phase: "asked", open: 0, isOlder: false, newest: new Map() };
+      cluster.timestampQueries.set(address, query);
+      for (const page of pages)
+        requestPage(state, { kind: "page", cluster, address, query, about: "paths" }, page, out);
+    }
+  }
+}
+
+/** Returns true if signing should wait, because an outstanding query could still change the transfer's timestamp. */
+export function awaitsTimestampQuery(state: UploaderState, transfer: UploadTransfer, now: Now): boolean {
+  const { cluster } = transfer;
+  if (now.mono >= (state.timestampQueryDeadline ?? 0) || !needsTimestamp(state, transfer, now)) return false;
+  if (cluster.resolving > 0) return true;
+  const { firstResponseAt } = cluster;
+  if (firstResponseAt !== null && now.mono >= firstResponseAt + STRAGGLER_WAIT_MS) return false;
+  return [...cluster.timestampQueries.values()].some(({ phase }) => phase === "asked");
+}
+
+/** Handles the response to a timestamp query, or its failure. */
+export function handleTimestampPage(
+  state: UploaderState,
+  pending: TimestampPageRequest,
+  body: Uint8Array | null,
+  now: Now,
+  out: Effect[],
+): void {
+  const { cluster, query, about } = pending;
+  const page = parseJsonPage(body);
+  if (page === null && about === "paths") {
+    // Fall back on listings for an older server, unless the request failed by using up the available time.
+    if (!query.isOlder && now.mono < (state.timestampQueryDeadline ?? 0))
+      requestPage(state, { ...pending, about: "bases" }, "/base-dirs/", out);
+    query.isOlder = true;
+  } else if (page === null) query.phase = "failed";
+  else if (about === "bases") {
+    for (const base of new Set(pathsOf(state, cluster, now).map(parentOf)))
+      if (base !== null && Object.hasOwn(page, base))
+        requestPage(state, { ...pending, about: { base } }, listPagePath(base), out);
+  } else {
+    const pathOf = (name: string): string | null => (about === "paths" ? name : joinVPath(about.base, name));
+    recordTimestamps(
+      state,
+      pending,
+      new Map(Object.entries(page).map(([name, entry]) => [pathOf(name), entry])),
+      now,
+      out,
+    );
+  }
+  completeQueryStep(cluster, query, now);
+}
+
+/** Handles the verification of a far-future timestamp, which we accept only if a trusted key has signed it. */
+export function handleTimestampVerified(
+  { transfer, query, timestamp }: Extract<UploaderOperation, { kind: "verify" }>,
+  validity: readonly boolean[],
+  now: Now,
+): void {
+  const { signers } = findSigners(transfer.job.trusted ?? NO_SIGNERS, timestamp, validity);
+  if (signers.length > 0) transfer.verifiedTimestamp = Math.max(transfer.verifiedTimestamp, timestamp);
+  completeQueryStep(transfer.cluster, query, now);
+}
+
+function completeQueryStep(cluster: UploadCluster, query: TimestampQuery, now: Now): void {
+  query.open -= 1;
+  if (query.open > 0 || query.phase === "failed") return;
+  query.phase = "done";
+  cluster.firstResponseAt ??= now.mono;
+}
+
+export type SigningTime = {
+  /** The timestamp to sign with, in Unix milliseconds. */
+  readonly timestamp: number;
+  /** The latest reported timestamp that was ignored because no trusted key signed it, or 0 if there is none. */
+  readonly ignoredTimestamp: number;
+};
+
+/**
+ * Chooses a timestamp later than every existing version of these paths.
+ *
+ * A malicious server could report a far-future time, keep our signature, and make that version win when the date
+ * arrives. Such a time is therefore honoured only if a trusted key has signed it.
+ */
+export function chooseSigningTime(transfers: readonly UploadTransfer[], now: Now): SigningTime {
+  const verifiedTimestamp = Math.max(0, ...transfers.map((each) => each.verifiedTimestamp));
+  const isTrusted = (time: number): boolean =>
+    time <= verifiedTimestamp + ROLLBACK_OFFSET_MS || !isFarFuture(time, now);
+  const wanted = transfers.find(({ job }) => job.signedAt !== undefined)?.job.signedAt;
+  if (wanted !== undefined && isTrusted(wanted)) return { timestamp: wanted, ignoredTimestamp: 0 };
+  const reported = [wanted ?? 0, ...transfers.flatMap(knownTimestampsOf)].filter(
+    (time) => time < TIMESTAMP_MS_MAX,
+  );
+  const timestamp = nextUploadTimestamp(now.wall, Math.max(0, ...reported.filter(isTrusted)));
+  return { timestamp, ignoredTimestamp: Math.max(0, ...reported.filter((time) => !isTrusted(time))) };
+}
+
+function knownTimestampsOf({ job, cluster }: UploadTransfer): readonly number[] {
+  const queries = [...cluster.timestampQueries.values()].filter(({ phase }) => phase !== "failed");
+  return [job.newest ?? 0, ...queries.map((each) => each.newest.get(job.path) ?? 0)];
+}
+
+function isFarFuture(time: number, now: Now): boolean {
+  return time > now.wall + FUTURE_TOLERANCE_MS;
+}
+
+function requestPage(state: UploaderState, request: TimestampPageRequest, path: string, out: Effect[]): void {
+  request.query.open += 1;
+  out.push({ kind: "http_get", op: registerOperation(state, request), address: request.address, path });
+}
+
+/**
+ * Records the timestamps that a server lists, and starts verifying any that are far in the future.
+ *
+ * @param listed the server's entries, keyed by path
+ */
+function recordTimestamps(
+  state: UploaderState,
+  { cluster, query }: TimestampPageRequest,
+  listed: ReadonlyMap<string | null, unknown>,
+  now: Now,
+  out: Effect[],
+): void {
+  for (const transfer of state.transfers) {
+    const { path, trusted = NO_SIGNERS } = transfer.job;
+    const entry = transfer.cluster === cluster ? listed.get(path) : undefined;
+    if (!isJsonObject(entry)) continue;
+    query.newest.set(path, newestTimestampIn(entry));
+    const signed = parseSignedStateEntry(entry);
+    const version = signed === null ? null : versionOf(signed);
+    if (version === null || !isFarFuture(version.timestamp, now)) continue;
+    const { image, timestamp, signatures } = version;
+    query.open += 1;
+    out.push({
+      kind: "verify",
+      op: registerOperation(state, { kind: "verify", transfer, query, timestamp }),
+      checks: signatureChecksFor(trusted, uploadPayload(path, image, timestamp), signatures),
+    });
+  }
+}
+
+function newestTimestampIn({ signatures }: JsonPage): number {
+  const times = (Array.isArray(signatures) ? signatures : []).map((each: unknown) =>
+    isJsonObject(each) ? (parseRfc3339(stringFieldOf(each, "timestamp") ?? "") ?? 0) : 0,
+  );
+  return Math.max(0, ...times);
+}
+
+function pathsOf(state: UploaderState, cluster: UploadCluster, now: Now): readonly VPath[] {
+  return state.transfers
+    .filter((transfer) => transfer.cluster === cluster && needsTimestamp(state, transfer, now))
+    .map(({ job }) => job.path);
+}
+
+/**
+ * Returns true if we must query the timestamp. One from the caller covers only the first cluster, and only if it is
+ * plausible.
+ */
+function needsTimestamp(state: UploaderState, { job, cluster, signed }: UploadTransfer, now: Now): boolean {
+  const isSupplied = job.newest !== undefined && !isFarFuture(Math.max(job.newest, job.signedAt ?? 0), now);
+  return signed === null && (!isSupplied || cluster !== state.clusters[0]);
+}

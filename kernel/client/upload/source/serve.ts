@@ -1,0 +1,241 @@
+/**
+ * Serves the requests that servers send to the uploader. The index comes from memory. Blocks are read from the source,
+ * and the upload fails if they no longer match the index.
+ */
+import { assert } from "../../../core/base/assert.ts";
+import type { Effect } from "../../../boundary/effect.ts";
+import {
+  prefixBitmap,
+  hashesOfBlocks,
+  blockLocationArrays,
+  countWholeBlocks,
+} from "../../../core/index/blocks/block-batch.ts";
+import type { ConnId } from "../../../core/model/ids.ts";
+import type { PackedIndex } from "../../../core/index/packed.ts";
+import { locateBlock } from "../../../core/index/accessors.ts";
+import { sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+import {
+  type BlockHint,
+  INDEX_NOT_FOUND,
+  NO_SUCH_BLOCK,
+  type Request,
+  type Response,
+} from "../../../core/wire/messages/message.ts";
+import { findSourceBlock, locateInSource } from "./block-lookup.ts";
+import { emitReport, type UploadSource, type UploaderState, type UploaderOperation } from "../state.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { serveChecksums } from "./checksums.ts";
+import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
+
+export function serveUploaderRequest(
+  state: UploaderState,
+  conn: ConnId,
+  id: number,
+  message: Request,
+  out: Effect[],
+): void {
+  if (message.type === "GetIndex") {
+    for (const source of state.sources.values()) {
+      if (source.index?.image !== message.image || source.text === null) continue;
+      const { text } = source;
+      const { sums } = message;
+      if (sums === undefined || !connSupports(state.links, conn, "index-differences"))
+        return reply(state, conn, id, { type: "GetIndex", data: text }, out);
+      const op = registerOperation(state, { kind: "index", conn, request: id, text });
+      return void out.push({ kind: "disk", op, request: { kind: "cut_index", text, sums } });
+    }
+    return reply(state, conn, id, { type: "Error", text: INDEX_NOT_FOUND }, out);
+  }
+  if (message.type === "GetBlock") return serveBlock(state, conn, id, message, out);
+  if (message.type === "GetBlocks") return serveBlocks(state, conn, id, message, out);
+  if (message.type === "GetSums") return serveChecksums(state, conn, id, message, out);
+  reply(state, conn, id, { type: "Error", text: "not a server" }, out);
+}
+
+/** Responds with the delta against the server's index, or with the full index if no delta could be computed. */
+export function handleIndexDelta(
+  state: UploaderState,
+  { conn, request, text }: Extract<UploaderOperation, { kind: "index" }>,
+  result: DiskResult,
+  out: Effect[],
+): void {
+  const delta = result.ok && result.value.kind === "difference" ? result.value.bytes : null;
+  const form = delta === null ? { data: text } : ({ data: delta, isDifference: true } as const);
+  reply(state, conn, request, { type: "GetIndex", ...form }, out);
+}
+
+function serveBlock(
+  state: UploaderState,
+  conn: ConnId,
+  id: number,
+  { hash, hint }: Extract<Request, { type: "GetBlock" }>,
+  out: Effect[],
+): void {
+  if (readBlock(state, { conn, request: id, hash, tried: [] }, out, hint)) return;
+  reply(state, conn, id, { type: "Error", text: NO_SUCH_BLOCK }, out);
+}
+
+/** Serves a batched block request. The server requests any block that we cannot supply this way individually. */
+function serveBlocks(
+  state: UploaderState,
+  conn: ConnId,
+  id: number,
+  { image, blocks }: Extract<Request, { type: "GetBlocks" }>,
+  out: Effect[],
+): void {
+  const source = [...state.sources.values()].find(
+    ({ index, base }) => index?.image === image && base === null,
+  );
+  const index = source?.index ?? null;
+  if (source === undefined || index === null || blocks.some((block) => block >= index.blockCount))
+    return reply(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
+  const locations = locateBlocks(source, index, blocks);
+  if (locations === null) return reply(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
+  const hashes = hashesOfBlocks(index, blocks);
+  out.push({
+    kind: "disk",
+    op: registerOperation(state, { kind: "blocks", conn, request: id, source, lengths: locations.lengths }),
+    request: {
+      kind: "read_sources",
+      root: source.root,
+      hashes,
+      unchecked: markSent(source, index, blocks),
+      ...locations,
+    },
+  });
+}
+
+/** Returns the file locations of the blocks, or null if the source is missing any of them. */
+function locateBlocks(
+  source: UploadSource,
+  index: PackedIndex,
+  blocks: readonly number[],
+): ReturnType<typeof blockLocationArrays> | null {
+  if (source.prepared === null)
+    return blockLocationArrays(
+      index,
+      blocks.map((block) => ({ location: locateBlock(index, block) })),
+    );
+  const locations = blocks.flatMap((block) => locateInSource(source, index, block) ?? []);
+  if (locations.length < blocks.length) return null;
+  return {
+    files: locations.map(({ file }) => file),
+    offsets: locations.map(({ offset }) => offset),
+    lengths: locations.map(({ length }) => length),
+  };
+}
+
+/**
+ * Marks blocks as sent, and returns true if none of them was sent before. We skip hashing on the first send, because
+ * the server verifies each block. Only when it requests one again do we check whether the source has changed.
+ */
+function markSent(source: UploadSource, { blockCount }: PackedIndex, blocks: readonly number[]): boolean {
+  if (source.sentBlocks.length === 0) source.sentBlocks = new Uint8Array(Math.ceil(blockCount / 8));
+  const { sentBlocks } = source;
+  let count = 0;
+  for (const block of blocks) {
+    const bit = 1 << (block & 7);
+    if (((sentBlocks[block >> 3] ?? 0) & bit) !== 0) count += 1;
+    sentBlocks[block >> 3] = (sentBlocks[block >> 3] ?? 0) | bit;
+  }
+  return count === 0;
+}
+
+export function handleBlocksRead(
+  state: UploaderState,
+  { conn, request, source, lengths }: Extract<UploaderOperation, { kind: "blocks" }>,
+  result: DiskResult,
+  out: Effect[],
+): void {
+  const data = result.ok && result.value.kind === "bytes" ? result.value.bytes : NO_BYTES;
+  const count = countWholeBlocks(lengths, data.length);
+  if (count === 0) return reply(state, conn, request, { type: "Error", text: "CantReadBlock" }, out);
+  reply(state, conn, request, { type: "GetBlocks", given: prefixBitmap(count), data }, out);
+  countServed(state, source, conn, data.length);
+}
+
+const NO_BYTES = new Uint8Array();
+
+type PendingBlockRead = Omit<Extract<UploaderOperation, { kind: "block" }>, "kind">;
+
+/** Reads a block from the first untried source that has it. Returns false if there is no such source. */
+function readBlock(
+  state: UploaderState,
+  pending: PendingBlockRead,
+  out: Effect[],
+  hint: BlockHint | null = null,
+): boolean {
+  const { hash, tried } = pending;
+  const source = [...state.sources.values()].find(
+    (each) => findSourceBlock(each, hash, hint) >= 0 && !tried.includes(each),
+  );
+  if (source === undefined || source.index === null) return false;
+  const location = locateInSource(source, source.index, findSourceBlock(source, hash, hint));
+  assert(location !== null, "a source can locate every block in its table");
+  out.push({
+    kind: "disk",
+    op: registerOperation(state, { kind: "block", ...pending, tried: [...tried, source] }),
+    request: { kind: "read_source", root: source.root, ...location, hash },
+  });
+  return true;
+}
+
+/** Transient read errors. The request fails, and the server repeats it. */
+const TRANSIENT_ERRORS: readonly string[] = ["too_many_open", "queue_full"];
+
+export function handleBlockRead(
+  state: UploaderState,
+  pending: PendingBlockRead,
+  result: DiskResult,
+  out: Effect[],
+): void {
+  const { conn, request, tried } = pending;
+  if (result.ok) {
+    assert(result.value.kind === "bytes", "reading a source block returns bytes");
+    const data = result.value.bytes;
+    reply(state, conn, request, { type: "GetBlock", data }, out);
+    countServed(state, tried.at(-1), conn, data.length);
+    return;
+  }
+  const isTransient = TRANSIENT_ERRORS.includes(result.code);
+  if (!isTransient && readBlock(state, pending, out)) return;
+  reply(state, conn, request, { type: "Error", text: "CantReadBlock" }, out);
+  if (!isTransient) handleLostBlock(state, pending, result, out);
+}
+
+function countServed(
+  state: UploaderState,
+  source: UploadSource | undefined,
+  conn: ConnId,
+  bytes: number,
+): void {
+  for (const transfer of state.transfers)
+    if (transfer.source === source && transfer.conns.has(conn)) transfer.servedBytes += bytes;
+}
+
+/**
+ * Handles a block that no source has any more: fails the transfers that need it, unless a server already has the whole
+ * image.
+ */
+function handleLostBlock(
+  state: UploaderState,
+  { conn, hash, tried }: PendingBlockRead,
+  { code, detail }: Extract<DiskResult, { ok: false }>,
+  out: Effect[],
+): void {
+  const failed = state.transfers.filter(
+    ({ source, conns, finished, safe }) =>
+      findSourceBlock(source, hash) >= 0 && conns.has(conn) && finished === null && !safe,
+  );
+  if (failed.length === 0) return;
+  for (const transfer of failed) transfer.hasLostBlock = true;
+  const source = tried.at(-1)?.root ?? "";
+  if (code !== "source_changed") return emitReport(out, { type: "error", code, detail, source });
+  const file = textOfByteString(detail as ByteString) ?? detail;
+  emitReport(out, { type: "error", code: "changed_while_uploaded", detail: file, source });
+}
+
+function reply(state: UploaderState, conn: ConnId, id: number, response: Response, out: Effect[]): void {
+  sendRpcMessage(state.links, conn, { kind: "response", id, response }, out);
+}

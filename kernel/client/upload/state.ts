@@ -1,0 +1,428 @@
+/**
+ * The uploader's configuration and state: its sources, its clusters, and one transfer for each pair of upload and
+ * cluster.
+ */
+import type { Limits } from "../../boundary/config.ts";
+import type { Effect } from "../../boundary/effect.ts";
+import type { Features } from "../../core/features/feature.ts";
+import type {
+  Address,
+  BlockHash,
+  ConnId,
+  ImageId,
+  MachineId,
+  MonoMs,
+  OpId,
+  VPath,
+} from "../../core/model/ids.ts";
+import type { CanaryPlan } from "../../core/model/canary-plan.ts";
+import type { BlockTable } from "../../core/index/blocks/block-table.ts";
+import type { ReusableIndexText } from "../../core/index/format/print.ts";
+import type { IndexBody } from "../../core/index/builder.ts";
+import type { PackedIndex } from "../../core/index/packed.ts";
+import type { Prng } from "../../core/base/prng.ts";
+import type { UploaderReport, UploadSubject, UploadEndReason } from "../../boundary/upload-events.ts";
+import type { ConnectionTable } from "../../rpc/connections.ts";
+import type { TrustedSigners } from "../../signatures/signers.ts";
+import type { RootName } from "../../storage/io/syscall-types.ts";
+import type { DigestCacheLookup } from "../../storage/source/digest-cache.ts";
+import type { ScanStep, SourceScan } from "../../storage/source/source-scan.ts";
+import type { ByteString } from "../../core/base/text.ts";
+import type { SurveyedServer, SurveyState } from "../survey/survey.ts";
+import type { ReportedPeerName } from "../peer-names.ts";
+import type { AddressBook, ClusterMembership, DownloadPoll, WaitLog } from "./cluster/cluster-view.ts";
+import type { ThroughputMeter } from "./progress/throughput.ts";
+
+export type UploadMode = "append" | "append_weak" | "replace";
+
+export type UploadJob = {
+  readonly source: RootName;
+  readonly path: VPath;
+  readonly mode: UploadMode;
+  readonly oldImage: ImageId | null;
+  /** If true, a source without any file or symlink is an error, because it suggests a failed build. */
+  readonly mustHaveFiles?: boolean;
+  /** A tree on which the source is overlaid. We do not serve its blocks. If absent, the source is the whole image. */
+  readonly base?: IndexBody;
+  /**
+   * The index text that `base` was derived from, if available, so that unchanged lines need not be serialised again.
+   */
+  readonly baseText?: ReusableIndexText;
+  /**
+   * A tree whose hashes are already known, so no scan is needed. The source holds some of its blocks, under other file
+   * names.
+   */
+  readonly prepared?: PreparedTree;
+  /** An image that the servers retain at the path. It is signed again, and no source is read. */
+  readonly known?: ImageId;
+  /**
+   * The exact timestamp to sign with, in Unix milliseconds. A rollback uses the one just after the version that it
+   * undoes.
+   */
+  readonly signedAt?: number;
+  /** The latest timestamp that a server has reported for the path, in Unix milliseconds. We sign with a later one. */
+  readonly newest?: number;
+  /**
+   * Keys that can vouch for a far-future timestamp. Without their signature it is ignored, even in `signedAt` or
+   * `newest`.
+   */
+  readonly trusted?: TrustedSigners;
+  /** The canary servers for each step of the release, and the image to restore if one of them fails. */
+  readonly canary?: { readonly steps: CanaryPlan["steps"]; readonly before: ImageId | null };
+};
+
+export type PreparedTree = {
+  readonly tree: IndexBody;
+  /** The block ranges that the source holds, sorted by first block. The servers already have all other blocks. */
+  readonly runs: readonly SourceBlockRange[];
+};
+/** A range of blocks that is stored contiguously in one source file. `file` is the path within the source. */
+export type SourceBlockRange = {
+  readonly block: number;
+  readonly count: number;
+  readonly file: ByteString;
+  readonly offset: number;
+};
+
+export type ClusterJob = {
+  /** The cluster's name as the user wrote it. */
+  readonly name: string;
+  /** Host names or addresses, each in the form `HOST` or `HOST:PORT`. */
+  readonly entryPoints: readonly string[];
+};
+
+/** How many servers must confirm an image to the client. */
+export type ConfirmRequirement = "all" | number;
+
+export type UploaderConfig = {
+  readonly uploads: readonly UploadJob[];
+  readonly clusters: readonly ClusterJob[];
+  readonly connections: number;
+  /** Maximum number of uploads that are sent to a cluster in one batch. */
+  readonly turnUploads: number;
+  readonly earlyMs: number;
+  /** The fraction of servers required for early success, in thousandths. */
+  readonly earlyShare: number;
+  readonly earlyHosts: number;
+  readonly deadlineMs: number;
+  /** The confirmations required, which replace the rules for early success. Null if receipts are enough. */
+  readonly confirm: ConfirmRequirement | null;
+  readonly progressMs: number;
+  /** How long to wait for servers to report the latest timestamps before signing. Zero disables the query. */
+  readonly lookMs: number;
+  /** The protocol extensions beyond 0.6.12 that this client offers. */
+  readonly features: Features;
+  readonly limits: Limits;
+};
+
+export type UploadSource = {
+  readonly root: RootName;
+  readonly base: IndexBody | null;
+  readonly baseText: ReusableIndexText | null;
+  readonly prepared: PreparedTree | null;
+  phase: "walking" | "digesting" | "sealing" | "sealed" | "ready";
+  readonly scan: SourceScan;
+  /** The scanned tree, held from the end of the scan until the index is sealed. */
+  tree: IndexBody | null;
+  /** The digest cache left by an earlier upload, or null if no cache is used. */
+  digestCache: DigestCacheLookup | null;
+  skipped: readonly string[];
+  closed: readonly string[];
+  closedCount: number;
+  privileged: readonly string[];
+  index: PackedIndex | null;
+  text: Uint8Array | null;
+  /** A bitmap of the blocks that have been sent to any server. Empty until the first batched request. */
+  sentBlocks: Uint8Array;
+  /** Cached weak checksums of block ranges, keyed by the first block of each range. */
+  readonly sums: Map<number, Uint8Array>;
+  /**
+   * A hash table of the source's blocks. For a complete tree, it is built only when a server first requests a block by
+   * hash.
+   */
+  blocks: BlockTable | null;
+};
+
+/** The state of the repeated surveys of a cluster. See `cluster/surveys.ts`. */
+export type ClusterSurveys = {
+  survey: SurveyState | null;
+  /** The number of surveys that have finished. */
+  completedCount: number;
+  nextAt: MonoMs;
+  /** True if the running survey was started early, to confirm that a server has been removed. */
+  isFollowUp: boolean;
+  /** True if no entry point responded to the last survey. The next one then also starts from the accepting servers. */
+  areEntryPointsDown: boolean;
+  /** The results of the latest survey, for each path that is being uploaded. */
+  readonly seen: Map<VPath, PathSurveyResult>;
+};
+export type PathSurveyResult = {
+  /** The machines that are or may be configured for the path. */
+  readonly machines: readonly SurveyedServer[];
+  readonly byMachine: ReadonlyMap<string, SurveyedServer>;
+};
+
+export type UploadCluster = {
+  readonly job: ClusterJob;
+  resolving: number;
+  readonly initial: Set<Address>;
+  /**
+   * The peer names that servers have reported, with their addresses. Null for a name that has not been resolved yet.
+   */
+  readonly candidates: Map<ReportedPeerName, readonly Address[] | null>;
+  /** All addresses of discovered servers. */
+  readonly named: Set<Address>;
+  /** The peer names for which a DNS lookup is in flight. */
+  readonly resolvingNames: Set<ReportedPeerName>;
+  /** The timestamp query to each server, followed by the time at which the first one completed. */
+  readonly timestampQueries: Map<Address, TimestampQuery>;
+  firstResponseAt: MonoMs | null;
+  readonly surveys: ClusterSurveys;
+  readonly book: AddressBook;
+  readonly membership: ClusterMembership;
+  /** Round-robin position of the next progress poll, within the list of servers that are missing an image. */
+  pollCursor: number;
+};
+
+/** The batch of uploads that is currently being sent to a cluster, and the queue behind it. See `offers/batches.ts`. */
+export type UploadBatch = {
+  readonly cluster: UploadCluster;
+  /** The transfers in the current batch. Empty between batches. */
+  transfers: readonly UploadTransfer[];
+  waiting: UploadTransfer[];
+  /** The connections of the previous batch, which must close before the next batch starts. */
+  closing: readonly ConnId[];
+  /** True if the previous batch reached no server, so that the next one does not wait for the full timeout again. */
+  isUnreachable: boolean;
+};
+
+/** A query for one server's latest timestamps. `open` counts the outstanding page requests and signature checks. */
+export type TimestampQuery = {
+  phase: "asked" | "done" | "failed";
+  open: number;
+  /** True if the server has no page for individual paths, so that we fetch its listings instead. */
+  isOlder: boolean;
+  /** The latest timestamp that the server reports for each of our paths. It is unverified. */
+  readonly newest: Map<VPath, number>;
+};
+
+/**
+ * The `--confirm` poll of one server. `until` is the deadline while a request is in flight, and otherwise the next poll
+ * time.
+ */
+export type ConfirmPoll = {
+  open: boolean;
+  until: MonoMs;
+  /** True if the server's receipt had already arrived when the last request was sent. */
+  reported: boolean;
+  /** The number of requests sent. It restarts when the server's receipt arrives. */
+  tries: number;
+};
+
+/** The state of `--confirm` requests to one server through a relay. */
+export type RelayedPoll = {
+  isInFlight: boolean;
+  nextAt: MonoMs;
+  attempts: number;
+  /** True if the server's receipt had already arrived when the last request was sent. */
+  hadReceipt: boolean;
+  /** True if the server is too old to have the `/confirmation/` page. */
+  isOlderServer: boolean;
+};
+
+/** The state of one upload to one cluster. */
+export type UploadTransfer = {
+  readonly job: UploadJob;
+  readonly cluster: UploadCluster;
+  readonly source: UploadSource;
+  /** The latest far-future timestamp that a trusted key has signed for the path, or 0 if there is none. */
+  verifiedTimestamp: number;
+  signed: {
+    readonly timestamp: number;
+    readonly signatures: readonly Uint8Array[];
+    readonly canary?: CanaryPlan;
+  } | null;
+  /** The connections on which the upload has been offered and has not failed. */
+  readonly conns: Map<ConnId, "asked" | "accepted">;
+  readonly accepted: Set<Address>;
+  /** The rejections by server address. `detail` is the explanation from a server that aborted the download. */
+  readonly rejected: Map<
+    Address,
+    { readonly reason: string; readonly fatal: boolean; readonly detail?: string }
+  >;
+  /** The servers that are known to be configured for the path, with their reported names. */
+  readonly discovered: Map<MachineId, ReportedPeerName>;
+  /** The number of machines in `discovered` that have each name. Only `cluster/discovery.ts` modifies either map. */
+  readonly nameUses: Map<ReportedPeerName, number>;
+  /** Servers that were busy downloading another image, each with the time at which the offer is repeated. */
+  readonly busyUntil: Map<Address, MonoMs>;
+  /** True if more servers were reported than we can track. */
+  hasTooManyServers: boolean;
+  readonly receipts: Map<MachineId, string>;
+  readonly doneAt: Set<Address>;
+  readonly aborted: Map<MachineId, string>;
+  /** When a server first reported that another version superseded ours, or null if none has. */
+  supersededAt: MonoMs | null;
+  /** The servers that have the image, but whose `after` hook failed. */
+  readonly hookFailed: Set<MachineId>;
+  /** The machine behind each connection address, learnt from the server's own receipt or abort, or from a survey. */
+  readonly machineAt: Map<Address, MachineId>;
+  /** The state of the `--confirm` poll of each server address. */
+  readonly confirmPolls: Map<Address, ConfirmPoll>;
+  /** The addresses of the servers that have confirmed the image. */
+  readonly confirmed: Set<Address>;
+  /**
+   * The machines that have confirmed, and the last one to do so at each address. Older servers do not identify
+   * themselves.
+   */
+  readonly confirmedMachines: Set<MachineId>;
+  readonly confirmedAt: Map<Address, MachineId>;
+  readonly relayedPolls: Map<Address, RelayedPoll>;
+  /** Servers in closed mode that refuse to confirm, because none of the user's keys may read the path. */
+  readonly unreadable: Set<Address>;
+  /** Clock skew diagnosis: "wanted" after a signature is rejected as future-dated, "told" once we have reported it. */
+  clocks: "alike" | "wanted" | "told";
+  /** True if a weak append found another image at the path, which counts as success. */
+  foundExistingImage: boolean;
+  /** The download progress of each server from 0 to 1, counting only the blocks that it has to fetch. */
+  readonly serverProgress: Map<Address, number>;
+  /** The result of the latest `/downloading/` poll of each server. */
+  readonly polls: Map<Address, DownloadPoll>;
+  readonly waitLog: WaitLog;
+  /** The overall progress that was last reported, in percent, or null until it is known. */
+  percent: number | null;
+  servedBytes: number;
+  readonly meter: ThroughputMeter;
+  safe: boolean;
+  /** True if a server requested a block that the source no longer has, before any server had the whole image. */
+  hasLostBlock: boolean;
+  /** The connections that have been assigned a share of the image, and the total number of shares. */
+  sharing: { readonly conns: readonly ConnId[]; readonly parts: number };
+  /** True once the upload has been offered to any server, which may have accepted it even if the response was lost. */
+  announced: boolean;
+  /** Since when no connection has carried the transfer, or null while one does. */
+  disconnectedSince: MonoMs | null;
+  /** When the only accepting server was found to have the image. Null if there are other servers. */
+  receivedAt: MonoMs | null;
+  /** When the upload was signed. The deadline counts from this time. */
+  startedAt: MonoMs;
+  /**
+   * When the transfer's first batch began (null before that), which starts the early-success timer. Then when its
+   * latest began.
+   */
+  begunAt: MonoMs | null;
+  batchStartedAt: MonoMs;
+  finished: { readonly ok: boolean; readonly why: UploadEndReason } | null;
+  /** When the transfer finished, as long as that has not been reported. Otherwise null. */
+  unreportedSince: MonoMs | null;
+  /** When the outcome became known. All delays for gathering explanations count from this time. */
+  decidedAt: MonoMs | null;
+};
+
+export type UploaderRequestTag = {
+  readonly kind: "upload" | "confirm";
+  readonly at: number;
+  readonly conn: ConnId;
+};
+
+export type UploaderOperation =
+  | { readonly kind: "scan"; readonly source: UploadSource; readonly step: ScanStep }
+  | { readonly kind: "seal"; readonly source: UploadSource }
+  | { readonly kind: "keep" }
+  | { readonly kind: "index"; readonly conn: ConnId; readonly request: number; readonly text: Uint8Array }
+  | { readonly kind: "resolve"; readonly cluster: UploadCluster; readonly name: string }
+  | { readonly kind: "look_up"; readonly cluster: UploadCluster; readonly name: ReportedPeerName }
+  | {
+      readonly kind: "page";
+      readonly cluster: UploadCluster;
+      readonly address: Address;
+      readonly query: TimestampQuery;
+      /**
+       * The page requested: the newest versions of our paths or, for an older server, its base directories and then a
+       * listing.
+       */
+      readonly about: "paths" | "bases" | { readonly base: VPath };
+    }
+  /** Verifies whether a trusted key has signed a timestamp that a server lists. */
+  | {
+      readonly kind: "verify";
+      readonly transfer: UploadTransfer;
+      readonly query: TimestampQuery;
+      readonly timestamp: number;
+    }
+  | {
+      readonly kind: "survey";
+      readonly cluster: UploadCluster;
+      readonly survey: SurveyState;
+      /** The operation ID within the nested survey. */
+      readonly op: OpId;
+    }
+  /** Polls a server's download progress. `taken` holds the uploads that it had accepted when the poll was sent. */
+  | {
+      readonly kind: "share";
+      readonly cluster: UploadCluster;
+      readonly address: Address;
+      readonly taken: readonly UploadTransfer[];
+      readonly isRelayed: boolean;
+    }
+  | {
+      readonly kind: "relayed_confirm";
+      readonly transfer: UploadTransfer;
+      readonly server: SurveyedServer;
+      readonly relay: Address;
+      readonly poll: RelayedPoll;
+      readonly pages: readonly string[];
+    }
+  | { readonly kind: "sign"; readonly transfers: readonly UploadTransfer[] }
+  | {
+      readonly kind: "blocks";
+      readonly conn: ConnId;
+      readonly request: number;
+      readonly source: UploadSource;
+      readonly lengths: readonly number[];
+    }
+  | {
+      readonly kind: "sums";
+      readonly source: UploadSource;
+      readonly block: number;
+      readonly requesters: { readonly conn: ConnId; readonly id: number }[];
+    }
+  | {
+      readonly kind: "block";
+      readonly conn: ConnId;
+      readonly request: number;
+      readonly hash: BlockHash;
+      /** The sources that have been tried for this block. The last one is being read now. */
+      readonly tried: readonly UploadSource[];
+    };
+
+export type UploaderState = {
+  readonly config: UploaderConfig;
+  readonly prng: Prng;
+  readonly sources: Map<RootName, UploadSource>;
+  readonly clusters: readonly UploadCluster[];
+  readonly transfers: UploadTransfer[];
+  readonly batches: readonly UploadBatch[];
+  readonly links: ConnectionTable<UploaderRequestTag>;
+  readonly waiting: Map<OpId, UploaderOperation>;
+  nextOp: number;
+  started: boolean;
+  ended: boolean;
+  failed: boolean;
+  progressAt: MonoMs;
+  /** When the servers are next polled for their download progress. */
+  progressPollAt: MonoMs;
+  tickAt: MonoMs;
+  /** The deadline for the timestamp queries, or null until they have started. */
+  timestampQueryDeadline: MonoMs | null;
+};
+
+export function emitReport(out: Effect[], uploadReport: UploaderReport): void {
+  out.push({ kind: "report", report: uploadReport });
+}
+
+export function reportSubjectOf(transfer: UploadTransfer): UploadSubject | null {
+  const image = transfer.source.index?.image;
+  if (image === undefined) return null;
+  return { cluster: transfer.cluster.job.name, path: transfer.job.path, image };
+}

@@ -1,0 +1,457 @@
+/**
+ * Uploader: the client state machine that scans directories, signs the resulting images, offers them to a few servers
+ * of each cluster, serves their indexes and blocks, and counts receipts. Like a node, it consumes events and returns
+ * effects.
+ *
+ *   scanning (and querying the latest timestamps) -> sealing -> signed -> announcing <-> serving -> finished
+ *
+ * `progress/completion.ts` decides when an upload has finished, and why. Nothing is announced until every source has been
+ * scanned and signed, so that an unreadable source leaves the cluster unchanged.
+ *
+ * Unlike in 0.6.12, a receipt counts only for the image that we uploaded, one accepting server is enough to finish, and
+ * an upload that every server rejects fails immediately.
+ */
+import { unreachable } from "../../core/base/assert.ts";
+import type { Effect } from "../../boundary/effect.ts";
+import type { Event } from "../../boundary/event.ts";
+import { DEFAULT_LIMITS } from "../../boundary/config.ts";
+import { FEATURES } from "../../core/features/feature.ts";
+import type { ConnId, MonoMs, Now, OpId } from "../../core/model/ids.ts";
+import { keyedPrng } from "../../core/base/prng.ts";
+import {
+  completeRpcRequest,
+  countMalformedFrame,
+  createConnectionTable,
+  expireRpcRequests,
+  handleConnOpened,
+  sendRpcMessage,
+} from "../../rpc/connections.ts";
+import type { RootName } from "../../storage/io/syscall-types.ts";
+import type { DiskResult } from "../../storage/disk-requests.ts";
+import { createScan } from "../../storage/source/source-scan.ts";
+import { createAddressBook } from "./cluster/addresses.ts";
+import {
+  announceTransfer,
+  handleUploadConnectionClosed,
+  connectTransfer,
+  handleUploadNotification,
+  reportUnreachableEntryPoints,
+  handleUploadResponse,
+} from "./offers/announce.ts";
+import { createSurveys, surveyWhenDue, handleSurveyResponse } from "./cluster/surveys.ts";
+import { pollForConfirmations, handleConfirmResponse } from "./progress/confirm.ts";
+import { pollThroughRelays, handleRelayedPollResponse } from "./progress/relayed-confirm.ts";
+import { placeholderIndexFor } from "./source/re-sign.ts";
+import { createClusterMembership } from "./cluster/membership.ts";
+import { createThroughputMeter, recordThroughputSample } from "./progress/throughput.ts";
+import { handleCandidateResolved, resolveEntryPoint, handleEntryPointResolved } from "./cluster/discovery.ts";
+import {
+  awaitsTimestampQuery,
+  queryLatestTimestamps,
+  handleTimestampPage,
+  handleTimestampVerified,
+} from "./source/latest-timestamp.ts";
+import {
+  advanceScan,
+  isRefusedAsEmpty,
+  requestSignatures,
+  reportScan,
+  handleScanStep,
+  handleIndexSealed,
+  attachSignatures,
+  SOURCE_EMPTY,
+} from "./source/scan.ts";
+import { handleBlockRead, handleBlocksRead, handleIndexDelta, serveUploaderRequest } from "./source/serve.ts";
+import { pollServerProgress, handleProgressResponse } from "./progress/server-progress.ts";
+import { assignShares } from "./offers/share-assignment.ts";
+import {
+  type UploadCluster,
+  emitReport,
+  type UploadSource,
+  reportSubjectOf,
+  type UploadTransfer,
+  type UploaderConfig,
+  type UploaderState,
+  type UploadJob,
+} from "./state.ts";
+import { handleChecksumsRead } from "./source/checksums.ts";
+import { beginBatch, endBatch, createFirstBatch, activeTransfers } from "./offers/batches.ts";
+import { finishIfDecided, transferProgressOf, reportOutcome } from "./progress/completion.ts";
+import { createWaitLog, reportWait } from "./progress/wait-reasons.ts";
+import { type FrameRequestRef, decodeFrame } from "../../core/wire/messages/frame.ts";
+import { INDEX_FRAME_BYTES_MAX } from "../../core/wire/limits.ts";
+import { takeOperation } from "../../boundary/pending-operations.ts";
+
+export type {
+  ClusterJob,
+  ConfirmRequirement,
+  PreparedTree,
+  SourceBlockRange,
+  UploaderConfig,
+  UploaderState,
+  UploadJob,
+  UploadMode,
+} from "./state.ts";
+
+export { SOURCE_EMPTY };
+
+export const UPLOADER_DEFAULTS = {
+  connections: 3,
+  turnUploads: 100, // a server stores at most 256 uploads at once, across all clients and peers
+  earlyMs: 30_000,
+  earlyShare: 750,
+  earlyHosts: 3,
+  deadlineMs: 1_800_000,
+  confirm: null,
+  progressMs: 1_000,
+  lookMs: 0,
+  features: FEATURES,
+  limits: DEFAULT_LIMITS,
+} as const;
+const TICK_MS = 250;
+/** Maximum interval between progress polls, so that an interrupted client can report which servers have all blocks. */
+const PROGRESS_POLL_MS = 1_000;
+
+export function createUploader(config: UploaderConfig, seed: string, now: Now): UploaderState {
+  const sources = new Map<RootName, UploadSource>();
+  for (const job of config.uploads) sources.set(job.source, newSource(job));
+  const clusters = config.clusters.map(
+    (job): UploadCluster => ({
+      job,
+      resolving: 0,
+      initial: new Set(),
+      candidates: new Map(),
+      named: new Set(),
+      resolvingNames: new Set(),
+      timestampQueries: new Map(),
+      firstResponseAt: null,
+      surveys: createSurveys(now),
+      book: createAddressBook(),
+      membership: createClusterMembership(),
+      pollCursor: 0,
+    }),
+  );
+  const transfers = clusters.flatMap((cluster) =>
+    config.uploads.map((job) => newTransfer(job, cluster, sources.get(job.source) ?? newSource(job), now)),
+  );
+  return {
+    config,
+    prng: keyedPrng(seed, "uploader"),
+    sources,
+    clusters,
+    transfers,
+    batches: clusters.map((cluster) =>
+      createFirstBatch(
+        cluster,
+        transfers.filter((each) => each.cluster === cluster),
+        config,
+      ),
+    ),
+    links: createConnectionTable(config.limits, config.features),
+    waiting: new Map(),
+    nextOp: 1,
+    started: false,
+    ended: false,
+    failed: false,
+    progressAt: now.mono,
+    progressPollAt: now.mono,
+    tickAt: now.mono,
+    timestampQueryDeadline: null,
+  };
+}
+
+function newSource({ source: root, base, baseText, prepared, known: image }: UploadJob): UploadSource {
+  return {
+    root,
+    base: base ?? null,
+    baseText: baseText ?? null,
+    prepared: prepared ?? null,
+    phase: image === undefined ? "walking" : "sealed",
+    scan: createScan(root),
+    tree: null,
+    digestCache: null,
+    skipped: [],
+    closed: [],
+    closedCount: 0,
+    privileged: [],
+    index: image === undefined ? null : placeholderIndexFor(image),
+    text: null,
+    sentBlocks: new Uint8Array(0),
+    sums: new Map(),
+    blocks: null,
+  };
+}
+
+function newTransfer(job: UploadJob, cluster: UploadCluster, source: UploadSource, now: Now): UploadTransfer {
+  return {
+    job,
+    cluster,
+    source,
+    verifiedTimestamp: 0,
+    signed: null,
+    conns: new Map(),
+    accepted: new Set(),
+    rejected: new Map(),
+    discovered: new Map(),
+    nameUses: new Map(),
+    busyUntil: new Map(),
+    hasTooManyServers: false,
+    receipts: new Map(),
+    doneAt: new Set(),
+    aborted: new Map(),
+    supersededAt: null,
+    hookFailed: new Set(),
+    machineAt: new Map(),
+    confirmPolls: new Map(),
+    confirmed: new Set(),
+    confirmedMachines: new Set(),
+    confirmedAt: new Map(),
+    relayedPolls: new Map(),
+    unreadable: new Set(),
+    clocks: "alike",
+    foundExistingImage: false,
+    serverProgress: new Map(),
+    polls: new Map(),
+    waitLog: createWaitLog(),
+    percent: null,
+    servedBytes: 0,
+    meter: createThroughputMeter(),
+    safe: false,
+    hasLostBlock: false,
+    sharing: { conns: [], parts: 0 },
+    announced: false,
+    disconnectedSince: now.mono,
+    receivedAt: null,
+    startedAt: now.mono,
+    begunAt: null,
+    batchStartedAt: now.mono,
+    finished: null,
+    unreportedSince: null,
+    decidedAt: null,
+  };
+}
+
+export function step(state: UploaderState, event: Event, now: Now): readonly Effect[] {
+  const out: Effect[] = [];
+  if (state.ended) return out;
+  handle(state, event, now, out);
+  if (!state.ended) plan(state, now, out);
+  return out;
+}
+
+export function wakeAt(state: UploaderState): MonoMs {
+  return state.started ? state.tickAt : (0 as MonoMs);
+}
+
+/** Returns true if every upload succeeded. This determines the client's exit status. */
+export function didUploadsSucceed(state: UploaderState): boolean {
+  return !state.failed && state.transfers.every((transfer) => transfer.finished?.ok === true);
+}
+
+function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): void {
+  switch (event.kind) {
+    case "wake":
+      return handleWake(state, now, out);
+    case "conn_open":
+      return handleConnOpened(state.links, event, now.mono, out);
+    case "conn_closed":
+      return handleUploadConnectionClosed(state, event.conn, now, out);
+    case "frame":
+      return handleFrame(state, event.conn, event.bytes, now, out);
+    case "disk_done":
+      return handleDiskResult(state, event.op, event.result, now, out);
+    case "resolved": {
+      const pending = takeOperation(state, event.op);
+      if (pending?.kind === "resolve") handleEntryPointResolved(pending, event.addresses, out);
+      if (pending?.kind === "look_up") handleCandidateResolved(pending, event.addresses);
+      if (pending?.kind === "survey") handleSurveyResponse(state, pending, event, now, out);
+      return;
+    }
+    case "http_got": {
+      const pending = takeOperation(state, event.op);
+      if (pending?.kind === "page") handleTimestampPage(state, pending, event.body, now, out);
+      if (pending?.kind === "survey") handleSurveyResponse(state, pending, event, now, out);
+      if (pending?.kind === "relayed_confirm") handleRelayedPollResponse(pending, event.body, now, out);
+      if (pending?.kind === "share") handleProgressResponse(state, pending, event.body, out);
+      return;
+    }
+    case "verified": {
+      const pending = takeOperation(state, event.op);
+      if (pending?.kind === "verify") handleTimestampVerified(pending, event.holds, now);
+      return;
+    }
+    case "signed": {
+      const pending = takeOperation(state, event.op);
+      if (pending?.kind !== "sign") return;
+      attachSignatures(pending.transfers, event.timestamp, event.signatures);
+      for (const transfer of pending.transfers) {
+        transfer.startedAt = now.mono;
+        transfer.disconnectedSince = now.mono;
+        if (!state.batches.some(({ transfers }) => transfers.includes(transfer))) continue;
+        transfer.begunAt = now.mono;
+        transfer.batchStartedAt = now.mono;
+        reportUnreachableEntryPoints(state, transfer, out);
+      }
+      return;
+    }
+    case "stop":
+      state.failed = true;
+      return stopUploader(state, out);
+    default:
+      return;
+  }
+}
+
+function handleWake(state: UploaderState, now: Now, out: Effect[]): void {
+  if (!state.started) {
+    state.started = true;
+    for (const source of state.sources.values()) advanceScan(state, source, now, out);
+    for (const cluster of state.clusters)
+      for (const name of cluster.job.entryPoints) resolveEntryPoint(state, cluster, name, out);
+  }
+  state.tickAt = (now.mono + TICK_MS) as MonoMs;
+  // Close connections with overdue requests. They are then redialled like any other lost connection.
+  for (const { conn } of expireRpcRequests(state.links, now.mono)) out.push({ kind: "close", conn });
+  for (const transfer of state.transfers)
+    if (transfer.signed !== null && transfer.finished === null)
+      recordThroughputSample(transfer.meter, transfer.servedBytes, now.mono);
+  if (now.mono >= state.progressPollAt) {
+    state.progressPollAt = (now.mono + Math.min(PROGRESS_POLL_MS, state.config.progressMs)) as MonoMs;
+    pollServerProgress(state, out);
+  }
+  for (const transfer of activeTransfers(state)) reportWait(state, transfer, now, out);
+  if (now.mono < state.progressAt) return;
+  state.progressAt = (now.mono + state.config.progressMs) as MonoMs;
+  for (const source of state.sources.values()) reportScan(source, out);
+  for (const transfer of activeTransfers(state)) {
+    const subject = reportSubjectOf(transfer);
+    if (subject !== null && transfer.signed !== null && transfer.finished === null) {
+      emitReport(out, { type: "progress", ...subject, ...transferProgressOf(state, transfer) });
+    }
+  }
+}
+
+function plan(state: UploaderState, now: Now, out: Effect[]): void {
+  queryLatestTimestamps(state, now, out);
+  const awaitingTimestamps = new Set(
+    state.transfers.filter((each) => awaitsTimestampQuery(state, each, now)).map(({ source }) => source),
+  );
+  for (const source of state.sources.values()) {
+    advanceScan(state, source, now, out);
+    if (!awaitingTimestamps.has(source)) requestSignatures(state, source, now, out);
+  }
+  // Announce nothing until every source is signed, because one unreadable source fails the whole command.
+  if (state.transfers.some((transfer) => transfer.signed === null)) return connectEarly(state, now, out);
+  for (const cluster of state.clusters) surveyWhenDue(state, cluster, now, out);
+  for (const batch of state.batches) beginBatch(state, batch, now);
+  for (const transfer of activeTransfers(state)) {
+    reportOutcome(state, transfer, now, out);
+    if (transfer.finished !== null) continue;
+    connectTransfer(state, transfer, now, out);
+    announceTransfer(state, transfer, now, out);
+    assignShares(state, transfer, out);
+    pollForConfirmations(state, transfer, now, out);
+    pollThroughRelays(state, transfer, now, out);
+    finishIfDecided(state, transfer, now, out);
+  }
+  for (const batch of state.batches) endBatch(state, batch, now, out);
+  if (state.transfers.every(({ finished, unreportedSince }) => finished !== null && unreportedSince === null))
+    stopUploader(state, out);
+}
+
+/**
+ * Connects to servers while the sources are still being scanned and signed. Stops after the first connection failure.
+ */
+function connectEarly(state: UploaderState, now: Now, out: Effect[]): void {
+  const isWalking = [...state.sources.values()].some(({ phase }) => phase === "walking");
+  if (isWalking || state.links.failures.size > 0) return;
+  for (const transfer of activeTransfers(state)) connectTransfer(state, transfer, now, out);
+}
+
+function handleDiskResult(state: UploaderState, op: OpId, result: DiskResult, now: Now, out: Effect[]): void {
+  const pending = takeOperation(state, op);
+  if (pending === null) return;
+  if (pending.kind === "index") return handleIndexDelta(state, pending, result, out);
+  if (pending.kind === "blocks") return handleBlocksRead(state, pending, result, out);
+  if (pending.kind === "sums") return handleChecksumsRead(state, pending, result, out);
+  if (pending.kind === "block") return handleBlockRead(state, pending, result, out);
+  if (pending.kind === "scan") {
+    const failure = handleScanStep(state, pending, result, now, out);
+    if (failure !== null) failSource(state, pending.source, failure.code, failure.detail, out);
+  }
+  if (pending.kind !== "seal") return;
+  if (!result.ok) return failSource(state, pending.source, result.code, result.detail, out);
+  const { value } = result;
+  if (value.kind !== "sealed") return;
+  if (value.text.length > INDEX_FRAME_BYTES_MAX) {
+    const detail = `the index is ${value.text.length} bytes, and the limit is ${INDEX_FRAME_BYTES_MAX}`;
+    return failSource(state, pending.source, "index_too_large", detail, out);
+  }
+  handleIndexSealed(state, pending.source, value.index, value.text, out);
+  if (isRefusedAsEmpty(state, pending.source))
+    failSource(state, pending.source, SOURCE_EMPTY, "not a regular file or symbolic link", out);
+}
+
+/** Fails all uploads because a source cannot be read. Nothing has been announced at this point. */
+function failSource(
+  state: UploaderState,
+  source: UploadSource,
+  code: string,
+  detail: string,
+  out: Effect[],
+): void {
+  emitReport(out, { type: "error", code, detail, source: source.root });
+  state.failed = true;
+  stopUploader(state, out);
+}
+
+/** Handles a malformed frame. A request gets an error response; a malformed response closes the connection. */
+function handleMalformedFrame(
+  state: UploaderState,
+  conn: ConnId,
+  code: string,
+  about: FrameRequestRef | null,
+  out: Effect[],
+): void {
+  countMalformedFrame(state.links, conn, out);
+  if (about?.kind === "request") {
+    sendRpcMessage(
+      state.links,
+      conn,
+      { kind: "response", id: about.id, response: { type: "Error", text: code } },
+      out,
+    );
+    return;
+  }
+  // Leave the request outstanding, so that closing the connection counts as a failure and the address backs off.
+  if (about?.kind === "response" && state.links.conns.get(conn)?.calls.has(about.id) === true)
+    out.push({ kind: "close", conn });
+}
+
+function handleFrame(state: UploaderState, conn: ConnId, bytes: Uint8Array, now: Now, out: Effect[]): void {
+  const decoded = decodeFrame(bytes);
+  if (!decoded.ok) return handleMalformedFrame(state, conn, decoded.code, decoded.about, out);
+  const { message } = decoded;
+  switch (message.kind) {
+    case "request":
+      return serveUploaderRequest(state, conn, message.id, message.request, out);
+    case "response": {
+      const tag = completeRpcRequest(state.links, conn, message.id);
+      const transfer = tag === null ? undefined : state.transfers[tag.at];
+      if (transfer === undefined) return;
+      if (tag?.kind === "confirm")
+        return handleConfirmResponse(state, transfer, conn, message.response, now, out);
+      return handleUploadResponse(state, transfer, conn, message.response, now, out);
+    }
+    case "notification":
+      return handleUploadNotification(state, conn, message.notification, now, out);
+    default:
+      return unreachable(message);
+  }
+}
+
+function stopUploader(state: UploaderState, out: Effect[]): void {
+  state.ended = true;
+  for (const conn of state.links.conns.keys()) out.push({ kind: "close", conn });
+  out.push({ kind: "stopped" });
+}

@@ -1,0 +1,55 @@
+/** Helpers for batches of blocks that are requested, read or written together. */
+import type { PackedIndex } from "../packed.ts";
+import { type BlockLocation, pathOf } from "../accessors.ts";
+import type { ByteString } from "../../base/text.ts";
+
+/** Converts block locations to the parallel arrays of files, offsets and lengths that disk requests use. */
+export function blockLocationArrays(
+  index: PackedIndex,
+  parts: readonly { readonly location: BlockLocation }[],
+): {
+  readonly files: readonly ByteString[];
+  readonly offsets: readonly number[];
+  readonly lengths: readonly number[];
+} {
+  let last = -1;
+  let file = "" as ByteString;
+  return {
+    files: parts.map(({ location }) => {
+      if (location.entry !== last) file = pathOf(index, location.entry);
+      last = location.entry;
+      return file;
+    }),
+    offsets: parts.map(({ location }) => location.offset),
+    lengths: parts.map(({ location }) => location.length),
+  };
+}
+
+/** Returns the concatenated 32-byte hashes of the given blocks. */
+export function hashesOfBlocks(index: PackedIndex, blocks: readonly number[]): Uint8Array {
+  const hashes = new Uint8Array(blocks.length * 32);
+  for (const [at, block] of blocks.entries())
+    hashes.set(index.hashes.subarray(block * 32, block * 32 + 32), at * 32);
+  return hashes;
+}
+
+/** Returns how many of the blocks with these lengths fit completely into the first `bytes` bytes. */
+export function countWholeBlocks(lengths: readonly number[], bytes: number): number {
+  let end = 0;
+  const firstIncomplete = lengths.findIndex((length) => {
+    end += length;
+    return end > bytes;
+  });
+  return firstIncomplete < 0 ? lengths.length : firstIncomplete;
+}
+
+/** Encodes ascending numbers as a bitmap, least significant bit first. */
+export function bitmapOf(numbers: readonly number[]): Uint8Array {
+  const bits = new Uint8Array(((numbers.at(-1) ?? -1) >> 3) + 1);
+  for (const at of numbers) bits[at >> 3] = (bits[at >> 3] ?? 0) | (1 << (at & 7));
+  return bits;
+}
+
+export function prefixBitmap(count: number): Uint8Array {
+  return bitmapOf(Array.from({ length: count }, (_, at) => at));
+}

@@ -1,0 +1,67 @@
+/** CBOR encoding of a canary plan, as embedded in messages and state files. */
+import { SIGNATURES_MAX } from "./limits.ts";
+import type { Cbor } from "./cbor/codec.ts";
+import type { CanaryPlan, PresignedRollback } from "../model/canary-plan.ts";
+import type { MachineId } from "../model/ids.ts";
+import { fromHex, toHex } from "../base/text.ts";
+import {
+  cborOfSignatures,
+  readImageId,
+  readCborFields,
+  readSignatureBytes,
+  readUnsigned,
+} from "./cbor/decoders.ts";
+
+/** Limits on the number of steps in a canary plan, and on the total number of servers in them. */
+export const STEPS_MAX = 16;
+export const CANARIES_MAX = 10_000;
+
+export function cborOfCanaryPlan({ steps, retreat: rollback }: CanaryPlan): Cbor {
+  return new Map<string, Cbor>([
+    ["steps", steps.map((machines) => fromHex(machines.join("")))],
+    [
+      "retreat",
+      rollback === null
+        ? null
+        : new Map<string, Cbor>([
+            ["image", fromHex(rollback.image)],
+            ["timestamp", rollback.timestamp],
+            ["signatures", cborOfSignatures(rollback.signatures)],
+          ]),
+    ],
+  ]);
+}
+
+/** Decodes a canary plan. Returns null if the field is absent, and undefined if it is malformed. */
+export function readCanaryPlan(value: unknown): CanaryPlan | null | undefined {
+  if (value === undefined || value === null) return null;
+  const fields = readCborFields(value);
+  const steps = fields?.get("steps");
+  const rollback = readRollback(fields?.get("retreat"));
+  if (!Array.isArray(steps) || steps.length > STEPS_MAX || rollback === undefined) return undefined;
+  const machines = steps.map(readMachines);
+  const isValid = machines.every((step) => step !== null);
+  return isValid && machines.flat().length <= CANARIES_MAX
+    ? { steps: machines, retreat: rollback }
+    : undefined;
+}
+
+/** Decodes a byte string of concatenated 16-byte machine IDs. */
+function readMachines(value: unknown): readonly MachineId[] | null {
+  if (!(value instanceof Uint8Array) || value.length % MACHINE_BYTES !== 0) return null;
+  return Array.from({ length: value.length / MACHINE_BYTES }, (_, at) =>
+    toHex(value.subarray(at * MACHINE_BYTES, (at + 1) * MACHINE_BYTES)),
+  ) as readonly string[] as readonly MachineId[];
+}
+const MACHINE_BYTES = 16;
+
+function readRollback(value: unknown): PresignedRollback | null | undefined {
+  if (value === null) return null;
+  const fields = readCborFields(value);
+  const [image, timestamp] = [readImageId(fields?.get("image")), readUnsigned(fields?.get("timestamp"))];
+  const list = fields?.get("signatures");
+  if (image === null || timestamp === null || !Array.isArray(list) || list.length > SIGNATURES_MAX)
+    return undefined;
+  const signatures = list.map(readSignatureBytes);
+  return signatures.every((each) => each !== null) ? { image, timestamp, signatures } : undefined;
+}

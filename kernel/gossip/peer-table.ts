@@ -1,0 +1,580 @@
+/**
+ * The peer table: which server is at each listed address, and the state that each peer has gossiped.
+ *
+ * The operator lists addresses, and we learn the server at each one from the packets that it sends. Any host can put
+ * any machine ID into a packet, so a peer is identified by its source address, and never learnt from the contents of
+ * another server's packet.
+ *
+ * A peer's gossiped state expires after it has been silent for `recordExpiryMs`.
+ */
+import type { Limits } from "../boundary/config.ts";
+import type { ConnectivityError } from "../boundary/status/connectivity-errors.ts";
+import type { ListedPeer } from "../boundary/event.ts";
+import type { Features } from "../core/features/feature.ts";
+import {
+  type Address,
+  type Digest,
+  type ImageId,
+  type MachineId,
+  type MonoMs,
+  type VPath,
+  compareVPath,
+  hostOf,
+  keyOf,
+  levelOf,
+} from "../core/model/ids.ts";
+import { compareText } from "../core/base/text.ts";
+import { type BaseDirs, MASK_WHOLE, type GossipedProgress } from "../core/wire/packets/packet.ts";
+
+export type Peer = {
+  readonly machine: MachineId;
+  address: Address;
+  /** This peer's entry in `etc/peers.txt`, as the operator wrote it. */
+  name: string;
+  lastSeenAt: MonoMs;
+  /**
+   * Digest of the config list that the peer sent, or null before the first one. We echo it in every packet to the peer.
+   */
+  configDigest: Digest | null;
+  /** The directories that the peer serves, as virtual paths of the form `/key`. */
+  configs: ReadonlySet<VPath>;
+  /** The features advertised in the peer's last `BaseDirs` message, or null before the first one. */
+  features: Features | null;
+  /** The operator's name for the peer's location, or null if none is set. */
+  zone: string | null;
+  /**
+   * The peer's gossiped state. Only modify it in this file, because idle peers share the collections of `EMPTY_PEER_STATE`.
+   */
+  inProgress: Map<VPath, GossipedProgress>;
+  watching: Set<VPath>;
+  complete: Map<VPath, ImageId>;
+  deleted: readonly (readonly [VPath, ImageId])[];
+};
+
+/** An address in the peer list, with all its per-address state, so that each packet needs only one lookup. */
+export type PeerListEntry = {
+  readonly address: Address;
+  /** The entry in `etc/peers.txt` that resolved to this address. */
+  name: string;
+  /** True during the grace period after the address was removed from the peer list. */
+  isDelisted: boolean;
+  /** The peer that is currently at this address, or null if none has responded. */
+  currentPeer: Peer | null;
+  /**
+   * The machine last seen at this address, by gossip or on its status page. It may have moved to another address since.
+   */
+  lastMachine: MachineId | null;
+  /** When we last received a packet from this address. */
+  lastSeenAt: MonoMs | null;
+  /** The outstanding challenge nonce for this address, and (in `nonceSentAt`) when it was sent. */
+  nonce: string | null;
+  nonceSentAt: MonoMs | null;
+  /** State of the TCP probes while this address is silent. Null for healthy addresses. */
+  probes: ProbeState | null;
+  /** True if we have sent our config list before any server responded at this address, so it may not have arrived. */
+  greeted: boolean;
+  /** True if we sent this live peer our config digest with a nonce, and it has not echoed the nonce yet. */
+  awaitsNonceEcho: boolean;
+  /** When we last sent our config list to this address because a packet from it had a stale digest. */
+  configSentAt: MonoMs | null;
+  /** When we last requested this address's identity because a packet from it carried an unexpected machine ID. */
+  identityRequestedAt: MonoMs | null;
+};
+
+/** State of the TCP probes that diagnose why an address is silent. */
+export type ProbeState = {
+  /** The protocol that is failing: `udp` if no packets arrive, or `tcp` if they do but a TCP request failed. */
+  readonly of: "udp" | "tcp";
+  /** When probing began. An address that has never sent a packet counts as silent since this time. */
+  readonly since: MonoMs;
+  /** Numbers of consecutive failed probes and of successful probes. */
+  failures: number;
+  successes: number;
+  isInFlight: boolean;
+  nextProbeAt: MonoMs;
+  /** When the most recent probe failed. */
+  failedAt: MonoMs;
+  /** The connectivity error that the probes diagnosed, and (in `reported`) the one last reported to the operator. */
+  diagnosis: ConnectivityError | null;
+  reported: ConnectivityError | null;
+};
+
+export type PeerTable = {
+  readonly self: MachineId;
+  readonly limits: Limits;
+  /** Encryption overhead per packet, in bytes. */
+  sealBytes: number;
+  listed: ReadonlyMap<Address, PeerListEntry>;
+  /** Verified address aliases of listed servers (see `address-aliases.ts`). */
+  readonly aliases: Map<Address, PeerListEntry>;
+  /** Nonces received from unlisted addresses, and (in `unlistedSenders`) those addresses, each with its arrival time. */
+  readonly unlistedNonces: Map<string, MonoMs>;
+  readonly unlistedSenders: Map<Address, MonoMs>;
+  /** Remaining budget in this round for decoding datagrams from unlisted hosts and for echoing nonces. */
+  unlistedBudget: number;
+  /** The IP addresses of all peers without ports, for recognising their incoming connections. Computed lazily. */
+  hosts: ReadonlySet<string> | null;
+  /**
+   * Listed addresses that turned out to be this server, and when. Entries expire, because any sender can claim our ID.
+   */
+  readonly selfAt: Map<Address, MonoMs>;
+  /** Our own addresses that have already been logged, so that periodic rechecks do not log them again. */
+  readonly loggedOwnAddresses: Set<Address>;
+  /**
+   * Listed addresses of servers that have a duplicate machine ID, each mapped to a string that identifies its server
+   * uniquely. `membership/duplicate-ids.ts` detects them.
+   */
+  readonly duplicateIds: Map<Address, string>;
+  /** All known peers by machine ID. Only `recordPeerSeen` and `setPeerList` may change this map. */
+  readonly peers: Map<MachineId, Peer>;
+  /** The peers sorted by machine ID, except for new ones in `attachPeer`, which `peersOf` merges in lazily. */
+  sorted: readonly Peer[];
+  arrived: Peer[];
+  /** Cached list of the listed addresses that have not responded yet, sorted. Null if it must be recomputed. */
+  unidentified: readonly PeerListEntry[] | null;
+  /** Number of identity requests in flight. */
+  identityRequests: number;
+  /** Peers that may have unexpired gossiped state. Iterating over this set skips the idle peers of a large cluster. */
+  readonly activePeers: Set<Peer>;
+  lastPacketAt: MonoMs | null;
+  /** Counts of dropped datagrams: those from unlisted addresses, and those that failed to decode. */
+  unlisted: number;
+  undecodable: number;
+};
+
+/** Empty collections shared by all idle peers, to save memory in a large cluster. */
+export const EMPTY_PEER_STATE = {
+  inProgress: new Map<VPath, GossipedProgress>(),
+  watching: new Set<VPath>(),
+  complete: new Map<VPath, ImageId>(),
+  deleted: [] as Peer["deleted"],
+};
+
+const NO_CONFIGS: ReadonlySet<VPath> = new Set();
+
+/** Budget per round for decoding datagrams from unlisted hosts and for echoing nonces. */
+export const UNLISTED_BUDGET_PER_ROUND = 64;
+
+export function createPeerTable(self: MachineId, limits: Limits): PeerTable {
+  return {
+    self,
+    limits,
+    sealBytes: 0,
+    listed: new Map(),
+    aliases: new Map(),
+    unlistedNonces: new Map(),
+    unlistedSenders: new Map(),
+    unlistedBudget: UNLISTED_BUDGET_PER_ROUND,
+    hosts: null,
+    selfAt: new Map(),
+    loggedOwnAddresses: new Set(),
+    duplicateIds: new Map(),
+    peers: new Map(),
+    sorted: [],
+    arrived: [],
+    unidentified: null,
+    identityRequests: 0,
+    activePeers: new Set(),
+    lastPacketAt: null,
+    unlisted: 0,
+    undecodable: 0,
+  };
+}
+
+/**
+ * Replaces the peer list and forgets peers that are no longer on it. The list is sorted, so that behaviour does not
+ * depend on the order in which names were resolved.
+ */
+export function setPeerList(view: PeerTable, listed: readonly ListedPeer[]): void {
+  const entriesByAddress = new Map<Address, PeerListEntry>();
+  const sorted = listed.toSorted((a, b) => compareText(a.address, b.address));
+  for (const { address, name, left: isDelisted = false } of sorted.slice(0, view.limits.peersMax)) {
+    const entry = view.listed.get(address) ?? newPeerListEntry(address, name);
+    entry.name = name;
+    if (entry.isDelisted !== isDelisted) entry.probes = null;
+    entry.isDelisted = isDelisted;
+    if (entry.currentPeer !== null) entry.currentPeer.name = name;
+    entriesByAddress.set(address, entry);
+  }
+  view.listed = entriesByAddress;
+  view.hosts = null;
+  view.unidentified = null;
+  for (const peer of view.peers.values()) if (!entriesByAddress.has(peer.address)) forgetPeer(view, peer);
+  for (const [address, entry] of view.aliases)
+    if (entriesByAddress.get(entry.address) !== entry || entriesByAddress.has(address))
+      view.aliases.delete(address);
+  for (const address of view.selfAt.keys()) if (!entriesByAddress.has(address)) view.selfAt.delete(address);
+  for (const address of view.loggedOwnAddresses)
+    if (!entriesByAddress.has(address)) view.loggedOwnAddresses.delete(address);
+  for (const address of view.duplicateIds.keys())
+    if (!entriesByAddress.has(address)) view.duplicateIds.delete(address);
+}
+
+/** Returns the maximum packet size that still fits into one network frame after encryption. */
+export function maxPacketBytes({ limits, sealBytes }: PeerTable): number {
+  return limits.packetBytesMax - sealBytes;
+}
+
+function newPeerListEntry(address: Address, name: string): PeerListEntry {
+  return {
+    address,
+    name,
+    isDelisted: false,
+    currentPeer: null,
+    lastMachine: null,
+    lastSeenAt: null,
+    nonce: null,
+    nonceSentAt: null,
+    probes: null,
+    greeted: false,
+    awaitsNonceEcho: false,
+    configSentAt: null,
+    identityRequestedAt: null,
+  };
+}
+
+/** Returns true if `address` has the IP address of a listed peer, ignoring the port. */
+export function isPeerHost(view: PeerTable, address: Address): boolean {
+  view.hosts ??= new Set([...view.listed.keys(), ...view.aliases.keys()].map(hostOf));
+  return view.hosts.has(hostOf(address));
+}
+
+/**
+ * Handles a packet with our own machine ID: either we sent it, or the ID is duplicated. Returns true the first time.
+ */
+export function recordOwnPacket(view: PeerTable, from: Address, now: MonoMs): boolean {
+  if (!view.listed.has(from) || view.selfAt.has(from)) return false;
+  view.selfAt.set(from, now);
+  view.unidentified = null;
+  if (view.loggedOwnAddresses.has(from)) return false;
+  view.loggedOwnAddresses.add(from);
+  return true;
+}
+
+/** Rate-limits sending our config list to an address. Returns true, and records the send, if it is allowed now. */
+export function tryReserveConfigSync({ limits }: PeerTable, entry: PeerListEntry, now: MonoMs): boolean {
+  const sentAt = entry.configSentAt;
+  if (sentAt !== null && now - sentAt < limits.configSyncIntervalMs) return false;
+  entry.configSentAt = now;
+  return true;
+}
+
+/**
+ * Returns true if the address belongs to a different machine. One packet cannot reassign it, because it may be spoofed.
+ */
+export function belongsToOtherMachine({ currentPeer }: PeerListEntry, machine: MachineId): boolean {
+  return currentPeer !== null && currentPeer.machine !== machine;
+}
+
+/** Rate-limits identity requests. If this returns true, the caller must send one and later call `handleIdentityResponse`. */
+export function tryReserveIdentityRequest(view: PeerTable, entry: PeerListEntry, now: MonoMs): boolean {
+  const { identityAskMs, identityAsksMax } = view.limits;
+  const requestedAt = entry.identityRequestedAt;
+  if (view.identityRequests >= identityAsksMax || (requestedAt !== null && now - requestedAt < identityAskMs))
+    return false;
+  entry.identityRequestedAt = now;
+  view.identityRequests += 1;
+  return true;
+}
+
+/**
+ * Handles the result of an identity request; `machine` is null if it failed. If a different machine is now at the
+ * address, forgets the previous peer so that the new one's packets are accepted, and returns the previous ID. Otherwise
+ * returns null.
+ */
+export function handleIdentityResponse(
+  view: PeerTable,
+  at: Address,
+  machine: MachineId | null,
+): MachineId | null {
+  view.identityRequests -= 1;
+  const entry = view.listed.get(at);
+  const peer = entry?.currentPeer ?? null;
+  if (entry === undefined || peer === null) return null;
+  if (machine === null || machine === view.self || machine === peer.machine) return null;
+  forgetPeer(view, peer);
+  entry.identityRequestedAt = null;
+  return peer.machine;
+}
+
+/** Records a packet and returns its sender, adding or moving the peer if necessary. Check `belongsToOtherMachine` first. */
+export function recordPeerSeen(view: PeerTable, machine: MachineId, entry: PeerListEntry, now: MonoMs): Peer {
+  const peer = entry.currentPeer ?? attachPeer(view, machine, entry, now);
+  if (view.loggedOwnAddresses.size > 0) view.loggedOwnAddresses.delete(entry.address);
+  view.lastPacketAt = now;
+  peer.lastSeenAt = now;
+  entry.lastSeenAt = now;
+  return peer;
+}
+
+function attachPeer(view: PeerTable, machine: MachineId, entry: PeerListEntry, now: MonoMs): Peer {
+  const { address, name } = entry;
+  entry.lastMachine = machine;
+  const known = view.peers.get(machine);
+  if (known !== undefined) {
+    detachPeer(view, known);
+    known.address = address;
+    known.name = name;
+    entry.currentPeer = known;
+    return known;
+  }
+  const peer: Peer = {
+    machine,
+    address,
+    name,
+    lastSeenAt: now,
+    configDigest: null,
+    configs: NO_CONFIGS,
+    features: null,
+    zone: null,
+    inProgress: EMPTY_PEER_STATE.inProgress,
+    watching: EMPTY_PEER_STATE.watching,
+    complete: EMPTY_PEER_STATE.complete,
+    deleted: EMPTY_PEER_STATE.deleted,
+  };
+  entry.currentPeer = peer;
+  view.peers.set(machine, peer);
+  view.arrived.push(peer);
+  return peer;
+}
+
+/** Detaches a peer from its current address. */
+function detachPeer(view: PeerTable, peer: Peer): void {
+  view.unidentified = null;
+  const entry = view.listed.get(peer.address);
+  if (entry?.currentPeer === peer) entry.currentPeer = null;
+}
+
+function forgetPeer(view: PeerTable, peer: Peer): void {
+  detachPeer(view, peer);
+  view.peers.delete(peer.machine);
+  view.activePeers.delete(peer);
+  view.sorted = peersOf(view).filter((each) => each !== peer);
+}
+
+/** Replaces a peer's gossiped state with the contents of a `BaseDirs` message, which is a complete snapshot. */
+export function replacePeerState(view: PeerTable, peer: Peer, message: BaseDirs): void {
+  const max = view.limits.recordPathsMax;
+  const entries = <T>(map: ReadonlyMap<VPath, T>): Iterable<readonly [VPath, T]> =>
+    [...map].filter(([path]) => levelOf(path) > 0).slice(0, max);
+  const { inProgress, watching, complete, deleted } = message;
+  peer.inProgress = inProgress.size === 0 ? EMPTY_PEER_STATE.inProgress : new Map(entries(inProgress));
+  peer.complete = complete.size === 0 ? EMPTY_PEER_STATE.complete : new Map(entries(complete));
+  peer.watching =
+    watching.length === 0
+      ? EMPTY_PEER_STATE.watching
+      : new Set(watching.filter((path) => levelOf(path) > 0).slice(0, max));
+  peer.deleted = deleted.slice(0, max);
+  if (hasNoGossipState(peer)) view.activePeers.delete(peer);
+  else view.activePeers.add(peer);
+}
+
+export function recordPeerDownload(
+  view: PeerTable,
+  peer: Peer,
+  path: VPath,
+  progress: GossipedProgress,
+): void {
+  if (peer.inProgress.size >= view.limits.recordPathsMax) return;
+  if (peer.inProgress === EMPTY_PEER_STATE.inProgress) peer.inProgress = new Map();
+  peer.inProgress.set(path, progress);
+  view.activePeers.add(peer);
+}
+
+export function recordPeerCompletion(view: PeerTable, peer: Peer, path: VPath, image: ImageId): void {
+  peer.inProgress.delete(path);
+  if (peer.complete.size >= view.limits.recordPathsMax) return;
+  if (peer.complete === EMPTY_PEER_STATE.complete) peer.complete = new Map();
+  peer.complete.set(path, image);
+  view.activePeers.add(peer);
+}
+
+export function recordPeerWatch(view: PeerTable, machine: MachineId, path: VPath): void {
+  const peer = view.peers.get(machine);
+  if (peer === undefined || peer.watching.size >= view.limits.recordPathsMax) return;
+  if (peer.watching === EMPTY_PEER_STATE.watching) peer.watching = new Set();
+  peer.watching.add(path);
+  view.activePeers.add(peer);
+}
+
+/** Records that a peer no longer watches `path`, because it has received the update it was waiting for. */
+export function endPeerWatch(peer: Peer, path: VPath): void {
+  peer.watching.delete(path);
+}
+
+/** Returns true if we hold no gossiped downloads, watches, completions or deletions for the peer. */
+export function hasNoGossipState({ inProgress, watching, complete, deleted }: Peer): boolean {
+  return inProgress.size === 0 && watching.size === 0 && complete.size === 0 && deleted.length === 0;
+}
+
+/** Drops the gossiped state of peers that have been silent for too long. The peers themselves stay in the table. */
+export function expirePeerState(view: PeerTable, now: MonoMs): void {
+  for (const [address, at] of view.selfAt) {
+    if (now - at >= view.limits.recordExpiryMs) {
+      view.selfAt.delete(address);
+      view.unidentified = null;
+    }
+  }
+  for (const peer of view.activePeers) {
+    if (now - peer.lastSeenAt < view.limits.recordExpiryMs) continue;
+    view.activePeers.delete(peer);
+    Object.assign(peer, EMPTY_PEER_STATE);
+  }
+}
+
+/** Returns all known peers, sorted by machine ID. */
+export function peersOf(view: PeerTable): readonly Peer[] {
+  if (view.arrived.length > 0) {
+    const arrived = view.arrived.toSorted(byMachine);
+    view.arrived = [];
+    view.sorted = view.sorted.length === 0 ? arrived : mergeSorted(view.sorted, arrived);
+  }
+  return view.sorted;
+}
+
+function byMachine(a: Peer, b: Peer): number {
+  return compareText(a.machine, b.machine);
+}
+
+/** Merges two lists of peers that are sorted by machine ID. */
+function mergeSorted(some: readonly Peer[], others: readonly Peer[]): readonly Peer[] {
+  const all: Peer[] = [];
+  let at = 0;
+  for (const each of some) {
+    for (let other = others[at]; other !== undefined && byMachine(other, each) < 0; other = others[at]) {
+      all.push(other);
+      at += 1;
+    }
+    all.push(each);
+  }
+  return all.concat(others.slice(at));
+}
+
+/**
+ * Returns true if there are more peers than one gossip round reaches. In a small cluster, servers send each other every
+ * update, as ciruela 0.6.12 does. In a large one, that would dominate the traffic.
+ */
+export function isLargeCluster({ peers, limits }: PeerTable): boolean {
+  return peers.size > limits.gossipFanout;
+}
+
+/** Returns the peers that are known to serve the directory of `path`. Clients wait for receipts from these peers. */
+export function peersServing(view: PeerTable, path: VPath): readonly Peer[] {
+  return peersOf(view).filter(servesPath(path));
+}
+
+/** Returns a predicate that is true for peers that are known to serve the directory of `path`. */
+export function servesPath(path: VPath): (peer: Peer) => boolean {
+  const key = `/${keyOf(path)}` as VPath;
+  return ({ configs }) => configs.has(key);
+}
+
+/**
+ * Returns a predicate that is true for peers that may serve the directory of `path`. This includes peers with an
+ * unknown config list: a peer that does not receive our datagrams never sends its list, but still responds over TCP.
+ */
+export function mayServePath(path: VPath): (peer: Peer) => boolean {
+  const isConfigured = servesPath(path);
+  return (peer) => peer.configDigest === null || isConfigured(peer);
+}
+
+/** Requests truncated config lists again after our configuration has changed, because the truncation depended on it. */
+export function invalidateTruncatedConfigs(view: PeerTable): void {
+  for (const peer of view.peers.values())
+    if (peer.configs.size >= view.limits.configListMax) peer.configDigest = null;
+}
+
+/** Returns the peers that have unexpired gossiped state and match `matches`, sorted by machine ID. */
+export function activePeersOf(view: PeerTable, matches: (peer: Peer) => boolean): readonly Peer[] {
+  return view.activePeers.size === 0 ? [] : [...view.activePeers].filter(matches).toSorted(byMachine);
+}
+
+/** Returns the listed addresses from which no server has responded yet, sorted. */
+export function unresponsiveAddressesOf(view: PeerTable): readonly PeerListEntry[] {
+  const isUnresponsive = ({ address, currentPeer }: PeerListEntry): boolean =>
+    currentPeer === null && !(view.selfAt.size > 0 && view.selfAt.has(address));
+  if (view.unidentified === null)
+    view.unidentified = [...view.listed.values()]
+      .filter(isUnresponsive)
+      .toSorted((a, b) => compareText(a.address, b.address));
+  else if (!view.unidentified.every(isUnresponsive))
+    view.unidentified = view.unidentified.filter(isUnresponsive);
+  return view.unidentified;
+}
+
+/** Returns our successor on the ring of servers that serve the directory of `path`, ordered by machine ID. */
+export function successorOf(view: PeerTable, path: VPath): Peer | null {
+  const peers = peersOf(view);
+  const fits = servesPath(path);
+  let from = 0;
+  for (let to = peers.length; from < to; ) {
+    const middle = (from + to) >> 1;
+    if (compareText((peers[middle] as Peer).machine, view.self) < 0) from = middle + 1;
+    else to = middle;
+  }
+  for (let step = 0; step < peers.length; step++) {
+    const peer = peers[(from + step) % peers.length] as Peer;
+    if (fits(peer)) return peer;
+  }
+  return null;
+}
+
+/** Returns the peers that are known to watch `path`. */
+export function watchersOf(view: PeerTable, path: VPath): readonly Peer[] {
+  return activePeersOf(view, (peer) => peer.watching.has(path));
+}
+
+/** Returns the peers that are still missing blocks of `image`. */
+export function downloadersOf(view: PeerTable, path: VPath, image: ImageId): readonly Peer[] {
+  return activePeersOf(view, ({ inProgress }) => {
+    const progress = inProgress.get(path);
+    return progress?.image === image && progress.mask !== MASK_WHOLE;
+  });
+}
+
+/** Returns the paths that peers are watching or downloading, sorted so that arrival order does not matter. */
+export function pathsWantedByPeers(view: PeerTable): readonly VPath[] {
+  const paths = new Set<VPath>();
+  for (const { watching, inProgress } of view.activePeers) {
+    // Skip empty collections cheaply: most of these peers have only advertised complete images.
+    if (watching.size > 0) for (const path of watching) paths.add(path);
+    if (inProgress.size > 0)
+      for (const [path, { mask }] of inProgress) if (mask !== MASK_WHOLE) paths.add(path);
+  }
+  return [...paths].toSorted(compareVPath);
+}
+
+/**
+ * Records that the server at a listed address has a duplicate machine ID, or clears that record if `server` is null.
+ */
+export function setDuplicateId(view: PeerTable, { address }: PeerListEntry, server: string | null): void {
+  if (server === null) view.duplicateIds.delete(address);
+  else view.duplicateIds.set(address, server);
+}
+
+/** Returns the number of other servers that we have seen, counting servers with a duplicate machine ID separately. */
+export function countServers({ peers, duplicateIds, listed }: PeerTable): number {
+  const shared = new Set([...duplicateIds.keys()].map((address) => listed.get(address)?.lastMachine ?? null));
+  const countedTwice = [...shared].filter((machine) => machine !== null && peers.has(machine));
+  return peers.size + new Set(duplicateIds.values()).size - countedTwice.length;
+}
+
+/** Returns when the server at this address was last seen at any of its addresses, or null if it never was. */
+export function lastSeenAtAddress(
+  view: PeerTable,
+  { address, currentPeer, lastMachine }: PeerListEntry,
+): MonoMs | null {
+  const duplicateServer = view.duplicateIds.get(address);
+  if (duplicateServer !== undefined) {
+    const seenTimes = [...view.duplicateIds].flatMap(([at, each]) =>
+      each === duplicateServer ? (view.listed.get(at)?.lastSeenAt ?? []) : [],
+    );
+    return seenTimes.length === 0 ? null : (Math.max(...seenTimes) as MonoMs);
+  }
+  const peer = currentPeer ?? (lastMachine === null ? undefined : view.peers.get(lastMachine));
+  return peer?.lastSeenAt ?? null;
+}
+
+export function countUndecodable(view: PeerTable): void {
+  view.undecodable += 1;
+}

@@ -1,0 +1,51 @@
+/** Metadata that only a few paths have. It is stored outside the catalog entries to keep a million of them small. */
+import type { VPath } from "../core/model/ids.ts";
+import type { VersionRank } from "./version.ts";
+
+export type SparseMetadata = {
+  /** When the committed image was first signed (Unix time in ms), or null if it has not been re-signed since. */
+  readonly firstSigned: number | null;
+  /** True if the committed image is about to be removed and is therefore left out of listings. */
+  readonly isHidden: boolean;
+  /**
+   * True if the committed image was missing from the disk at start-up. It stays listed only while it is being
+   * downloaded again.
+   */
+  readonly isMissing: boolean;
+  /** The tombstone: this removed version and all older ones are rejected. */
+  readonly floor: VersionRank | null;
+  /**
+   * The high-water mark read at start-up: the newest version ever published. Set only if the state file is lost or
+   * older.
+   */
+  readonly published: VersionRank | null;
+};
+
+export type SparseMetadataTable = Map<VPath, SparseMetadata>;
+
+const DEFAULT_METADATA: SparseMetadata = {
+  firstSigned: null,
+  isHidden: false,
+  isMissing: false,
+  floor: null,
+  published: null,
+};
+
+export function sparseMetadataAt(table: ReadonlyMap<VPath, SparseMetadata>, path: VPath): SparseMetadata {
+  return table.get(path) ?? DEFAULT_METADATA;
+}
+
+/** Updates the metadata of `path`, and deletes the record if all its fields return to their defaults. */
+export function updateSparseMetadata(
+  table: SparseMetadataTable,
+  path: VPath,
+  changes: Partial<SparseMetadata>,
+): void {
+  const { firstSigned, isHidden, isMissing, floor, published } = {
+    ...sparseMetadataAt(table, path),
+    ...changes,
+  };
+  const isDefault = firstSigned === null && !isHidden && !isMissing && floor === null && published === null;
+  if (isDefault) table.delete(path);
+  else table.set(path, { firstSigned, isHidden, isMissing, floor, published });
+}

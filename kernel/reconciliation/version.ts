@@ -1,0 +1,110 @@
+/**
+ * Versions and their ordering (last writer wins).
+ *
+ * A version consists of a timestamp, an image and the signatures made at exactly that timestamp. Versions are ordered
+ * by timestamp and then by image ID. Merging takes the maximum, so it is associative, commutative and idempotent:
+ * servers that trust the same keys and have received the same uploads agree, whatever the order of arrival.
+ *
+ * Signatures with older timestamps are discarded, because keeping them would make merging depend on the order.
+ */
+import type { ImageId } from "../core/model/ids.ts";
+import { compareBytes, compareText } from "../core/base/text.ts";
+import type { SignedState, Signing } from "../core/wire/signed-state.ts";
+
+export type Version = {
+  /** Signing time, in milliseconds since the Unix epoch. */
+  readonly timestamp: number;
+  readonly image: ImageId;
+  /** Between 1 and `VERSION_SIGNATURES_MAX` distinct signatures of 64 bytes each, in byte order. */
+  readonly signatures: readonly Uint8Array[];
+  /** For a re-signed image, the earliest timestamp and signatures that this server knows. Never sent in listings. */
+  readonly first?: Signing;
+};
+
+/** The fields that determine the order of two versions. */
+export type VersionRank = Pick<Version, "timestamp" | "image">;
+
+/** Maximum number of signatures per version, which is the same as the limit for an upload. */
+export const VERSION_SIGNATURES_MAX = 16;
+
+/**
+ * Returns the version that a signed state claims: its latest timestamp and up to `VERSION_SIGNATURES_MAX` signatures
+ * made at that time. Returns null if the state has no signatures.
+ *
+ * The result is unverified. Verify each signature before merging, or forged signatures could displace genuine ones.
+ */
+export function versionOf(state: SignedState): Version | null {
+  if (state.signatures.length === 0) return null;
+  const timestamp = state.signatures.reduce((latest, each) => Math.max(latest, each.timestamp), 0);
+  const latestSignatures = state.signatures.filter((each) => each.timestamp === timestamp);
+  const version = {
+    timestamp,
+    image: state.image,
+    signatures: normaliseSignatures(latestSignatures.map((each) => each.bytes)),
+  };
+  return state.first === undefined ? version : { ...version, first: state.first };
+}
+
+/** Converts a version to the form used in state files and listings. */
+export function stateOf({ image, timestamp, signatures, first }: Version): SignedState {
+  const state = { image, signatures: signatures.map((bytes) => ({ timestamp, bytes })) };
+  return first === undefined ? state : { ...state, first };
+}
+
+/** Returns `after`, carrying over the original signing from `before` if both are versions of the same image. */
+export function withOriginalSigning(before: Version | null, after: Version): Version {
+  if (before?.image !== after.image) return after;
+  const { timestamp, signatures } = before.first ?? before;
+  return timestamp < (after.first ?? after).timestamp
+    ? { ...after, first: { timestamp, signatures } }
+    : after;
+}
+
+/**
+ * Returns true if `version` is a rollback of `before`: a different image, signed exactly one millisecond later. Canary
+ * releases and `ciruela release stop` sign rollbacks that way, and other uploads avoid that timestamp, so every server
+ * can recognise a rollback.
+ */
+export function isRollbackOf(version: VersionRank, before: VersionRank): boolean {
+  return version.timestamp === before.timestamp + ROLLBACK_OFFSET_MS && version.image !== before.image;
+}
+export const ROLLBACK_OFFSET_MS = 1;
+
+/**
+ * Chooses the timestamp for an upload: the current time, but later than the `newest` version and its possible rollback.
+ * The result is even, so that two concurrent uploads are never one millisecond apart and mistaken for a rollback.
+ */
+export function nextUploadTimestamp(now: number, newest: number): number {
+  const earliest = newest + ROLLBACK_OFFSET_MS + 1;
+  return Math.max(now - (now % 2), earliest + (earliest % 2));
+}
+
+/**
+ * Returns a negative number if `b` wins, and 0 if the versions are equal. Image IDs are lowercase hex, which sorts like
+ * bytes.
+ */
+export function compareVersions(a: VersionRank, b: VersionRank): number {
+  return a.timestamp - b.timestamp || compareText(a.image, b.image);
+}
+
+/**
+ * Returns the greater version, or the union of the signatures if the versions are equal. All signatures must be
+ * verified.
+ */
+export function mergeVersions(a: Version, b: Version): Version {
+  const order = compareVersions(a, b);
+  if (order !== 0) return order > 0 ? a : b;
+  return { ...a, signatures: normaliseSignatures([...a.signatures, ...b.signatures]) };
+}
+
+/**
+ * Sorts and deduplicates signatures. Keeps the smallest if there are too many, so that arrival order does not matter.
+ */
+function normaliseSignatures(signatures: readonly Uint8Array[]): readonly Uint8Array[] {
+  const sorted = signatures.toSorted(compareBytes);
+  const distinct = sorted.filter((each, at) => at === 0 || compareBytes(each, sorted[at - 1] ?? each) !== 0);
+  return distinct.slice(0, VERSION_SIGNATURES_MAX);
+}
+
+/** An `append` upload only creates its path. A `replace` upload may also replace the version there. */
+export type UploadMode = "append" | "replace";

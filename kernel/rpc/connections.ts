@@ -1,0 +1,319 @@
+/**
+ * Tracks connections and their outstanding RPC requests.
+ *
+ *   connection: dialling -> open -> closed
+ *   request:    queued until the connection opens -> sent -> response | timeout | failure
+ *
+ * There is at most one outgoing connection per address, shared by all callers. A caller passes a tag with each request
+ * and gets it back exactly once, with either a response or a failure. Addresses that fail are not dialled again until a
+ * backoff has passed, which grows with each failure.
+ *
+ * As in ciruela 0.6.12, a response identifies its request only by ID, so responses may arrive in any order.
+ */
+import { assert } from "../core/base/assert.ts";
+import { setNewest } from "../core/base/bounded-map.ts";
+import type { Limits } from "../boundary/config.ts";
+import type { Effect } from "../boundary/effect.ts";
+import type { ConnSide, Event } from "../boundary/event.ts";
+import { type Feature, type Features, commonFeatures, supportsFeature } from "../core/features/feature.ts";
+import { parseFeaturesHeader } from "../core/features/handshake-header.ts";
+import type { Address, ConnId, MonoMs } from "../core/model/ids.ts";
+import { encodeFrame } from "../core/wire/messages/frame.ts";
+import { BLOCKS_RESPONSE_BYTES_MAX, LONG_RESPONSE_BYTES_MAX } from "../core/wire/limits.ts";
+import type { AuthProof } from "../boundary/security-mode.ts";
+import type { Message, Request, RequestId } from "../core/wire/messages/message.ts";
+import { TRACKED_FRAME_BYTES_MIN } from "./flow-control.ts";
+
+type OutstandingRequest<Tag> = { readonly tag: Tag; until: MonoMs };
+
+type Conn<Tag> = {
+  readonly address: Address;
+  readonly side: ConnSide;
+  /** When the connection was accepted, or when we started dialling it. */
+  readonly openedAt: MonoMs;
+  open: boolean;
+  /** How the remote side authenticated, or null if it did not. */
+  proof: AuthProof | null;
+  /** The protocol features that both sides support. Empty until the connection is open. */
+  features: Features;
+  /**
+   * Frames queued while dialling. Index requests stay unencoded, because their form depends on the negotiated features.
+   */
+  readonly waiting: (Uint8Array | Message)[];
+  readonly calls: Map<RequestId, OutstandingRequest<Tag>>;
+  nextRequest: RequestId;
+  /** Number of incoming requests that we have not responded to yet. */
+  incomingRequests: number;
+  /** Number of malformed frames received. A few are tolerated, but many indicate an attack. */
+  malformedFrames: number;
+};
+
+type DialBackoff = { count: number; until: MonoMs };
+
+export type ConnectionTable<Tag> = {
+  readonly limits: Limits;
+  /** The protocol features that we advertise. */
+  readonly features: Features;
+  readonly conns: Map<ConnId, Conn<Tag>>;
+  readonly dialled: Map<Address, ConnId>;
+  readonly failures: Map<Address, DialBackoff>;
+  nextConn: number;
+  /** Total number of outstanding requests on all connections. */
+  calls: number;
+  dialsInSecond: number;
+  dialSecond: number;
+};
+
+/** Maximum number of addresses whose backoff we remember. The oldest is evicted first. */
+const FAILURES_MAX = 4_096;
+/** A connection is closed after this many malformed frames. */
+export const MALFORMED_FRAMES_MAX = 8;
+
+export function createConnectionTable<Tag>(limits: Limits, features: Features): ConnectionTable<Tag> {
+  return {
+    limits,
+    features,
+    conns: new Map(),
+    dialled: new Map(),
+    failures: new Map(),
+    nextConn: 1,
+    calls: 0,
+    dialsInSecond: 0,
+    dialSecond: 0,
+  };
+}
+
+/**
+ * Returns the connection to `address`, dialling it if necessary. Returns null during backoff or above the dial rate
+ * limit.
+ */
+export function connectionTo<Tag>(
+  table: ConnectionTable<Tag>,
+  address: Address,
+  now: MonoMs,
+  out: Effect[],
+): ConnId | null {
+  const known = table.dialled.get(address);
+  if (known !== undefined) return known;
+  if (!mayDial(table, address, now)) return null;
+  const second = Math.floor(now / 1000);
+  if (second !== table.dialSecond) {
+    table.dialSecond = second;
+    table.dialsInSecond = 0;
+  }
+  if (table.dialsInSecond >= table.limits.dialsPerSecond) return null;
+  table.dialsInSecond += 1;
+  const conn = table.nextConn as ConnId;
+  table.nextConn += 2; // outgoing connections have odd IDs
+  table.conns.set(conn, newConn(address, "dialled", false, now));
+  table.dialled.set(address, conn);
+  out.push({ kind: "dial", conn, address });
+  return conn;
+}
+
+export function mayDial<Tag>(table: ConnectionTable<Tag>, address: Address, now: MonoMs): boolean {
+  return now >= (table.failures.get(address)?.until ?? 0);
+}
+
+export function handleConnOpened<Tag>(
+  table: ConnectionTable<Tag>,
+  { conn: id, address, side, offer, proof }: Extract<Event, { kind: "conn_open" }>,
+  now: MonoMs,
+  out: Effect[],
+): void {
+  const features = commonFeatures(table.features, parseFeaturesHeader(offer));
+  if (side === "accepted") {
+    table.conns.set(id, { ...newConn(address, side, true, now), features, proof: proof ?? null });
+    return;
+  }
+  const conn = table.conns.get(id);
+  if (conn === undefined) {
+    out.push({ kind: "close", conn: id });
+    return;
+  }
+  conn.open = true;
+  conn.features = features;
+  conn.proof = proof ?? null;
+  table.failures.delete(conn.address);
+  for (const each of conn.waiting.splice(0))
+    out.push(frameOf(id, "kind" in each ? encodeFrame(downgradeForPeer(conn, each)) : each));
+}
+
+/** Returns the maximum bytes of block data in one response on this connection, in either direction. */
+export function responseBytesMaxOf<Tag>(table: ConnectionTable<Tag>, id: ConnId): number {
+  return connSupports(table, id, "long-answers") ? LONG_RESPONSE_BYTES_MAX : BLOCKS_RESPONSE_BYTES_MAX;
+}
+
+/** Removes a closed connection and returns the tags of its outstanding requests, which have now failed. */
+export function handleConnClosed<Tag>(table: ConnectionTable<Tag>, id: ConnId, now: MonoMs): readonly Tag[] {
+  const conn = table.conns.get(id);
+  if (conn === undefined) return [];
+  table.conns.delete(id);
+  table.calls -= conn.calls.size;
+  if (table.dialled.get(conn.address) === id) table.dialled.delete(conn.address);
+  if (conn.side === "dialled" && (!conn.open || conn.calls.size > 0)) countFailure(table, conn.address, now);
+  return Array.from(conn.calls.values(), (call) => call.tag);
+}
+
+/** Sends a request. Returns false if the connection is closed or has reached its limit of outstanding requests. */
+export function sendRpcRequest<Tag>(
+  table: ConnectionTable<Tag>,
+  id: ConnId,
+  request: Request,
+  until: MonoMs,
+  tag: Tag,
+  out: Effect[],
+): boolean {
+  const conn = table.conns.get(id);
+  if (conn === undefined || isAtRequestLimit(table, id)) return false;
+  const number = conn.nextRequest;
+  conn.nextRequest += 1;
+  conn.calls.set(number, { tag, until });
+  table.calls += 1;
+  sendRpcMessage(table, id, { kind: "request", id: number, request }, out);
+  return true;
+}
+
+/** Returns true if the connection has reached its limit of outstanding requests. */
+export function isAtRequestLimit<Tag>({ conns, limits }: ConnectionTable<Tag>, id: ConnId): boolean {
+  return (conns.get(id)?.calls.size ?? 0) >= limits.requestsPerConnMax;
+}
+
+/**
+ * Sends a message. Returns the bytes that flow control must track until they are sent, which is 0 for a small frame.
+ */
+export function sendRpcMessage<Tag>(
+  table: ConnectionTable<Tag>,
+  id: ConnId,
+  message: Message,
+  out: Effect[],
+): number {
+  const conn = table.conns.get(id);
+  if (conn === undefined) return 0;
+  const bytes = encodeFrame(downgradeForPeer(conn, message));
+  const asksIndex = message.kind === "request" && message.request.type === "GetIndex";
+  if (conn.open) out.push(asksIndex ? { ...frameOf(id, bytes), asksIndex } : frameOf(id, bytes));
+  else conn.waiting.push(asksIndex ? message : bytes);
+  return isTracked(bytes) ? bytes.length : 0;
+}
+
+/** Turns a delta request into a request for the whole index if the remote side does not support `index-differences`. */
+function downgradeForPeer<Tag>(conn: Conn<Tag>, message: Message): Message {
+  if (message.kind !== "request" || supportsFeature(conn, "index-differences")) return message;
+  const { request } = message;
+  if (request.type === "GetIndexAt")
+    return { ...message, request: { type: request.type, path: request.path } };
+  if (request.type !== "GetIndex") return message;
+  return { ...message, request: { type: request.type, image: request.image, hint: request.hint } };
+}
+
+function frameOf(conn: ConnId, bytes: Uint8Array): Extract<Effect, { kind: "send_frame" }> {
+  return { kind: "send_frame", conn, bytes, told: isTracked(bytes) };
+}
+
+function isTracked(bytes: Uint8Array): boolean {
+  return bytes.length >= TRACKED_FRAME_BYTES_MIN;
+}
+
+/** Completes a request and returns its tag, or null if no request with this ID is outstanding. */
+export function completeRpcRequest<Tag>(
+  table: ConnectionTable<Tag>,
+  id: ConnId,
+  request: RequestId,
+): Tag | null {
+  const conn = table.conns.get(id);
+  const call = conn?.calls.get(request);
+  if (conn === undefined || call === undefined) return null;
+  conn.calls.delete(request);
+  table.calls -= 1;
+  return call.tag;
+}
+
+/** Removes the requests that have timed out and returns their tags. Late responses to them are ignored. */
+export function expireRpcRequests<Tag>(table: ConnectionTable<Tag>, now: MonoMs): readonly Tag[] {
+  const tags: Tag[] = [];
+  if (table.calls === 0) return tags;
+  for (const conn of table.conns.values()) {
+    for (const [request, call] of conn.calls) {
+      if (now < call.until) continue;
+      conn.calls.delete(request);
+      table.calls -= 1;
+      tags.push(call.tag);
+    }
+  }
+  return tags;
+}
+
+/** Extends all deadlines on a connection while a large response is arriving, because it blocks all other responses. */
+export function extendRequestDeadlines<Tag>(table: ConnectionTable<Tag>, id: ConnId, until: MonoMs): void {
+  for (const call of table.conns.get(id)?.calls.values() ?? []) call.until = until;
+}
+
+export function hasOutstandingRequests<Tag>(table: ConnectionTable<Tag>): boolean {
+  return table.calls > 0;
+}
+
+/** Counts an incoming request. Returns false if the remote side already has too many outstanding. */
+export function beginIncomingRequest<Tag>(table: ConnectionTable<Tag>, id: ConnId): boolean {
+  const conn = table.conns.get(id);
+  if (conn === undefined || conn.incomingRequests >= table.limits.requestsPerConnMax) return false;
+  conn.incomingRequests += 1;
+  return true;
+}
+
+export function endIncomingRequest<Tag>(table: ConnectionTable<Tag>, id: ConnId): void {
+  const conn = table.conns.get(id);
+  if (conn === undefined) return;
+  assert(conn.incomingRequests > 0, "each incoming request is completed only once");
+  conn.incomingRequests -= 1;
+}
+
+/** Counts a malformed frame, and closes the connection when it reaches `MALFORMED_FRAMES_MAX`. */
+export function countMalformedFrame<Tag>(table: ConnectionTable<Tag>, id: ConnId, out: Effect[]): void {
+  const conn = table.conns.get(id);
+  if (conn === undefined) return;
+  conn.malformedFrames += 1;
+  if (conn.malformedFrames === MALFORMED_FRAMES_MAX) out.push({ kind: "close", conn: id });
+}
+
+export function isConnOpen<Tag>(table: ConnectionTable<Tag>, id: ConnId): boolean {
+  return table.conns.get(id)?.open === true;
+}
+
+/**
+ * Returns true if both sides of the connection support `feature`. Always false while dialling, so that queued frames
+ * only use the protocol of ciruela 0.6.12.
+ */
+export function connSupports<Tag>(table: ConnectionTable<Tag>, id: ConnId, feature: Feature): boolean {
+  return supportsFeature(table.conns.get(id), feature);
+}
+
+/** Returns how the remote side of a connection authenticated, or null if it did not. */
+export function proofOf<Tag>(table: ConnectionTable<Tag>, id: ConnId): AuthProof | null {
+  return table.conns.get(id)?.proof ?? null;
+}
+
+/** Returns true if we have outstanding requests on this connection, so that a response is expected. */
+export function awaitsResponse<Tag>(table: ConnectionTable<Tag>, id: ConnId): boolean {
+  return (table.conns.get(id)?.calls.size ?? 0) > 0;
+}
+
+function countFailure<Tag>(table: ConnectionTable<Tag>, address: Address, now: MonoMs): void {
+  const count = (table.failures.get(address)?.count ?? 0) + 1;
+  const { retryMs, retryMsMax } = table.limits;
+  const until = (now + Math.min(retryMsMax, retryMs * count)) as MonoMs;
+  setNewest(table.failures, address, { count, until }, FAILURES_MAX);
+}
+
+function newConn<Tag>(address: Address, side: ConnSide, open: boolean, openedAt: MonoMs): Conn<Tag> {
+  const initial = {
+    features: [],
+    proof: null,
+    waiting: [],
+    calls: new Map(),
+    nextRequest: 1,
+    incomingRequests: 0,
+    malformedFrames: 0,
+  };
+  return { address, side, openedAt, open, ...initial };
+}

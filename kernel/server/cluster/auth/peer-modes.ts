@@ -1,0 +1,122 @@
+/**
+ * Tracks the security modes of the other servers. A cluster is only as secure as its most open server, so modes that
+ * differ for a long time are reported as a problem.
+ *
+ * Sealed datagrams carry their sender's mode. For older releases we fetch the status page over TLS instead.
+ */
+import { peerEntryAt } from "../../../gossip/address-aliases.ts";
+import type { PeerListEntry } from "../../../gossip/peer-table.ts";
+import type { Address } from "../../../core/model/ids.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { isJsonObject, parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+import type { KeyedMode, SecurityMode } from "../../../boundary/security-mode.ts";
+import { formatServerList } from "./format-server-list.ts";
+import type { PeerSecurityMode } from "../../state/cluster/auth.ts";
+
+/** How long modes may differ before we report it. A migration to closed mode takes less time. */
+const MISMATCH_TOLERANCE_MS = 86_400_000;
+/** How long a reported mode stays valid, which is also how often a server of an older release is queried. */
+const MODE_TTL_MS = 3_600_000;
+/** Interval between queries to a server whose mode is unknown or differs from ours. */
+export const MODE_QUERY_INTERVAL_MS = 10_000;
+const QUERIES_IN_FLIGHT_MAX = 8;
+
+/**
+ * Records the mode that a datagram reveals about its sender.
+ *
+ * @param mode null for a sealed datagram that carries no mode, or `open` for a datagram from a server without a key
+ */
+export function recordPeerMode(node: NodeState, from: Address, mode: SecurityMode | null): void {
+  const address = peerEntryAt(node.gossip.view, from)?.address;
+  if (address === undefined) return;
+  // Allow an immediate query to a newly seen server, which may have been down during the last one.
+  if (mode === null && !node.auth.modes.has(address)) node.auth.modeQueriedAt.delete(address);
+  const peerMode = touchPeerMode(node, address);
+  // If its datagrams stop carrying a mode, forget the old one, because a different release may be running there now.
+  if (mode !== null || peerMode.isInDatagrams) peerMode.mode = mode;
+  peerMode.isInDatagrams = mode !== null;
+}
+
+function touchPeerMode({ auth: { modes }, now }: NodeState, address: Address): PeerSecurityMode {
+  const peerMode = modes.get(address) ?? {
+    mode: null,
+    isInDatagrams: false,
+    seenAt: now.mono,
+    differsSince: null,
+  };
+  peerMode.seenAt = now.mono;
+  modes.set(address, peerMode);
+  return peerMode;
+}
+
+/** Queries a server's mode, unless it was queried within `pollIntervalMs` or too many queries are in flight. */
+export function queryPeerMode(node: NodeState, address: Address, intervalMs: number): void {
+  const { auth } = node;
+  const queriedAt = auth.modeQueriedAt.get(address);
+  if (
+    auth.modeQueriesInFlight >= QUERIES_IN_FLIGHT_MAX ||
+    (queriedAt !== undefined && node.now.mono - queriedAt < intervalMs)
+  )
+    return;
+  auth.modeQueriedAt.set(address, node.now.mono);
+  auth.modeQueriesInFlight += 1;
+  const op = registerOperation(node.runtime.operations, { kind: "mode", address });
+  node.effects.push({ kind: "http_get", op, address, path: "/status/", tls: true });
+}
+
+/** Records and returns the mode on another server's status page. Returns null if the page reports none. */
+export function recordModeFromPage(
+  node: NodeState,
+  address: Address,
+  body: Uint8Array | null,
+): KeyedMode | null {
+  node.auth.modeQueriesInFlight -= 1;
+  const { run, security } = parseJsonPage(body) ?? {};
+  const mode = isJsonObject(security) && run !== node.membership.incarnationId ? security["mode"] : null;
+  if (mode !== "mixed" && mode !== "closed") return null;
+  touchPeerMode(node, address).mode = mode;
+  return mode;
+}
+
+/**
+ * Refreshes the peers' modes, and reports those that have differed from ours for too long. Called once per gossip
+ * round.
+ */
+export function checkPeerModes(node: NodeState): void {
+  const { modes, modeQueriedAt } = node.auth;
+  const { listed } = node.gossip.view;
+  const own = node.config.security.mode;
+  for (const address of modeQueriedAt.keys()) if (!listed.has(address)) modeQueriedAt.delete(address);
+  const mismatched: PeerListEntry[] = [];
+  for (const [address, peerMode] of modes) {
+    const entry = listed.get(address);
+    // Forget a keyless peer unless we are in mixed mode: a closed server already reports it as a separate problem.
+    const isStale =
+      node.now.mono - peerMode.seenAt >= MODE_TTL_MS || (peerMode.mode === "open" && own !== "mixed");
+    if (entry === undefined || entry.isDelisted || isStale) {
+      modes.delete(address);
+      continue;
+    }
+    if (!peerMode.isInDatagrams)
+      queryPeerMode(node, address, peerMode.mode === own ? MODE_TTL_MS : MODE_QUERY_INTERVAL_MS);
+    if (peerMode.mode === own) peerMode.differsSince = null;
+    if (peerMode.mode === own || peerMode.mode === null) continue;
+    peerMode.differsSince ??= node.now.wall;
+    if (node.now.wall - peerMode.differsSince >= MISMATCH_TOLERANCE_MS) mismatched.push(entry);
+  }
+  setProblem(node, "modes", mismatched.length === 0 ? null : modeMismatchMessage(node, mismatched));
+}
+
+function modeMismatchMessage({ config, auth }: NodeState, mismatched: readonly PeerListEntry[]): string {
+  const namesInMode = (mode: SecurityMode): string | null =>
+    formatServerList(mismatched.filter(({ address }) => auth.modes.get(address)?.mode === mode));
+  const [closed, mixed, open] = [namesInMode("closed"), namesInMode("mixed"), namesInMode("open")];
+  const since = `for more than a day this server has been in ${config.security.mode} mode`;
+  if (mixed !== null)
+    return `${since} while these servers are in mixed mode: ${mixed}; any host that can reach them can read their files: set mode: closed in their server.yaml, and reload them`;
+  if (closed !== null)
+    return `${since} while these servers are in closed mode: ${closed}; any host that can reach this server can read its files: set mode: closed in its server.yaml, and reload it`;
+  return `${since} while these servers have no cluster key: ${open}; give them cluster.key and close the cluster, or remove the key from this server and start it with --mode open`;
+}

@@ -1,0 +1,144 @@
+/**
+ * Access control for a closed cluster: decides what the other end of a connection may see.
+ *
+ * Servers of the cluster may see everything. A user may read a directory with one of its `download-keys` if those are
+ * enforced, and otherwise with any key that may upload there. In open and mixed mode, everything is allowed.
+ */
+import { directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
+import { type ConnId, parseVPath, type VPath } from "../../../core/model/ids.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { restrictTarget } from "./page-filter.ts";
+import { HISTORY_ROUTE, percentDecode } from "../../../boundary/status/status-page-parser.ts";
+import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
+import { proofOf } from "../../../rpc/connections.ts";
+import type { AuthProof } from "../../../boundary/security-mode.ts";
+import type { PublicKey } from "../../../signatures/public-key.ts";
+
+/** Returns true if access is unrestricted: the other end is a server of the cluster, or the cluster is not closed. */
+export function hasFullAccess({ config: { security } }: NodeState, proof: AuthProof | null): boolean {
+  return security.mode !== "closed" || (proof?.by === "cluster" && security.keys.includes(proof.key));
+}
+
+/** Returns true if a client or server with these credentials may connect at all. */
+export function mayConnect(node: NodeState, proof: AuthProof | null): boolean {
+  return (
+    hasFullAccess(node, proof) || directoriesOf(node).some((each) => hasAnyKey(proof, usersOf(node, each)))
+  );
+}
+
+/**
+ * Returns true if these credentials may read the path.
+ *
+ * @param path an image, a base directory or a configured top-level directory
+ */
+export function mayRead(node: NodeState, proof: AuthProof | null, path: VPath): boolean {
+  return hasFullAccess(node, proof) || isAuthorised(node, proof, path, readersOf);
+}
+
+/** Returns true if the user may upload to the path, and so receive responses and receipts even without read access. */
+export function mayUploadTo(node: NodeState, proof: AuthProof | null, path: VPath): boolean {
+  return hasFullAccess(node, proof) || isAuthorised(node, proof, path, uploadersOf);
+}
+
+/**
+ * Returns true if a path may be revealed on this connection. Any user can name an image that is stored at that path.
+ */
+export function mayRevealPath(node: NodeState, conn: ConnId, path: VPath): boolean {
+  const proof = proofOf(node.connections, conn);
+  return mayUploadTo(node, proof, path) || mayRead(node, proof, path);
+}
+
+/**
+ * Authorises a request for a status page. Returns the request target to serve, or null if access is denied. A page
+ * about one directory requires read access to it. A page about all directories is restricted to those that the user may
+ * read.
+ *
+ * @param remoteReadable the directories that other servers let this user read. Entries for our own directories are ignored.
+ */
+export function authorisePageRequest(
+  node: NodeState,
+  proof: AuthProof | null,
+  target: string,
+  remoteReadable: readonly string[] = [],
+): string | null {
+  if (hasFullAccess(node, proof)) return target;
+  const directories = directoriesOf(node);
+  const readable = readableDirectories(node, proof);
+  if (PAGES_WITHOUT_PATHS.includes(target)) return mayConnect(node, proof) ? target : null;
+  if (OPERATOR_PAGES.includes(target) && readable.length > 0 && readable.length === directories.length)
+    return target;
+  const prefix = PER_PATH_PAGES.find((each) => target.startsWith(each));
+  if (prefix === undefined) {
+    const foreign = remoteReadable.filter((each) => !directories.some(({ key }) => key === each));
+    return restrictTarget(target, [...readable, ...foreign]);
+  }
+  const named = target.slice(prefix.length - 1).replace(/\/$/, "");
+  // Check the path both raw and percent-decoded, because the page accepts either form.
+  const paths = [named, percentDecode(named)].flatMap((text) => parseVPath(text) ?? []);
+  return paths.length > 0 && paths.every((path) => mayRead(node, proof, path)) ? target : null;
+}
+const PER_PATH_PAGES = ["/list-dir/", HISTORY_ROUTE, CONFIRMATION_ROUTE];
+const PAGES_WITHOUT_PATHS = ["/", "/peers/", "/livez", "/readyz"];
+/** Pages served unfiltered to a user who may read all directories of this server, since they mention no others. */
+const OPERATOR_PAGES = ["/status/", "/metrics"];
+
+/** Returns the names of this server's directories that the credentials may read. */
+export function readableDirectories(node: NodeState, proof: AuthProof | null): readonly string[] {
+  return directoriesOf(node)
+    .filter((each) => hasFullAccess(node, proof) || hasAnyKey(proof, readersOf(node, each)))
+    .map(({ key }) => key);
+}
+
+/** Returns the configured directories, including those that a reload in progress is about to add. */
+function directoriesOf({ directories, config }: NodeState): readonly DirectoryConfig[] {
+  return directories.wanted ?? config.directories;
+}
+
+/**
+ * Checks credentials against a directory's keys. If the directory is not configured here there is nothing to read, so
+ * any user passes and may learn which servers have it.
+ */
+function isAuthorised(
+  node: NodeState,
+  proof: AuthProof | null,
+  path: VPath,
+  keysOf: (node: NodeState, directory: DirectoryConfig) => readonly PublicKey[],
+): boolean {
+  const directory = directoryAt(node.config, path);
+  return directory === undefined ? mayConnect(node, proof) : hasAnyKey(proof, keysOf(node, directory));
+}
+
+function hasAnyKey(proof: AuthProof | null, keys: readonly PublicKey[]): boolean {
+  return proof?.by === "user" && proof.keys.some((key) => keys.includes(key));
+}
+
+function usersOf(node: NodeState, directory: DirectoryConfig): readonly PublicKey[] {
+  return [...uploadersOf(node, directory), ...readersOf(node, directory)];
+}
+
+function uploadersOf(node: NodeState, { uploadKeys }: DirectoryConfig): readonly PublicKey[] {
+  return [...masterKeysOf(node), ...validKeys(node, uploadKeys)];
+}
+
+function masterKeysOf(node: NodeState): readonly PublicKey[] {
+  return [...node.auth.keys.master, ...validKeys(node, [MASTER])];
+}
+const MASTER = null; // the `name` of an expiring key that applies to all directories
+
+function readersOf(node: NodeState, directory: DirectoryConfig): readonly PublicKey[] {
+  const { key, downloadKeys = [] } = directory;
+  const isEnforced = node.config.settings.enforceDownloadKeys.includes(key);
+  return isEnforced ? validKeys(node, downloadKeys) : uploadersOf(node, directory);
+}
+
+/** Returns the keys in the named key files, excluding those that have expired or been retired. */
+function validKeys(
+  { auth: { keys }, runtime }: NodeState,
+  names: readonly (string | null)[],
+): readonly PublicKey[] {
+  const permanent = names.flatMap((name) => (name === MASTER ? undefined : keys.named.get(name)) ?? []);
+  const expiring = keys.ending.filter(
+    ({ name, uploads, until }) => uploads && runtime.clock.wall <= until && names.includes(name),
+  );
+  return [...permanent, ...expiring.map(({ key }) => key)];
+}

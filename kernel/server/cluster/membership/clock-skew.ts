@@ -1,0 +1,85 @@
+/**
+ * Detects whether this server's clock is skewed relative to its peers.
+ *
+ * Every HTTP response carries the sender's time. We also probe a few peers, so that there is always more than one
+ * sample.
+ *
+ *   no sample -> probed -> sample valid for ten minutes -> no sample
+ *
+ * We report a problem only if a majority of the sampled peers differ from us in the same direction. A single peer
+ * decides nothing, because its own clock may be the wrong one.
+ */
+import { peersOf } from "../../../gossip/peer-table.ts";
+import type { Address, MonoMs, UnixMs } from "../../../core/model/ids.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { sample } from "../../../core/base/prng.ts";
+import { rfc3339 } from "../../../core/base/rfc3339.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+
+/** Number of peer clocks to sample. A majority of five is as informative as a majority of a thousand. */
+const PEERS_MAX = 5;
+const PEERS_MIN = 2;
+const SAMPLE_TTL_MS = 600_000;
+const PROBE_INTERVAL_MS = 2_000;
+/**
+ * The skew that is reported. Signatures may be five minutes ahead, so the operator is warned before any is rejected.
+ */
+const SKEW_THRESHOLD_MS = 60_000;
+/** The page that clock probes fetch. It is the smallest one that 0.6.12 also serves. */
+const PROBE_PAGE = "/configs/";
+
+/** Records the time in a peer's HTTP response, whichever page was requested. */
+export function recordPeerClock(node: NodeState, address: Address, date: UnixMs | undefined): void {
+  const machine = node.gossip.view.listed.get(address)?.currentPeer?.machine;
+  const { samples } = node.membership.clocks;
+  if (date === undefined || machine === undefined) return;
+  if (samples.has(machine) || samples.size < PEERS_MAX)
+    samples.set(machine, { offset: date - node.now.mono, at: node.now.mono });
+  updateSkewProblem(node);
+}
+
+/** Expires old clock samples, and probes another peer if more are needed. Called once per gossip round. */
+export function checkPeerClocks(node: NodeState): void {
+  const { clocks } = node.membership;
+  const { view } = node.gossip;
+  for (const [machine, { at }] of clocks.samples)
+    if (node.now.mono - at > SAMPLE_TTL_MS || !view.peers.has(machine)) clocks.samples.delete(machine);
+  updateSkewProblem(node);
+  if (node.now.mono < clocks.probeAt || clocks.samples.size >= PEERS_MAX) return;
+  clocks.probeAt = (node.now.mono + PROBE_INTERVAL_MS) as MonoMs;
+  const unsampled = peersOf(view).filter(({ machine }) => !clocks.samples.has(machine));
+  for (const { address } of sample(node.runtime.prng, unsampled, 1))
+    node.effects.push({
+      kind: "http_get",
+      op: registerOperation(node.runtime.operations, { kind: "clock", address }),
+      address,
+      path: PROBE_PAGE,
+    });
+}
+
+function updateSkewProblem(node: NodeState): void {
+  const { clocks } = node.membership;
+  const offsets = [...clocks.samples.values()].map(({ offset }) => offset + node.now.mono - node.now.wall);
+  const [peersAhead, peersBehind] = [
+    offsets.filter((ms) => ms > SKEW_THRESHOLD_MS),
+    offsets.filter((ms) => ms < -SKEW_THRESHOLD_MS),
+  ];
+  const skewed = (peersAhead.length > peersBehind.length ? peersAhead : peersBehind).toSorted(
+    (a, b) => a - b,
+  );
+  const median = skewed[skewed.length >> 1];
+  if (offsets.length < PEERS_MIN || median === undefined || 2 * skewed.length <= offsets.length) {
+    clocks.reportedSkewMs = null;
+    return setProblem(node, "clocks of peers", null);
+  }
+  if (clocks.reportedSkewMs !== null && Math.abs(clocks.reportedSkewMs - median) < SKEW_THRESHOLD_MS) return; // the same skew is already reported
+  clocks.reportedSkewMs = median;
+  const [own, theirs] = [node.now.wall, node.now.wall + median].map((ms) => `${rfc3339(ms).slice(0, 19)}Z`);
+  const message = `this server's clock shows ${own}, but ${skewed.length} of ${offsets.length} peers show about ${theirs}`;
+  setProblem(
+    node,
+    "clocks of peers",
+    `${message}: correct this server's clock, and keep it synchronised with chrony or systemd-timesyncd`,
+  );
+}

@@ -1,0 +1,379 @@
+/**
+ * Failure detector: diagnoses listed servers that send no gossip or do not respond over TCP, and reports them as
+ * problems.
+ *
+ * In a large cluster each peer contacts us only rarely. A peer that has been silent for a minute is therefore first
+ * pinged over UDP, which every server responds to, and only then probed over TCP.
+ *
+ *   seen -> silent for a minute -> pinged -> status page requested -> three failures: the server is down
+ *     ^                                             `-> three responses but no datagram: UDP is blocked
+ *     `- on any packet
+ *
+ *   seen -> a TCP request fails -> status page requested -> three failures while packets arrive: TCP is blocked
+ *
+ * Each cause is reported as one problem. If all peers show the same fault, we report that this server is isolated
+ * (`network`). A peer whose datagrams are dropped because of its cluster key is reported only as `key of ADDRESS`.
+ *
+ * The IPv4 and IPv6 addresses of one name count as one server, which needs to be seen at only one of them.
+ */
+import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
+import {
+  type ConnectivityError,
+  formatConnectivityError,
+} from "../../../boundary/status/connectivity-errors.ts";
+import type { Event } from "../../../boundary/event.ts";
+import { sendChallenge, recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
+import {
+  lastSeenAtAddress,
+  isLargeCluster,
+  type PeerListEntry,
+  type ProbeState,
+} from "../../../gossip/peer-table.ts";
+import type { Address, MonoMs } from "../../../core/model/ids.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
+import { rfc3339 } from "../../../core/base/rfc3339.ts";
+import { unseenServers } from "../../../core/model/multi-address-hosts.ts";
+import { compareText } from "../../../core/base/text.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+
+const PROBES_REQUIRED = 3;
+const PROBE_INTERVAL_MS = 5_000;
+const FIRST_PROBE_DELAY_MS = 3_000; // lets servers that start together see each other
+/**
+ * Probe interval in the first minute for a peer that we have never seen. Its status page may reveal that it uses
+ * another address.
+ */
+const UNSEEN_PROBE_INTERVAL_MS = 20_000;
+/** Probe interval once the problem has been reported to the operator. */
+const REPORTED_PROBE_INTERVAL_MS = 60_000;
+/** Maximum number of known peers pinged per round. More would add noticeable load in a cluster of thousands. */
+const PINGS_PER_ROUND_MAX = 2;
+/** Number of addresses examined per round, on average. A longer peer list is examined only every few rounds. */
+const ADDRESSES_PER_ROUND = 500;
+/** Number of peers that must show the same fault, with none working, before we blame this server instead. */
+const WITNESSES_MIN = 2;
+
+/** Pings and probes silent peers, and updates their problems. Called once per gossip round. */
+export function detectSilentPeers(node: NodeState): void {
+  const { listed } = node.gossip.view;
+  const rounds = Math.ceil(listed.size / ADDRESSES_PER_ROUND);
+  if (rounds > 1 && node.gossip.rounds.roundNumber % rounds !== 0) return;
+  for (const [address, { until }] of node.connections.failures)
+    if (node.now.mono < until) handleTcpFailure(node, address);
+  // Filter before sorting, because nearly all peers are healthy and have no probe state.
+  const suspects = [...listed.values()]
+    .filter((entry) => entry.probes !== null || !isSeenRecently(node, entry))
+    .toSorted((a, b) => compareText(a.address, b.address));
+  let pingsLeft = PINGS_PER_ROUND_MAX * Math.max(1, rounds);
+  let firstSkipped: string | null = null;
+  const servers: ReadonlySet<PeerListEntry> = suspects.length === 0 ? new Set() : addressesOfServers(node);
+  const unidentified = new Set(
+    [...servers].flatMap((each) => (serverAt(node, each) === null ? [each.name] : [])),
+  );
+  // Start with the addresses that the previous round skipped.
+  const from = suspects.findIndex(({ address }) => address >= node.membership.pingCursor);
+  for (const entry of [...suspects.slice(Math.max(0, from)), ...suspects.slice(0, Math.max(0, from))]) {
+    const transport = isSeenRecently(node, entry) ? "tcp" : "udp";
+    // Do not probe a server's secondary address, unless it may be the only one at which that server responds.
+    const isIgnored =
+      !servers.has(entry) && (serverAt(node, entry) !== null || !unidentified.has(entry.name));
+    if (isIgnored || entry.probes?.of !== transport) clearSilence(node, entry);
+    if (isIgnored || (transport === "tcp" && entry.probes === null)) continue;
+    const isKnown = entry.currentPeer !== null;
+    if (entry.probes === null && isKnown) {
+      if (pingsLeft === 0) {
+        firstSkipped ??= entry.address;
+        continue;
+      }
+      pingsLeft -= 1;
+      entry.probes = newSilence("udp", node.now.mono, PROBE_INTERVAL_MS);
+      sendChallenge(node.gossip.view, entry, node.now.mono, node.runtime.prng, node.effects);
+      continue;
+    }
+    const silence = (entry.probes ??= newSilence("udp", node.now.mono, FIRST_PROBE_DELAY_MS));
+    updateDiagnosis(node, entry, silence, servers.has(entry));
+    if (node.now.mono >= silence.nextProbeAt && !silence.isInFlight) sendProbe(node, entry, silence);
+  }
+  node.membership.pingCursor = firstSkipped ?? "";
+  reportCauses(node, suspects);
+}
+
+function reportCauses(node: NodeState, suspects: readonly PeerListEntry[]): void {
+  const { membership, problems } = node;
+  // Ignore peers whose silence is explained by their cluster key, because they say nothing about the network.
+  const isKeyProblem = (address: Address): boolean =>
+    membership.explainedSilences.has(address) && !problems.list.has("network");
+  const silences = suspects.flatMap(({ address, probes }) =>
+    probes === null || isKeyProblem(address) ? [] : [probes],
+  );
+  const localFault = diagnoseLocalFault(node, silences);
+  const before = new Set(membership.explainedSilences);
+  membership.explainedSilences.clear();
+  for (const entry of suspects) {
+    const { address, probes } = entry;
+    if (probes === null || probes.reported === null) continue;
+    const about = peerProblemId(address);
+    if (probes.reported === localFault?.explains || problems.list.has(`key of ${address}`)) {
+      membership.explainedSilences.add(address);
+      setProblem(node, about, null);
+    } else if (before.has(address)) {
+      // The earlier explanation no longer applies, so discard the probe results and start again.
+      Object.assign(probes, {
+        failures: 0,
+        successes: 0,
+        diagnosis: null,
+        reported: null,
+        nextProbeAt: node.now.mono,
+      });
+    } else if (!entry.isDelisted && !problems.list.has(about))
+      setProblem(node, about, silenceMessage(node, entry, probes.reported));
+  }
+  setProblem(node, "network", localFault?.what ?? null);
+}
+
+/**
+ * A fault of this server. Peers with the diagnosis `explains` are not reported; it is null if one peer could be the
+ * cause.
+ */
+type LocalFault = { readonly what: string; readonly explains: ConnectivityError | null };
+
+function diagnoseLocalFault(node: NodeState, silences: readonly ProbeState[]): LocalFault | null {
+  const { lastPacketAt } = node.gossip.view;
+  const seenAt = lastPacketAt ?? node.runtime.startedAt;
+  // A large cluster always has a peer that is nearly due for probing, so a report can come soon after our own port is
+  // closed.
+  const isIsolated = silences.some(
+    ({ reported, since }) => reported !== null && (since > seenAt || !isRecent(node, seenAt)),
+  );
+  if (isIsolated) {
+    if (node.auth.rejected.size > 0) return null; // datagrams rejected for their key prove that the port is open
+    const running = silences.filter(({ successes }) => successes > 0);
+    return {
+      what: isolationMessage(node, lastPacketAt),
+      explains: running.length < WITNESSES_MIN ? null : "tcp_only",
+    };
+  }
+  const closed = silences.filter(
+    ({ of, failures, since }) => of === "tcp" && failures > 0 && since > node.membership.lastPageAt,
+  );
+  if (closed.length < WITNESSES_MIN || closed.every(({ reported }) => reported === null)) return null;
+  const remedy = `open port ${node.config.port} for TCP in both directions, starting with this server's firewall`;
+  return {
+    what: `other servers are reachable over UDP, but none is reachable over TCP: ${remedy}`,
+    explains: "udp_only",
+  };
+}
+
+/** Returns the identity of the server at an address, or null if none has ever been seen there. */
+function serverAt(node: NodeState, entry: PeerListEntry): string | null {
+  if (isOwnPeerEntry(node, entry)) return node.config.machine;
+  return node.gossip.view.duplicateIds.get(entry.address) ?? entry.currentPeer?.machine ?? entry.lastMachine;
+}
+
+/** Returns one address for each other server: where it was last seen or, if it was never seen, where it may be. */
+function addressesOfServers(node: NodeState): ReadonlySet<PeerListEntry> {
+  const identified = new Map<string, PeerListEntry>();
+  const entries = [...node.gossip.view.listed.values()].toSorted((a, b) => compareText(a.address, b.address));
+  const named = entries.map((entry) => {
+    const server = serverAt(node, entry);
+    if (server !== null && (entry.currentPeer !== null || !identified.has(server)))
+      identified.set(server, entry);
+    return { address: entry.address, name: entry.name, server, place: entry };
+  });
+  const unidentified = Array.from(unseenServers(named), ({ place: entry }) => entry);
+  return new Set([...identified.values(), ...unidentified].filter((entry) => !isOwnPeerEntry(node, entry)));
+}
+
+/**
+ * Starts TCP probes after a request failed to a peer whose datagrams still arrive. A few other peers are probed too,
+ * because their responses show on which side the port is closed.
+ */
+export function handleTcpFailure(node: NodeState, address: Address): void {
+  const { listed } = node.gossip.view;
+  const isHealthy = (each: PeerListEntry): boolean =>
+    each.currentPeer !== null && each.probes === null && isSeenRecently(node, each);
+  const entry = listed.get(address);
+  if (entry === undefined || !isHealthy(entry)) return;
+  const others = [...listed.values()]
+    .filter((each) => each !== entry && isHealthy(each))
+    .toSorted((a, b) => compareText(a.address, b.address));
+  for (const each of [entry, ...others.slice(0, WITNESSES_MIN)])
+    each.probes = newSilence("tcp", node.now.mono, PROBE_INTERVAL_MS);
+}
+
+/** A listed address has answered over TCP. Probes that failed before no longer indicate a closed port: it may have been down. */
+export function recordTcpResponse(node: NodeState, address: Address): void {
+  const entry = node.gossip.view.listed.get(address);
+  if (entry === undefined || isOwnPeerEntry(node, entry)) return;
+  node.membership.lastPageAt = node.now.mono;
+  if (entry.probes?.of === "tcp" && entry.probes.reported === null)
+    Object.assign(entry.probes, { failures: 0, diagnosis: null });
+}
+
+function newSilence(transport: ProbeState["of"], now: MonoMs, delayMs: number): ProbeState {
+  const nextProbeAt = (now + delayMs) as MonoMs;
+  const initial = {
+    failures: 0,
+    successes: 0,
+    isInFlight: false,
+    failedAt: now,
+    diagnosis: null,
+    reported: null,
+  };
+  return { of: transport, since: now, nextProbeAt, ...initial };
+}
+
+export function isOwnPeerEntry({ gossip, membership, config }: NodeState, entry: PeerListEntry): boolean {
+  const { address, lastMachine, name } = entry;
+  if (gossip.view.duplicateIds.has(address)) return false;
+  if (
+    gossip.view.loggedOwnAddresses.has(address) ||
+    membership.ownAddresses.has(address) ||
+    lastMachine === config.machine
+  )
+    return true;
+  // Fall back on the host name, because a server behind NAT may be unable to reach its own address.
+  return lastMachine === null && name === config.hostname;
+}
+
+function isRecent({ config, now }: NodeState, at: MonoMs): boolean {
+  return now.mono - at < config.limits.silentAfterMs;
+}
+
+function isSeenRecently(node: NodeState, entry: PeerListEntry): boolean {
+  const seenAt = lastSeenAtAddress(node.gossip.view, entry);
+  return seenAt !== null && isRecent(node, seenAt);
+}
+
+function clearSilence(node: NodeState, entry: PeerListEntry): void {
+  if (entry.probes === null) return;
+  if (entry.probes.reported !== null) setProblem(node, peerProblemId(entry.address), null);
+  entry.probes = null;
+}
+
+function updateDiagnosis(
+  node: NodeState,
+  entry: PeerListEntry,
+  silence: ProbeState,
+  isServer: boolean,
+): void {
+  // A server that has just died still counts as seen. Only a packet after the failed probe proves that just TCP is
+  // blocked.
+  const isSure = silence.of === "udp" || (entry.lastSeenAt ?? 0) > silence.failedAt;
+  const diagnosis = isServer ? (isSure ? silence.diagnosis : silence.reported) : null;
+  if (diagnosis === silence.reported) return;
+  silence.reported = diagnosis;
+  setProblem(node, peerProblemId(entry.address), null); // the new diagnosis is reported at the end of the round
+}
+
+function sendProbe(node: NodeState, entry: PeerListEntry, silence: ProbeState): void {
+  if (node.membership.probesInFlight >= node.config.limits.silentAsksMax) return;
+  node.membership.probesInFlight += 1;
+  silence.isInFlight = true;
+  const isEarly = lastSeenAtAddress(node.gossip.view, entry) === null && isRecent(node, silence.since);
+  const intervalMs =
+    silence.reported !== null
+      ? REPORTED_PROBE_INTERVAL_MS
+      : isEarly
+        ? UNSEEN_PROBE_INTERVAL_MS
+        : PROBE_INTERVAL_MS;
+  silence.nextProbeAt = (node.now.mono + intervalMs) as MonoMs;
+  const { address } = entry;
+  // Also ping the peer over UDP: if only its TCP responses arrive, datagrams are being lost. When we are diagnosing TCP
+  // in a small cluster, the regular gossip of the next round serves the same purpose.
+  const shouldPing = entry.currentPeer !== null && (silence.of === "udp" || isLargeCluster(node.gossip.view));
+  if (shouldPing) sendChallenge(node.gossip.view, entry, node.now.mono, node.runtime.prng, node.effects);
+  node.effects.push({
+    kind: "http_get",
+    op: registerOperation(node.runtime.operations, { kind: "silent", address }),
+    address,
+    // Prefer a short page, which shows that the port is open even if large packets are being lost.
+    path: silence.of === "tcp" && entry.currentPeer?.features != null ? "/livez" : "/status/",
+  });
+}
+
+export function handleSilenceProbe(node: NodeState, address: Address, body: Uint8Array | null): void {
+  node.membership.probesInFlight -= 1;
+  const entry = node.gossip.view.listed.get(address);
+  const silence = entry?.probes ?? null;
+  if (entry === undefined || silence === null) return;
+  silence.isInFlight = false;
+  const hasResponded = silence.of === "tcp" ? body !== null : parseJsonPage(body) !== null;
+  if (hasResponded && silence.of === "tcp") return clearSilence(node, entry);
+  silence.failures = hasResponded ? 0 : silence.failures + 1;
+  silence.successes = hasResponded ? silence.successes + 1 : 0;
+  if (!hasResponded) silence.failedAt = node.now.mono;
+  if (lastSeenAtAddress(node.gossip.view, entry) === null && isRecent(node, silence.since)) return;
+  if (silence.failures >= PROBES_REQUIRED)
+    silence.diagnosis = silence.of === "tcp" ? "udp_only" : "unreachable";
+  else if (silence.successes >= PROBES_REQUIRED) silence.diagnosis = "tcp_only";
+}
+
+/** Handles a new peer list: clears the problems of removed addresses, and reports names that did not resolve. */
+export function updatePeerListProblems(
+  node: NodeState,
+  { peers, troubles: errors = [] }: Extract<Event, { kind: "peers_resolved" }>,
+): void {
+  const { peersMax } = node.config.limits;
+  const names = new Map<string, string>(errors.map(({ name, what: message }) => [name, message]));
+  if (peers.length > peersMax)
+    names.set(
+      "list",
+      `the names in peers.txt resolve to ${peers.length} addresses, but only ${peersMax} are used: remove some entries`,
+    );
+  for (const about of node.problems.list.keys()) {
+    if (!about.startsWith(PEER_PROBLEM_PREFIX)) continue;
+    const name = about.slice(PEER_PROBLEM_PREFIX.length);
+    const entry = node.gossip.view.listed.get(name as Address);
+    if (!names.has(name) && (entry === undefined || entry.isDelisted)) setProblem(node, about, null);
+  }
+  for (const [name, message] of names)
+    setProblem(node, `${PEER_PROBLEM_PREFIX}${name}`, `${name}: ${message}`);
+}
+const PEER_PROBLEM_PREFIX = "peer ";
+
+function peerProblemId(address: Address): ProblemSubject {
+  return `${PEER_PROBLEM_PREFIX}${address}`;
+}
+
+function silenceMessage(node: NodeState, entry: PeerListEntry, contact: ConnectivityError): string {
+  const { address, name } = entry;
+  const who = address.startsWith(name) ? address : `${name} (${address})`;
+  const seenAt = lastSeenAtAddress(node.gossip.view, entry);
+  const lastSeen =
+    seenAt === null ? "not seen since this server started" : `last seen ${formatWallTime(node, seenAt)}`;
+  const message = `${who} ${formatConnectivityError(contact, address, contact === "udp_only" ? "" : lastSeen)}`;
+  if (contact === "udp_only") return message;
+  const key =
+    node.config.security.mode === "closed" ? ", and that both servers have the same cluster.key" : "";
+  const newcomers =
+    contact === "tcp_only" ? recentUnlistedSenders(node.gossip.view, node.runtime.clock.mono) : [];
+  const others = `; this server is dropping datagrams from ${newcomers.join(", ")}: if that is the peer's address, add it to peers.txt`;
+  return `${message}${key}${newcomers.length === 0 ? "" : others}`;
+}
+
+function isolationMessage(node: NodeState, seenAt: MonoMs | null): string {
+  const since = seenAt === null ? "since start-up" : `since ${formatWallTime(node, seenAt)}`;
+  const { port } = node.config;
+  return `no UDP traffic has arrived from any other server ${since}: check that UDP port ${port} on this server is open in both directions, and that the other servers list it in their peers.txt`;
+}
+
+/**
+ * Returns the sorted peers that were never seen, or that have been reported as a problem because their gossip stopped.
+ */
+export function silentPeerEntries(node: NodeState): readonly PeerListEntry[] {
+  return [...addressesOfServers(node)]
+    .filter(
+      (entry) =>
+        lastSeenAtAddress(node.gossip.view, entry) === null ||
+        (entry.probes?.of === "udp" && entry.probes.reported !== null),
+    )
+    .toSorted((a, b) => compareText(a.address, b.address));
+}
+
+/** Converts a monotonic time to a wall-clock time in RFC 3339 format. */
+export function formatWallTime({ runtime: { clock } }: Pick<NodeState, "runtime">, at: MonoMs): string {
+  return rfc3339(Math.round(clock.wall - (clock.mono - at)));
+}

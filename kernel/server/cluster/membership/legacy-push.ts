@@ -1,0 +1,131 @@
+/**
+ * Uploads our version of a path to a 0.6.12 peer that missed it because it was busy downloading another image.
+ *
+ *   download ended -> fetch its listing -> its version is older -> ReplaceDir or AppendDir with the original signatures
+ *
+ * 0.6.12 does not retry a version that it rejected during a download: it ignores our digest for five minutes. Without this push it would
+ * serve a stopped release for that long.
+ *
+ * 0.6.12 accepts a replace regardless of its timestamp. Every push must therefore follow a fresh listing, and name the listed image as
+ * `old_image`, or it could overwrite a newer upload.
+ */
+import { getEntry, idleImageAt } from "../../../reconciliation/catalog.ts";
+import {
+  compareVersions,
+  type VersionRank,
+  type Version,
+  versionOf,
+} from "../../../reconciliation/version.ts";
+import type { Peer } from "../../../gossip/peer-table.ts";
+import { type ConnId, type MonoMs, nameOf, parentOf, type VPath } from "../../../core/model/ids.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { sendRpcRequest, awaitsResponse, connectionTo } from "../../../rpc/connections.ts";
+import type { Request, Response } from "../../../core/wire/messages/message.ts";
+import { legacyPeerOf } from "./legacy-downloads.ts";
+import type { LegacyDownload, LegacyPushTag } from "../../state/cluster/membership.ts";
+
+/** An idle peer usually starts to download a new version by itself within this time. */
+const PUSH_DELAY_MS = 2_000;
+const RETRY_MS = 5_000;
+/** Rejections that mean the peer's state changed after we fetched its listing. Any other rejection is final. */
+const TRANSIENT_REASONS: readonly (string | null)[] = [
+  "already_uploading_different_version",
+  "replace_doesnt_match_index",
+  "already_exists",
+];
+
+/**
+ * Starts the pushes that are due, once per gossip round. A failed request needs no handling: it is retried at `pushAt`.
+ */
+export function pushToLegacyPeers(node: NodeState): void {
+  for (const [key, tracked] of node.membership.legacyDownloads) {
+    const peer = legacyPeerOf(node, tracked);
+    const base = parentOf(tracked.path);
+    if (peer === null || base === null) continue;
+    if (!mayBeBehind(node, peer, tracked)) postpone(node, tracked, PUSH_DELAY_MS);
+    else if (node.now.mono >= tracked.pushAt && !peer.inProgress.has(tracked.path))
+      sendPushRequest(
+        node,
+        tracked,
+        { type: "GetBaseDir", path: base },
+        { kind: "legacy_push", key, version: null },
+      );
+  }
+}
+
+export function handleLegacyPushResponse(
+  node: NodeState,
+  conn: ConnId,
+  tag: LegacyPushTag,
+  response: Response,
+): void {
+  const tracked = node.membership.legacyDownloads.get(tag.key);
+  if (tracked === undefined) return;
+  postpone(node, tracked, RETRY_MS);
+  if (tag.version === null) return handleListingResponse(node, tracked, tag, response);
+  if (response.type !== "ReplaceDir" && response.type !== "AppendDir") return;
+  if (response.accepted || !TRANSIENT_REASONS.includes(response.reason)) tracked.pushed = tag.version;
+  // Close the connection: the peer treats an uploader as a client, and would gossip a watch on the path while it stays
+  // open.
+  if (!awaitsResponse(node.connections, conn)) node.effects.push({ kind: "close", conn });
+}
+
+function handleListingResponse(
+  node: NodeState,
+  tracked: LegacyDownload,
+  tag: LegacyPushTag,
+  response: Response,
+): void {
+  const { path } = tracked;
+  const ours = settledVersion(node, path);
+  if (response.type !== "GetBaseDir" || ours === null) return;
+  const state = response.listing.find(([name]) => name === nameOf(path))?.[1];
+  const theirs = state === undefined ? null : versionOf(state);
+  const { image, timestamp, signatures } = ours;
+  const version: VersionRank = { image, timestamp };
+  if (theirs !== null && compareVersions(theirs, ours) >= 0) {
+    tracked.pushed = version;
+    return;
+  }
+  // Push even if the image is the same: the newer signature stops the peer from taking the dropped image from another
+  // 0.6.12.
+  const upload = { path, image, timestamp, signatures };
+  const push: Request =
+    theirs === null
+      ? { type: "AppendDir", ...upload }
+      : { type: "ReplaceDir", oldImage: theirs.image, ...upload };
+  sendPushRequest(node, tracked, push, { ...tag, version });
+}
+
+/**
+ * Returns true if the peer's last download was aborted or was of a different image, and it has not had our version
+ * since.
+ */
+function mayBeBehind(node: NodeState, peer: Peer, { path, image, pushed }: LegacyDownload): boolean {
+  const ours = settledVersion(node, path);
+  if (ours === null || (pushed !== null && compareVersions(pushed, ours) >= 0)) return false;
+  return ours.image !== image || peer.deleted.some((each) => each[0] === path && each[1] === image);
+}
+
+/** Returns the committed version, or null while a download, a repair or a removal is in progress at the path. */
+function settledVersion({ catalog }: NodeState, path: VPath): Version | null {
+  return idleImageAt(catalog, path) === null ? null : getEntry(catalog, path).committed;
+}
+
+function sendPushRequest(
+  node: NodeState,
+  tracked: LegacyDownload,
+  message: Request,
+  tag: LegacyPushTag,
+): void {
+  const { requestMs } = node.config.limits;
+  const conn = connectionTo(node.connections, tracked.address, node.now.mono, node.effects);
+  const isSent =
+    conn !== null &&
+    sendRpcRequest(node.connections, conn, message, (node.now.mono + requestMs) as MonoMs, tag, node.effects);
+  postpone(node, tracked, isSent ? requestMs : RETRY_MS);
+}
+
+function postpone(node: NodeState, tracked: LegacyDownload, delayMs: number): void {
+  tracked.pushAt = (node.now.mono + delayMs) as MonoMs;
+}

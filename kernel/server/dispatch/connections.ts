@@ -1,0 +1,152 @@
+/**
+ * Decodes incoming frames and routes each request, response or notification to its module. Also cleans up when a
+ * connection closes.
+ */
+import { unreachable } from "../../core/base/assert.ts";
+import { discardPushedIndex } from "../state/replication/downloads.ts";
+import { queueAnnouncedVersion } from "../replication/anti-entropy/download-queue.ts";
+import { baseOfKey } from "../state/replication/anti-entropy.ts";
+import { type NodeState, type RequestTag, logEvent } from "../state/node-state.ts";
+import { handleBlockAnnouncement, handleSourcesChanged } from "../../block-scheduling/download.ts";
+import type { ConnId } from "../../core/model/ids.ts";
+import {
+  applyDownloadActions,
+  schedulerView,
+  handleSourceResponse,
+  handleSourceFailure,
+  handlePushedIndex,
+} from "../replication/downloads/downloads.ts";
+import { trackOrphanedDownloads } from "../replication/downloads/orphaned-downloads.ts";
+import { handleRequest } from "../replication/serving/requests.ts";
+import { invalidatePeerVersions } from "../cluster/membership/version-detection.ts";
+import { handleLegacyPushResponse } from "../cluster/membership/legacy-push.ts";
+import { reportInvalidListing } from "../monitoring/problems/messages.ts";
+import {
+  handleFollow,
+  dropSubscriptions,
+  findSubscription,
+  handleUnfollow,
+} from "../replication/downloads/subscriptions.ts";
+import { removeClientWatches, declareImage } from "../state/replication/receipts.ts";
+import { handleListingResponse, retryListingRequest } from "../replication/anti-entropy/anti-entropy.ts";
+import {
+  completeRpcRequest,
+  awaitsResponse,
+  handleConnClosed,
+  countMalformedFrame,
+  isConnOpen,
+  proofOf,
+  sendRpcMessage,
+} from "../../rpc/connections.ts";
+import { releaseConnectionCredit } from "../../rpc/flow-control.ts";
+import { recordPeerResponse, startProbingPeer } from "../monitoring/stalls/connectivity-probes.ts";
+import { hasFullAccess } from "../cluster/auth/read-authorisation.ts";
+import { decodeFrame, isResponse } from "../../core/wire/messages/frame.ts";
+import type { Response, Notification } from "../../core/wire/messages/message.ts";
+
+export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
+  const connection = node.connections.conns.get(conn);
+  invalidatePeerVersions(node, connection?.address);
+  if (connection?.side === "dialled" && (!connection.open || connection.calls.size > 0))
+    startProbingPeer(node, connection.address);
+  const tags = handleConnClosed(node.connections, conn, node.now.mono);
+  releaseConnectionCredit(node.serving.credit, conn);
+  dropSubscriptions(node, conn);
+  discardPushedIndex(node.downloads, conn);
+  const { images } = removeClientWatches(node.receipts, conn, node.now.mono);
+  for (const tag of tags) handleRequestFailure(node, tag, "lost");
+  for (const download of node.downloads.running.values()) {
+    if (images.includes(download.pending.image)) {
+      // Force a progress message, which also tells peers whether a client is still supplying blocks.
+      download.announcedMask = null;
+      applyDownloadActions(node, [{ kind: "progress", download }]);
+      applyDownloadActions(node, handleSourcesChanged(download, schedulerView(node)));
+    }
+  }
+  if (images.length > 0) trackOrphanedDownloads(node);
+}
+
+export function handleFrame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
+  // Ignore frames during shutdown, because the server may already have reported that no work is in flight.
+  if (node.runtime.phase !== "running" || !isConnOpen(node.connections, conn)) return;
+  if (isResponse(bytes) && !awaitsResponse(node.connections, conn)) return; // decoding it could cost as much as an index
+  const decoded = decodeFrame(bytes);
+  if (!decoded.ok) {
+    logEvent(node, "frame_refused", { code: decoded.code, detail: decoded.detail });
+    countMalformedFrame(node.connections, conn, node.effects);
+    if (decoded.about?.kind === "request") {
+      const response: Response = { type: "Error", text: decoded.code };
+      sendRpcMessage(
+        node.connections,
+        conn,
+        { kind: "response", id: decoded.about.id, response },
+        node.effects,
+      );
+      return;
+    }
+    const tag = decoded.about === null ? null : completeRpcRequest(node.connections, conn, decoded.about.id);
+    const address = node.connections.conns.get(conn)?.address;
+    if (tag?.kind === "listing" && address !== undefined)
+      reportInvalidListing(node, baseOfKey(tag.key), { address, code: decoded.code });
+    if (tag !== null) handleRequestFailure(node, tag, "refused");
+    return;
+  }
+  const { message } = decoded;
+  switch (message.kind) {
+    case "request":
+      return handleRequest(node, conn, message.id, message.request);
+    case "response": {
+      recordPeerResponse(node, conn, bytes.length);
+      const tag = completeRpcRequest(node.connections, conn, message.id);
+      if (tag?.kind === "listing") handleListingResponse(node, tag.key, message.response);
+      else if (tag?.kind === "legacy_push") handleLegacyPushResponse(node, conn, tag, message.response);
+      else if (tag !== null) handleSourceResponse(node, tag, message.response);
+      return;
+    }
+    case "notification":
+      return handleNotification(node, conn, message.notification);
+    default:
+      return unreachable(message);
+  }
+}
+
+function handleNotification(node: NodeState, conn: ConnId, notification: Notification): void {
+  if (notification.type === "Follow") {
+    if (!hasFullAccess(node, proofOf(node.connections, conn))) return; // clients of a closed cluster may not subscribe
+    handleFollow(node, conn, notification);
+    return queueAnnouncedVersion(node, conn, notification);
+  }
+  if (notification.type === "Index") return handlePushedIndex(node, conn, notification);
+  if (notification.type === "Unfollow") return handleUnfollow(node, conn, notification.number);
+  if (notification.type === "Have") {
+    const { number, have } = notification;
+    const subscription = findSubscription(node, conn, number);
+    if (subscription === null) return;
+    const actions = handleBlockAnnouncement(
+      subscription.download,
+      subscription.address,
+      have,
+      schedulerView(node),
+    );
+    return applyDownloadActions(node, actions);
+  }
+  if (notification.type !== "PublishImage") return;
+  const { image, part } = notification;
+  if (!declareImage(node.receipts, conn, image, node.config.limits, part)) {
+    logEvent(node, "frame_refused", {
+      code: "too_many_watches",
+      detail: "too many uploads on one connection",
+    });
+    node.effects.push({ kind: "close", conn });
+    return;
+  }
+  for (const download of [...node.downloads.running.values(), ...node.downloads.early.values()]) {
+    if (download.pending.image !== notification.image) continue;
+    applyDownloadActions(node, handleSourcesChanged(download, schedulerView(node)));
+  }
+}
+
+export function handleRequestFailure(node: NodeState, tag: RequestTag, cause: "refused" | "lost"): void {
+  if (tag.kind === "listing") retryListingRequest(node, tag.key);
+  else if (tag.kind !== "legacy_push") handleSourceFailure(node, tag, cause);
+}

@@ -1,0 +1,458 @@
+/**
+ * Domain events: notifies the server's modules when an image is committed, aborted, superseded, removed or re-signed,
+ * or a directory is dropped.
+ *
+ * `HANDLERS` lists the handlers of each event. They run synchronously, and their order matters. To make a module react to
+ * an event, add its handler to that table.
+ */
+import { unreachable } from "../../core/base/assert.ts";
+import {
+  abortPendingUpload,
+  commitPendingUpload,
+  dropDirectoryEntries,
+  getEntry,
+  putCommitted,
+  putPendingUpload,
+  removeCommitted,
+  setPathActivity,
+} from "../../reconciliation/catalog.ts";
+import { isDowngrade, isTombstoned } from "../../reconciliation/conflict-resolution.ts";
+import { updateSparseMetadata, sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
+import { type VersionRank, isRollbackOf, type Version } from "../../reconciliation/version.ts";
+import { requestCleanup } from "../maintenance/gc/delete-queue.ts";
+import { endGracePeriod, deferTreeDeletion } from "../maintenance/gc/deferred-deletion.ts";
+import {
+  discardLineage,
+  discardLineages,
+  advanceLineage,
+  endRecycling,
+} from "../maintenance/gc/tree-recycling.ts";
+import {
+  countStoredIndex,
+  countRemovedImage,
+  pauseIndexGc,
+  recordUncertainCommit,
+} from "../state/maintenance/gc.ts";
+import type { DirectoryConfig } from "../../boundary/config.ts";
+import { startRetryBackoff, clearRetryBackoffs } from "../replication/downloads/retry-backoff.ts";
+import { endDownload, prioritiseDownloads } from "../state/replication/downloads.ts";
+import { endSubscriptions } from "../replication/downloads/subscriptions.ts";
+import { commitStatusOf, type Download, downloadLocationOf } from "../../block-scheduling/download-state.ts";
+import { broadcastChange } from "../../gossip/rounds.ts";
+import { forgetDeleted, advertiseDeletion } from "../../gossip/state.ts";
+import {
+  dropRetainedVersions,
+  forgetRetainedVersions,
+  retainAfterFailedCheck,
+  retainReplaced,
+  retainUnreleased,
+} from "../releases/history/retained-versions.ts";
+import { isRetainedStage } from "../state/releases/history.ts";
+import { CANARY_FAILED, failCanaryOnAbort, canaryOf } from "../releases/canary/plans.ts";
+import { CHECK_FAILED, CHECK_REFUSED } from "../../core/model/hook-report.ts";
+import {
+  retryAfterHook,
+  queueAfterHook,
+  cancelCheckHook,
+  cancelDirectoryHooks,
+  discardHookReport,
+  hasPendingHook,
+} from "../releases/hooks/persistent-state.ts";
+import { completeMessageOf } from "../releases/hooks/report-results.ts";
+import { updateHookProblem } from "../releases/hooks/failures.ts";
+import { keyOf, parentOf, type VPath } from "../../core/model/ids.ts";
+import { cacheIndex } from "../../core/index/cache.ts";
+import { setProblem } from "../state/monitoring/problems.ts";
+import {
+  clearRootProblem,
+  clearDirectoryProblems,
+  resolveMissingImage,
+  clearStartupProblem,
+} from "../monitoring/problems/messages.ts";
+import { sendReceipts, notifyAborted } from "../replication/receipts/receipts.ts";
+import { discardAntiEntropyState, invalidateReconciledBase } from "../state/replication/anti-entropy.ts";
+import { isInKeepList, type ImageRemoval, resetRetentionDecisions } from "../state/maintenance/retention.ts";
+import { scrubFirst, clearScrubState } from "../state/maintenance/scrub.ts";
+import { clearDownloadStall } from "../monitoring/stalls/stalled-downloads.ts";
+import { refreshMounts } from "../monitoring/problems/mount-points.ts";
+import { type NodeState, logEvent } from "../state/node-state.ts";
+
+export type DomainEvent =
+  /** A download was committed, and its image is now live. */
+  | { readonly kind: "committed"; readonly download: Download }
+  | { readonly kind: "given_up"; readonly download: Download; readonly reason: string }
+  /** A newer version superseded a running download. */
+  | { readonly kind: "superseded"; readonly download: Download; readonly by: VersionRank }
+  | { readonly kind: "removed"; readonly removal: ImageRemoval }
+  /** A stored image, or an image being downloaded, received additional signatures. */
+  | {
+      readonly kind: "resigned";
+      readonly path: VPath;
+      readonly version: Version;
+      readonly at: "committed" | "pending";
+    }
+  /** A directory is no longer served. */
+  | { readonly kind: "directory_gone"; readonly directory: DirectoryConfig };
+
+type EventOfKind<Kind extends DomainEvent["kind"]> = Extract<DomainEvent, { kind: Kind }>;
+type DomainEventHandler<Kind extends DomainEvent["kind"]> = (
+  node: NodeState,
+  event: EventOfKind<Kind>,
+) => void;
+
+const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHandler<Kind>[] } = {
+  committed: [
+    notifyReplacedClients,
+    updateHistory,
+    updateHooks,
+    updateDownloads,
+    updateCatalog,
+    updateMissing,
+    updateProblems,
+    updateIndexCache,
+    updateGc,
+    logDomainEvent,
+    updateReceipts,
+    updateGossip,
+  ],
+  given_up: [
+    updateHooks,
+    updateHistory,
+    updateDownloads,
+    updateCatalog,
+    updateMissing,
+    updateGc,
+    updateGossip,
+    logDomainEvent,
+    updateReceipts,
+  ],
+  superseded: [
+    updateHooks,
+    updateHistory,
+    updateDownloads,
+    logDomainEvent,
+    updateProblems,
+    updateGc,
+    updateReceipts,
+  ],
+  removed: [
+    updateHooks,
+    updateHistory,
+    updateCatalog,
+    updateProblems,
+    updateGc,
+    updateGossip,
+    updateAntiEntropy,
+    logDomainEvent,
+  ],
+  resigned: [updateCatalog, retryHooks, updateProblems],
+  directory_gone: [
+    updateHooks,
+    updateHistory,
+    updateGc,
+    updateDownloads,
+    updateCatalog,
+    updateAntiEntropy,
+    updateRetention,
+    updateProblems,
+    updateGossip,
+  ],
+};
+
+export function emitDomainEvent<Kind extends DomainEvent["kind"]>(
+  node: NodeState,
+  event: EventOfKind<Kind>,
+): void {
+  for (const handler of HANDLERS[event.kind]) handler(node, event);
+}
+
+/** Notifies clients that are still waiting for the replaced version that the remaining servers will not receive it. */
+function notifyReplacedClients(
+  node: NodeState,
+  { download: { path, pending } }: EventOfKind<"committed">,
+): void {
+  const { committed } = getEntry(node.catalog, path);
+  if (committed !== null && committed.image !== pending.image)
+    notifyAborted(node, path, committed.image, replacementReason(node, path, committed, pending));
+}
+
+function updateHooks(
+  node: NodeState,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
+): void {
+  if (event.kind === "directory_gone") return cancelDirectoryHooks(node, event.directory.key);
+  if (event.kind === "removed") return discardHookReport(node, event.removal);
+  if (event.kind === "committed") return queueAfterHook(node, event.download);
+  cancelCheckHook(node, event.download);
+  if (event.kind === "given_up") failCanaryOnAbort(node, event.download.path, event.download.pending);
+}
+
+function retryHooks(node: NodeState, { path, version, at }: EventOfKind<"resigned">): void {
+  if (at === "committed") retryAfterHook(node, path, version);
+}
+
+function updateDownloads(
+  node: NodeState,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "directory_gone">,
+): void {
+  if (event.kind === "directory_gone") {
+    const isInDirectory = (path: VPath): boolean => keyOf(path) === event.directory.key;
+    for (const download of node.downloads.running.values())
+      if (isInDirectory(download.path)) dropDownload(node, download);
+    return clearRetryBackoffs(node.downloads, isInDirectory);
+  }
+  const { download, kind } = event;
+  endDownload(node.downloads, download);
+  if (kind === "committed") prioritiseDownloads(node.downloads, node.now);
+  else setPathActivity(node.catalog, download.path, "none");
+  endSubscriptions(node, download, kind === "committed");
+  if (kind === "given_up") startRetryBackoff(node.downloads, download, event.reason, node.now);
+}
+
+/** Reason code for uploads to a path that is not configured. */
+const NO_CONFIG = "no_config";
+
+function dropDownload(node: NodeState, download: Download): void {
+  const { path, pending } = download;
+  endDownload(node.downloads, download);
+  endRecycling(node, download, false);
+  endSubscriptions(node, download, false);
+  setProblem(node, `download ${path}`, null);
+  // Keep the stage if a commit is running or has failed. It may have stopped at any step, which the next recovery will
+  // sort out.
+  const request = { kind: "abort", place: downloadLocationOf(download), stage: pending.stage } as const;
+  if (commitStatusOf(download) === null) requestCleanup(node, "abort", request);
+  logEvent(node, "download_aborted", { path, image: pending.image, reason: NO_CONFIG });
+  notifyAborted(node, path, pending.image, NO_CONFIG);
+}
+
+/**
+ * Updates the retained versions. Must run before the hook and catalog handlers, which discard the replaced version's
+ * details.
+ */
+function updateHistory(
+  node: NodeState,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
+): void {
+  switch (event.kind) {
+    case "committed":
+      return retainReplaced(node, event.download);
+    case "given_up":
+      // These failures may be temporary. Retain the complete tree, so that it can be released again without its
+      // uploader.
+      if (event.reason === CANARY_FAILED) retainUnreleased(node, event.download);
+      if (event.reason === CHECK_REFUSED || event.reason === CHECK_FAILED)
+        retainAfterFailedCheck(node, event.download);
+      return;
+    case "superseded":
+      if (isRollbackOf(event.by, event.download.pending)) retainUnreleased(node, event.download);
+      return;
+    case "removed":
+      return dropRetainedVersions(node, event.removal.path, () => true);
+    case "directory_gone":
+      return forgetRetainedVersions(node, event.directory.key);
+    default:
+      return unreachable(event);
+  }
+}
+
+function updateCatalog(
+  node: NodeState,
+  event: EventOfKind<"committed" | "given_up" | "removed" | "resigned" | "directory_gone">,
+): void {
+  switch (event.kind) {
+    case "committed":
+      commitPendingUpload(node.catalog, event.download.path, event.download.pending.stage);
+      return;
+    case "given_up":
+      abortPendingUpload(node.catalog, event.download.path, event.download.pending.stage);
+      return;
+    case "removed": {
+      const { path, version } = event.removal;
+      removeCommitted(node.catalog, path, version);
+      return updateSparseMetadata(node.catalog.sparse, path, {
+        floor: { timestamp: version.timestamp, image: version.image },
+      });
+    }
+    case "resigned": {
+      const { path, version, at } = event;
+      const { committed, pending } = getEntry(node.catalog, path);
+      if (at === "committed" && committed?.image === version.image) putCommitted(node.catalog, path, version);
+      if (at === "committed" || pending?.image !== version.image) return;
+      putPendingUpload(node.catalog, path, { ...pending, ...version });
+      const download = node.downloads.running.get(path);
+      if (download !== undefined) download.pending = { ...download.pending, ...version };
+      return;
+    }
+    case "directory_gone":
+      if (dropDirectoryEntries(node.catalog, event.directory.key)) pauseIndexGc(node.gc, event.directory);
+      return;
+    default:
+      return unreachable(event);
+  }
+}
+
+/**
+ * Updates an image that was missing from the disk at startup. Either it was restored, or its download was aborted. In
+ * that case it is removed from the catalog, because its entry would block the versions that peers have.
+ */
+function updateMissing(
+  node: NodeState,
+  { kind, download: { path } }: EventOfKind<"committed" | "given_up">,
+): void {
+  if (kind === "committed") resolveMissingImage(node, path);
+  else forgetMissingImage(node, path);
+}
+
+export function forgetMissingImage(node: NodeState, path: VPath): void {
+  const { committed } = getEntry(node.catalog, path);
+  if (!resolveMissingImage(node, path) || committed === null) return;
+  removeCommitted(node.catalog, path, committed);
+  updateSparseMetadata(node.catalog.sparse, path, { published: null });
+}
+
+function updateProblems(
+  node: NodeState,
+  event: EventOfKind<"committed" | "superseded" | "removed" | "resigned" | "directory_gone">,
+): void {
+  switch (event.kind) {
+    case "superseded":
+      return setProblem(node, `download ${event.download.path}`, null);
+    case "resigned": {
+      const { path, version, at } = event;
+      const metadata = sparseMetadataAt(node.catalog.sparse, path);
+      const isResurrected = isTombstoned(metadata, version, () => isInKeepList(node.retention, path));
+      if (at === "committed" && !isResurrected && !isDowngrade(metadata, version))
+        clearStartupProblem(node, path);
+      if (at === "committed") updateHookProblem(node, path);
+      return;
+    }
+    case "directory_gone":
+      for (const path of node.stalls.paths.keys())
+        if (keyOf(path) === event.directory.key) clearDownloadStall(node, path);
+      clearDirectoryProblems(node, event.directory.key);
+      return clearRootProblem(node, event.directory.root);
+    case "committed":
+    case "removed": {
+      const { path, directory } = event.kind === "committed" ? event.download : event.removal;
+      // Scrub again if damage was suspected during the commit, because a commit that recycles a tree does not verify
+      // every file.
+      if (node.scrub.damaged.has(path) && node.gc.lineages.has(path)) scrubFirst(node.scrub, [path]);
+      clearScrubState(node.scrub, path);
+      clearDownloadStall(node, path);
+      setProblem(node, `damage of ${path}`, null);
+      setProblem(node, `download ${path}`, null);
+      clearStartupProblem(node, path);
+      updateHookProblem(node, path);
+      if (event.kind === "committed") clearRootProblem(node, directory.root);
+      return;
+    }
+    default:
+      return unreachable(event);
+  }
+}
+
+function updateIndexCache(node: NodeState, { download: { index } }: EventOfKind<"committed">): void {
+  if (index !== null) cacheIndex(node.serving.indexes, index);
+}
+
+function updateGc(
+  node: NodeState,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
+): void {
+  if (event.kind === "removed") {
+    discardLineage(node, event.removal.path);
+    return countRemovedImage(node.gc);
+  }
+  if (event.kind === "directory_gone") {
+    discardLineages(node, ({ key }) => key === event.directory.key);
+    // Delete the old trees now, because the directory cannot be scanned again until they are gone.
+    endGracePeriod(node, ({ path }) => keyOf(path) === event.directory.key);
+    return;
+  }
+  const { path, directory, pending, index } = event.download;
+  const { stage } = pending;
+  if (index !== null) countStoredIndex(node.gc, index);
+  const mayBeOnDisk =
+    event.kind !== "committed" &&
+    commitStatusOf(event.download) === "failed" &&
+    event.download.mayBePublished;
+  recordUncertainCommit(node.gc, path, mayBeOnDisk ? pending.image : null, event.kind === "committed");
+  refreshMounts(node, path);
+  const isRetained = isRetainedStage(node.history, path, stage);
+  if (event.kind === "committed") advanceLineage(node, event.download);
+  else if (endRecycling(node, event.download, event.kind === "superseded" && !isRetained)) return;
+  const location = downloadLocationOf(event.download);
+  const retainedFlag = isRetained ? ({ isKept: true } as const) : {};
+  if (event.kind === "given_up")
+    return requestCleanup(node, "abort", { kind: "abort", place: location, stage, ...retainedFlag });
+  if (isRetained) return;
+  if (event.kind === "committed") deferTreeDeletion(node, { path, directory, stage });
+  else requestCleanup(node, "superseded", { kind: "delete_old", place: location, stage });
+}
+
+function logDomainEvent(
+  node: NodeState,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed">,
+): void {
+  if (event.kind === "removed") {
+    const { path, version } = event.removal;
+    return logEvent(node, "image_removed", { path, image: version.image, timestamp: version.timestamp });
+  }
+  const { path, pending, fetchedBytes, linkedBytes } = event.download;
+  const { image, timestamp } = pending;
+  const transferred = { fetched_bytes: fetchedBytes, linked_bytes: linkedBytes };
+  if (event.kind === "committed") logEvent(node, "download_done", { path, image, timestamp, ...transferred });
+  else if (event.kind === "given_up")
+    logEvent(node, "download_aborted", { path, image, reason: event.reason });
+  else logEvent(node, "download_superseded", { path, image });
+}
+
+function updateReceipts(node: NodeState, event: EventOfKind<"committed" | "given_up" | "superseded">): void {
+  const { path, pending } = event.download;
+  if (event.kind === "committed") return sendReceipts(node, path, pending.image);
+  const reason = event.kind === "given_up" ? event.reason : replacementReason(node, path, pending, event.by);
+  notifyAborted(node, path, pending.image, reason);
+}
+
+/** Returns the reason code that is sent to a client whose version was replaced by version `by`. */
+function replacementReason(node: NodeState, path: VPath, version: VersionRank, by: VersionRank): string {
+  const hasFailed = (canaryOf(node, path, version)?.failed ?? null) !== null;
+  if (hasFailed) return CANARY_FAILED;
+  return isRollbackOf(by, version) ? "taken_back" : "superseded_by_newer";
+}
+
+function updateGossip(
+  node: NodeState,
+  event: EventOfKind<"committed" | "given_up" | "removed" | "directory_gone">,
+): void {
+  if (event.kind === "directory_gone")
+    return forgetDeleted(node.gossip, (path) => keyOf(path) === event.directory.key);
+  const [path, image] =
+    event.kind === "removed"
+      ? [event.removal.path, event.removal.version.image]
+      : [event.download.path, event.download.pending.image];
+  if (event.kind !== "committed") return advertiseDeletion(node.gossip, path, image, node.now);
+  if (!hasPendingHook(node, path, image))
+    broadcastChange(
+      node.gossip.view,
+      path,
+      completeMessageOf(node, path, image),
+      node.runtime.prng,
+      node.effects,
+    );
+}
+
+function updateAntiEntropy(node: NodeState, event: EventOfKind<"removed" | "directory_gone">): void {
+  if (event.kind === "directory_gone") return discardAntiEntropyState(node.antiEntropy, event.directory.key);
+  const { path, directory } = event.removal;
+  const base = parentOf(path);
+  // Listings that were already reconciled may now offer something new: another image that conflicted with the removed
+  // one, or the removed image itself if it was added to the keep list during the removal.
+  const mayWantPath = directory.appendOnly || isInKeepList(node.retention, path);
+  if (mayWantPath && base !== null) invalidateReconciledBase(node.antiEntropy, base);
+}
+
+function updateRetention(node: NodeState, { directory }: EventOfKind<"directory_gone">): void {
+  resetRetentionDecisions(node.retention, directory.key);
+}

@@ -1,0 +1,377 @@
+/**
+ * The entry point of the server state machine: `step` dispatches each event to the module that handles it.
+ *
+ * Modules request I/O by appending to one ordered list of effects. Every outstanding operation is recorded in one
+ * table, which routes its result back to the module that started it.
+ */
+import { unreachable } from "../../core/base/assert.ts";
+import { createCatalog } from "../../reconciliation/catalog.ts";
+import { handleCleanupResult } from "../maintenance/gc/delete-queue.ts";
+import { handleIndexGcResult } from "../maintenance/gc/index-gc.ts";
+import { handleSpareTrimmed } from "../maintenance/gc/tree-recycling.ts";
+import { createGcState } from "../state/maintenance/gc.ts";
+import type { Config } from "../../boundary/config.ts";
+import { handleRecoveryResult, handleRestoreResult } from "../maintenance/directories/startup-recovery.ts";
+import { handleStartupCheck } from "../maintenance/directories/startup-problems.ts";
+import { createDirectoriesState } from "../state/maintenance/directories.ts";
+import { dispatchDownloadDiskResult } from "../replication/downloads/downloads.ts";
+import { createDownloadsState, findDownloadByStage } from "../state/replication/downloads.ts";
+import { createGossip, setSealOverhead, scheduleRoundNow } from "../../gossip/state.ts";
+import { handleReclaimEstimate } from "../releases/history/eviction.ts";
+import { freeDiskSpace, handleRetainResult } from "../releases/history/retained-versions.ts";
+import { handleLinkedImageScan, handleStageScan } from "../releases/hooks/tamper-check.ts";
+import { createMembershipState } from "../state/cluster/membership.ts";
+import { reportMounts } from "../monitoring/problems/mount-points.ts";
+import { createProblemsState } from "../state/monitoring/problems.ts";
+import { advanceCanaries } from "../releases/canary/canary.ts";
+import { createCanaryState } from "../state/releases/canary.ts";
+import { createHooksState } from "../state/releases/hooks.ts";
+import { reloadSettings } from "../releases/hooks/settings-reload.ts";
+import {
+  handleChangesListed,
+  handleHookExit,
+  handleHookStatePersisted,
+  handleHookStatesLoaded,
+  runHooks,
+} from "../releases/hooks/queue.ts";
+import { createAdmissionState } from "../state/replication/admission.ts";
+import { refreshDigests, setOwnDigest } from "../replication/anti-entropy/digests.ts";
+import { admitOffers } from "../replication/anti-entropy/download-queue.ts";
+import { createAntiEntropyState } from "../state/replication/anti-entropy.ts";
+import { handleKeepListChange, handleRemovalResult } from "../maintenance/retention/retention.ts";
+import { createRetentionState } from "../state/maintenance/retention.ts";
+import { handleRecheckResult, handleScrubResult } from "../maintenance/scrub/repairs.ts";
+import { createScrubState } from "../state/maintenance/scrub.ts";
+import { handleBlocksRead, handleIndexLoaded } from "../replication/serving/serve-blocks.ts";
+import { handleIndexRead } from "../replication/serving/serve-indexes.ts";
+import { createServingState } from "../state/replication/serving.ts";
+import { createRuntimeState, type NodeState } from "../state/node-state.ts";
+import type { Effect } from "../../boundary/effect.ts";
+import type { Event } from "../../boundary/event.ts";
+import { setPeerList } from "../../gossip/peer-table.ts";
+import type { Now, OpId } from "../../core/model/ids.ts";
+import { handleConfigsPage } from "../cluster/membership/config-lists.ts";
+import { handleDatagram } from "./datagrams.ts";
+import {
+  invalidatePeerVersions,
+  forgetUnlistedPeerVersions,
+  handleVersionProbe,
+} from "../cluster/membership/version-detection.ts";
+import { handleIdentityPage } from "../cluster/membership/identity.ts";
+import { saveOnShutdown } from "../maintenance/gc/persisted-state.ts";
+import { serveQueuedRequests } from "../replication/serving/requests.ts";
+import {
+  handleDirectoryScan,
+  scanNextDirectory,
+  finishStartup,
+  reloadDirectories,
+  reloadKeys,
+} from "../maintenance/directories/reload.ts";
+import { runPacedDownloads } from "../replication/downloads/bandwidth-limits.ts";
+import {
+  handleTcpFailure,
+  recordTcpResponse,
+  updatePeerListProblems,
+  handleSilenceProbe,
+} from "../cluster/membership/failure-detector.ts";
+import { recordIncarnation } from "../cluster/membership/duplicate-ids.ts";
+import { sendPendingSubscriptions, announceNewBlocks } from "../replication/downloads/subscriptions.ts";
+import { recomputeReservations } from "../maintenance/gc/space-reservations.ts";
+import { detectReplacedRoots, handleSpaceMeasurement } from "../maintenance/gc/space.ts";
+import { reportWriteFailures } from "../maintenance/gc/write-failures.ts";
+import { createHistoryState } from "../state/releases/history.ts";
+import { setProblemAndRelog, logProblemChanges } from "../monitoring/problems/logging.ts";
+import { keyedPrng, nextUint32 } from "../../core/base/prng.ts";
+import {
+  evaluateNextUpload,
+  handleStoreResult,
+  handleVerifyResult,
+} from "../replication/admission/admission.ts";
+import {
+  attributeToPendingRevert,
+  handleRevertResult,
+} from "../replication/admission/revert-failed-writes.ts";
+import { createReceiptsState } from "../state/replication/receipts.ts";
+import { processListing, readBaseDirsPage } from "../replication/anti-entropy/anti-entropy.ts";
+import { createConnectionTable, handleConnOpened } from "../../rpc/connections.ts";
+import { recordPeerClock } from "../cluster/membership/clock-skew.ts";
+import { markFrameSent } from "../../rpc/flow-control.ts";
+import { handleChecksumsRead } from "../replication/serving/serve-checksums.ts";
+import { handleTimesRead } from "../replication/serving/serve-mtimes.ts";
+import { startProbingPeer, handleProbeResult } from "../monitoring/stalls/connectivity-probes.ts";
+import { handleDiskProgress, recordFrozenDisks } from "../monitoring/stalls/stall-detector.ts";
+import { createStallsState } from "../state/monitoring/stalls.ts";
+import type { DiskResult } from "../../storage/disk-requests.ts";
+import { closeRevokedConnections, isConnectionAuthorised } from "../cluster/auth/revocation.ts";
+import { applySecurityChange } from "../cluster/auth/reload.ts";
+import { endQuietPeriod, handleModeResponse } from "../cluster/auth/mode-discovery.ts";
+import { protectOutgoingEffects } from "../cluster/auth/outgoing-traffic.ts";
+import { forgetAuthenticatedPeers, handleUndecryptableDatagram } from "../cluster/auth/key-problems.ts";
+import { createAuthState, setPeerListResolved, sealOverheadBytes } from "../state/cluster/auth.ts";
+import { takeOperation } from "../../boundary/pending-operations.ts";
+import { handleWake } from "./timers.ts";
+import { handleConnectionClosed, handleFrame } from "./connections.ts";
+
+export type { NodeState } from "../state/node-state.ts";
+export { requiresTls } from "../cluster/auth/authenticated-peers.ts";
+export { mayConnect, authorisePageRequest } from "../cluster/auth/read-authorisation.ts";
+export { wakeAt } from "./timers.ts";
+
+export function createNode(config: Config, seed: string, now: Now): NodeState {
+  const { limits } = config;
+  const gossip = createGossip(config, now);
+  setSealOverhead(gossip, sealOverheadBytes(config.security));
+  return {
+    config,
+    now,
+    effects: [],
+    runtime: createRuntimeState(keyedPrng(seed, "node", config.machine), now),
+    catalog: createCatalog(),
+    connections: createConnectionTable(limits, config.features),
+    gossip,
+    membership: createMembershipState(now, nextUint32(keyedPrng(seed, "run", config.machine)).toString(16)),
+    admission: createAdmissionState(),
+    receipts: createReceiptsState(),
+    downloads: createDownloadsState(),
+    antiEntropy: createAntiEntropyState(),
+    serving: createServingState(limits),
+    retention: createRetentionState(now),
+    scrub: createScrubState(now.mono, limits.scrubAfterMs),
+    gc: createGcState(now, limits),
+    history: createHistoryState(),
+    directories: createDirectoriesState(config.directories),
+    problems: createProblemsState(),
+    auth: createAuthState(config.security),
+    hooks: createHooksState(),
+    canary: createCanaryState(),
+    stalls: createStallsState(now),
+  };
+}
+
+/** Processes one event and returns the resulting effects, in the order in which they must be performed. */
+export function step(node: NodeState, event: Event, now: Now): readonly Effect[] {
+  node.now = now;
+  handle(node, event);
+  logProblemChanges(node);
+  if (node.runtime.phase === "starting" && node.runtime.isStarted) scanNextDirectory(node);
+  // Fast path: a gossip packet that caused no effects leaves nothing to plan, unless a canary release is in progress.
+  const isIdle = event.kind === "datagram" && node.effects.length === 0 && node.canary.running.size === 0;
+  if (node.runtime.phase === "running" && !isIdle) {
+    advanceCanaries(node);
+    runHooks(node);
+    admitOffers(node);
+    refreshDigests(node);
+    if (node.directories.wanted !== null) scanNextDirectory(node);
+    serveQueuedRequests(node);
+    runPacedDownloads(node);
+    const { announceAt } = node.downloads.subscriptions;
+    if (announceAt !== null && now.mono >= announceAt) announceNewBlocks(node);
+  }
+  if (node.runtime.phase === "running") endQuietPeriod(node);
+  protectOutgoingEffects(node);
+  const { effects } = node;
+  node.effects = [];
+  return effects;
+}
+
+function handle(node: NodeState, event: Event): void {
+  switch (event.kind) {
+    case "wake":
+      return handleWake(node);
+    case "datagram":
+      return handleDatagram(node, event);
+    case "conn_open":
+      if (!isConnectionAuthorised(node, event.side, event.proof ?? null))
+        return void node.effects.push({ kind: "close", conn: event.conn });
+      handleConnOpened(node.connections, event, node.now.mono, node.effects);
+      invalidatePeerVersions(node, node.connections.conns.get(event.conn)?.address);
+      if (event.side === "dialled") sendPendingSubscriptions(node, event.conn);
+      return;
+    case "sent":
+      return markFrameSent(node.serving.credit, event.conn, node.now.mono);
+    case "conn_closed":
+      return handleConnectionClosed(node, event.conn);
+    case "frame":
+      return handleFrame(node, event.conn, event.bytes);
+    case "disk_moves":
+      return handleDiskProgress(node, event.op, false);
+    case "disk_done":
+      handleDiskProgress(node, event.op, true);
+      return handleDiskResult(node, event.op, event.result);
+    case "verified": {
+      const waiting = takeOperation(node.runtime.operations, event.op);
+      if (waiting?.kind === "verify") handleVerifyResult(node, waiting.ticket, event.holds);
+      return;
+    }
+    case "digested": {
+      const waiting = takeOperation(node.runtime.operations, event.op);
+      if (waiting?.kind === "own_digest") setOwnDigest(node, waiting.base, event.digest, waiting.revision);
+      if (waiting?.kind === "listing_digest")
+        processListing(node, waiting.key, waiting.listing, event.digest);
+      return;
+    }
+    case "resolved":
+    case "signed":
+    case "arriving":
+    case "want_blocks":
+      return; // these events are only delivered to clients
+    case "http_got": {
+      const waiting = takeOperation(node.runtime.operations, event.op);
+      if (waiting?.kind === "mode") return handleModeResponse(node, waiting.address, event.body);
+      if (waiting?.kind === "trial") return handleProbeResult(node, waiting, event.body !== null);
+      if (waiting !== null && "address" in waiting) {
+        recordPeerClock(node, waiting.address, event.date);
+        if (event.body === null) {
+          startProbingPeer(node, waiting.address);
+          handleTcpFailure(node, waiting.address);
+        } else recordTcpResponse(node, waiting.address);
+      }
+      if (waiting?.kind === "page" && event.body !== null)
+        readBaseDirsPage(node, waiting.address, event.body);
+      if (waiting?.kind === "identity") handleIdentityPage(node, waiting.address, event.body);
+      if (waiting?.kind === "identity" || waiting?.kind === "silent")
+        recordIncarnation(node, waiting.address, event.body);
+      if (waiting?.kind === "silent") handleSilenceProbe(node, waiting.address, event.body);
+      if (waiting?.kind === "configs") handleConfigsPage(node, waiting.address, event.body);
+      if (waiting?.kind === "dialect") handleVersionProbe(node, waiting.address, event.body);
+      return;
+    }
+    case "hook_done": {
+      const waiting = takeOperation(node.runtime.operations, event.op);
+      if (waiting?.kind === "hook" && node.runtime.phase === "running")
+        handleHookExit(node, event.op, waiting, event.end);
+      return;
+    }
+    case "datagram_unopened":
+      return handleUndecryptableDatagram(node, event.from);
+    case "security_changed":
+      node.config = { ...node.config, security: event.security };
+      return applySecurityChange(node);
+    case "keep_list":
+      return handleKeepListChange(node, event.place, event.file);
+    case "keys_changed":
+      reloadKeys(node, event.keys);
+      return closeRevokedConnections(node);
+    case "config_changed": // only sent when the server receives SIGHUP
+      forgetAuthenticatedPeers(node);
+      if (event.settings !== undefined) reloadSettings(node, event.settings);
+      reloadDirectories(node, event.directories);
+      return closeRevokedConnections(node);
+    case "space":
+      detectReplacedRoots(node, event.places);
+      reportWriteFailures(node, event.places);
+      reportMounts(node, event.places);
+      recordFrozenDisks(node, event.places);
+      handleSpaceMeasurement(node, event.places);
+      return recomputeReservations(node, event.places);
+    case "files_kept":
+      return setProblemAndRelog(node, event.files, event.why);
+    case "peers_resolved":
+      setPeerList(node.gossip.view, event.peers);
+      updatePeerListProblems(node, event);
+      setPeerListResolved(node.auth, event.isPartial !== true);
+      forgetUnlistedPeerVersions(node);
+      scheduleRoundNow(node.gossip, node.now);
+      node.runtime.pollAt = node.now.mono;
+      return;
+    case "stop":
+      return stop(node);
+    default:
+      return unreachable(event);
+  }
+}
+
+/** Routes the result of a disk request to the module that issued it. */
+function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
+  const waiting = takeOperation(node.runtime.operations, op);
+  if (waiting === null) return;
+  if (!result.ok && result.code === "no_space") freeDiskSpace(node, null);
+  switch (waiting.kind) {
+    case "recover":
+      handleRecoveryResult(node, result);
+      return finishStartup(node);
+    case "adopt":
+      return handleDirectoryScan(node, waiting.directory, result);
+    case "check_start":
+      return handleStartupCheck(node, waiting.check, result);
+    case "store":
+      return handleStoreResult(node, waiting.ticket, result);
+    case "fetch": {
+      const download = findDownloadByStage(node.downloads, waiting.path, waiting.stage);
+      if (download === undefined) return;
+      dispatchDownloadDiskResult(
+        node,
+        download,
+        waiting.purpose,
+        attributeToPendingRevert(node, waiting.path, result),
+      );
+      if (waiting.purpose.kind === "commit") evaluateNextUpload(node, waiting.path);
+      return;
+    }
+    case "hook_marks":
+      return handleHookStatesLoaded(node, waiting, result);
+    case "hook_changes":
+      return handleChangesListed(node, waiting, result);
+    case "hook_written":
+      return handleStageScan(node, waiting, result);
+    case "written_beside":
+      return handleLinkedImageScan(node, waiting, result);
+    case "hook_marked":
+      return handleHookStatePersisted(node, waiting, result);
+    case "serve_index":
+      return handleIndexRead(node, waiting, result);
+    case "serve_load": {
+      const index = result.ok && result.value.kind === "index" ? result.value.index : null;
+      return handleIndexLoaded(node, waiting.image, index);
+    }
+    case "serve_blocks":
+      return handleBlocksRead(node, waiting, result);
+    case "serve_sums":
+      return handleChecksumsRead(node, waiting, result);
+    case "serve_times":
+      return handleTimesRead(node, waiting, result);
+    case "restore":
+      return handleRestoreResult(node, waiting, result);
+    case "revert_records":
+      return handleRevertResult(node, waiting.path, result);
+    case "scrub":
+      return handleScrubResult(node, waiting.path, result);
+    case "recheck":
+      return handleRecheckResult(node, waiting, result);
+    case "list_index_folders":
+    case "list_indexes":
+    case "drop_index":
+      return handleIndexGcResult(node, waiting, result);
+    case "remove":
+      return handleRemovalResult(node, waiting, result);
+    case "cleanup":
+      return handleCleanupResult(node, waiting, result);
+    case "trim_spare":
+      return handleSpareTrimmed(node, waiting, result);
+    case "count_reclaimable":
+      return handleReclaimEstimate(node, waiting, result);
+    case "keep_version":
+      handleRetainResult(node, waiting, result);
+      return finishStopIfSaved(node);
+    case "save":
+      return finishStopIfSaved(node);
+    default:
+      return;
+  }
+}
+
+function finishStopIfSaved({ runtime, effects }: NodeState): void {
+  const isSaving = [...runtime.operations.waiting.values()].some(
+    ({ kind }) => kind === "save" || kind === "keep_version",
+  );
+  if (runtime.phase === "stopping" && !isSaving) effects.push({ kind: "stopped" });
+}
+
+function stop(node: NodeState): void {
+  const { phase } = node.runtime;
+  node.runtime.phase = "stopping";
+  for (const conn of node.connections.conns.keys()) node.effects.push({ kind: "close", conn });
+  // Do not save the counters if start-up has not loaded them yet, because that would reset them to zero.
+  if (phase === "running" || node.directories.wasClean !== null) saveOnShutdown(node, phase === "running");
+  else node.effects.push({ kind: "stopped" });
+}

@@ -1,0 +1,130 @@
+/**
+ * A server's timers: the gossip round, which drives all periodic work about once per second, and a faster sweep that
+ * runs while requests, downloads or deletions are outstanding.
+ */
+import { collectIndexes } from "../maintenance/gc/index-gc.ts";
+import { beginRound, expireDeleted } from "../../gossip/state.ts";
+import { gossipCanaries } from "../releases/canary/canary.ts";
+import { loadHookStates } from "../releases/hooks/queue.ts";
+import { gossipRejections } from "../releases/hooks/report-results.ts";
+import { retryBlockedUploads } from "../replication/admission/admission.ts";
+import { retryAfterBackoff } from "../replication/anti-entropy/download-queue.ts";
+import { pollPeerDigests } from "../replication/anti-entropy/anti-entropy.ts";
+import { expireAntiEntropy } from "../state/replication/anti-entropy.ts";
+import { retryRemovals, runRetention } from "../maintenance/retention/retention.ts";
+import { runScrub } from "../maintenance/scrub/repairs.ts";
+import { type NodeState, requestDisk } from "../state/node-state.ts";
+import { advanceRound, sendRound } from "../../gossip/rounds.ts";
+import { expirePeerState } from "../../gossip/peer-table.ts";
+import type { MonoMs } from "../../core/model/ids.ts";
+import { fetchUnknownConfigs } from "../cluster/membership/config-lists.ts";
+import { SWEEP_INTERVAL_MS, sweepDownloads } from "../replication/downloads/downloads.ts";
+import { gossipPayloadOf } from "./datagrams.ts";
+import { checkDuplicateIds } from "../cluster/membership/duplicate-ids.ts";
+import { savePeriodically } from "../maintenance/gc/persisted-state.ts";
+import { closeStuckConnections } from "../replication/serving/requests.ts";
+import { checkKeyNames, isScanning, rescanPartlyRead } from "../maintenance/directories/reload.ts";
+import { pacingWakeAt } from "../replication/downloads/bandwidth-limits.ts";
+import { expireProblems } from "../monitoring/problems/expiring-problems.ts";
+import { detectSilentPeers } from "../cluster/membership/failure-detector.ts";
+import { updateLegacyDownloads } from "../cluster/membership/legacy-downloads.ts";
+import { pushToLegacyPeers } from "../cluster/membership/legacy-push.ts";
+import { detectStalls } from "../monitoring/stalls/stall-detector.ts";
+import { deleteOldTrees } from "../maintenance/gc/deferred-deletion.ts";
+import { enforceVersionLimits } from "../releases/history/retained-versions.ts";
+import { logResolvedProblems } from "../monitoring/problems/logging.ts";
+import { nextUint32 } from "../../core/base/prng.ts";
+import { expireRpcRequests, hasOutstandingRequests } from "../../rpc/connections.ts";
+import { checkPeerClocks } from "../cluster/membership/clock-skew.ts";
+import { retryCleanups } from "../maintenance/gc/delete-queue.ts";
+import { recheckStartupProblems } from "../maintenance/directories/startup-problems.ts";
+import { discoverClusterMode } from "../cluster/auth/mode-discovery.ts";
+import { checkPeerModes } from "../cluster/auth/peer-modes.ts";
+import { checkPeerKeys } from "../cluster/auth/key-problems.ts";
+import { closeExpiredConnections } from "../cluster/auth/revocation.ts";
+import { handleRequestFailure } from "./connections.ts";
+
+/** Returns the earliest time at which the server has timed work to do and needs a `handleWake` event. */
+export function wakeAt(node: NodeState): MonoMs {
+  if (!node.runtime.isStarted) return node.runtime.startedAt;
+  if (node.runtime.phase === "starting" && !isScanning(node))
+    return Math.min(...Array.from(node.directories.scans.values(), ({ at }) => at)) as MonoMs;
+  if (node.runtime.phase !== "running") return (node.runtime.startedAt + 1e12) as MonoMs;
+  const announceAt = node.downloads.subscriptions.announceAt ?? node.gossip.rounds.nextAt;
+  const sweepAt = isBusy(node) ? node.runtime.sweepAt : node.gossip.rounds.nextAt;
+  return Math.min(node.gossip.rounds.nextAt, announceAt, sweepAt, pacingWakeAt(node)) as MonoMs;
+}
+
+function isBusy(node: NodeState): boolean {
+  return (
+    node.downloads.running.size > 0 || node.gc.oldTrees.length > 0 || hasOutstandingRequests(node.connections)
+  );
+}
+
+export function handleWake(node: NodeState): void {
+  if (!node.runtime.isStarted) {
+    node.runtime.isStarted = true;
+    const keys = node.config.directories.map(({ key }) => key);
+    const tag = nextUint32(node.runtime.prng).toString(16);
+    return requestDisk(node, { kind: "recover" }, { kind: "recover", keys, tag });
+  }
+  if (node.runtime.phase !== "running") return;
+  if (node.now.mono >= node.runtime.sweepAt) runSweep(node);
+  if (node.now.mono >= node.gossip.rounds.nextAt) runRound(node);
+}
+
+function runSweep(node: NodeState): void {
+  node.runtime.sweepAt = (node.now.mono + SWEEP_INTERVAL_MS) as MonoMs;
+  for (const tag of expireRpcRequests(node.connections, node.now.mono))
+    handleRequestFailure(node, tag, "lost");
+  sweepDownloads(node);
+  deleteOldTrees(node);
+}
+
+function runRound(node: NodeState): void {
+  const { limits } = node.config;
+  const before = node.runtime.clock;
+  node.runtime.clock = node.now;
+  closeExpiredConnections(node, before);
+  beginRound(node.gossip, node.now, limits);
+  if (node.auth.quiet !== null) return;
+  expirePeerState(node.gossip.view, node.now.mono);
+  expireAntiEntropy(node.antiEntropy, node.now.mono);
+  checkDuplicateIds(node);
+  checkPeerKeys(node);
+  checkPeerModes(node);
+  discoverClusterMode(node);
+  checkPeerClocks(node);
+  retryAfterBackoff(node);
+  expireDeleted(node.gossip, node.now);
+  updateLegacyDownloads(node);
+  const news = gossipPayloadOf(node);
+  sendRound(node.gossip.view, node.gossip.rounds, news, node.now.mono, node.runtime.prng, node.effects);
+  advanceRound(node.gossip.rounds, news);
+  pushToLegacyPeers(node);
+  gossipRejections(node, null);
+  gossipCanaries(node);
+  loadHookStates(node);
+  savePeriodically(node);
+  expireProblems(node);
+  detectSilentPeers(node);
+  detectStalls(node);
+  fetchUnknownConfigs(node);
+  logResolvedProblems(node);
+  retryBlockedUploads(node);
+  checkKeyNames(node);
+  recheckStartupProblems(node);
+  rescanPartlyRead(node);
+  closeStuckConnections(node);
+  runRetention(node);
+  enforceVersionLimits(node);
+  collectIndexes(node);
+  runScrub(node);
+  retryCleanups(node);
+  retryRemovals(node);
+  const lastSeenAt = node.gossip.view.lastPacketAt;
+  const isSilent = lastSeenAt === null || node.now.mono - lastSeenAt > limits.silenceMs;
+  if (node.now.mono < node.runtime.pollAt) return;
+  node.runtime.pollAt = (node.now.mono + (isSilent ? limits.silenceMs : limits.listingIntervalMs)) as MonoMs;
+  pollPeerDigests(node);
+}

@@ -1,0 +1,382 @@
+/**
+ * Applies configuration changes to the set of served directories while the server runs.
+ *
+ *   new configuration -> drop removed directories, update the others -> wait until a new directory has no pending I/O
+ *                     -> scan it (with retries) -> serve it, or report a problem
+ *
+ * Startup is a reload from an empty configuration, with two differences: it serves all directories at once or fails,
+ * and after a clean shutdown it does not scrub their images.
+ *
+ * A directory whose root or depth changes is removed and added again. Removing a directory aborts its downloads, but
+ * leaves its images and state files on the disk, just as starting without it would.
+ */
+import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
+import { scheduleTreeDeletion } from "../gc/deferred-deletion.ts";
+import { basesOf, getEntry, setHidden } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { discardLineages } from "../gc/tree-recycling.ts";
+import type { Download } from "../../../block-scheduling/download-state.ts";
+import type { DirectoryConfig, KeyRing } from "../../../boundary/config.ts";
+import { invalidateTruncatedConfigs } from "../../../gossip/peer-table.ts";
+import { type MonoMs, type Now, type VPath, keyOf } from "../../../core/model/ids.ts";
+import { resumeIndexGc } from "../../state/maintenance/gc.ts";
+import { loadRetainedVersions } from "../../releases/history/retained-versions.ts";
+import { emitDomainEvent } from "../../dispatch/domain-events.ts";
+import { evaluateNextUpload } from "../../replication/admission/admission.ts";
+import { setInSyncMessage, scheduleRoundNow } from "../../../gossip/state.ts";
+import {
+  invalidateAllReconciled,
+  invalidateReconciledDirectory,
+} from "../../state/replication/anti-entropy.ts";
+import { forgetKeepList, resetRetentionDecisions } from "../../state/maintenance/retention.ts";
+import { rescheduleScrub, scrubBases } from "../../state/maintenance/scrub.ts";
+import { setUserKeys } from "../../state/cluster/auth.ts";
+import type {
+  DiskResult,
+  FoundImage,
+  DirectoryInventory,
+  RetainedTree,
+} from "../../../storage/disk-requests.ts";
+import { describeDiskError } from "../../../storage/io/error-messages.ts";
+import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
+import { cancelUnservedCleanups } from "../gc/delete-queue.ts";
+import { nextScanAt, mergeScans, SCAN_RETRIES_MAX, reportScanProblems } from "./scans.ts";
+import { SCAN_FINISHED } from "../../state/maintenance/directories.ts";
+import { forgetDamage, clearDirectoryProblems } from "../../monitoring/problems/messages.ts";
+import { clearExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
+import { logProblemChanges } from "../../monitoring/problems/logging.ts";
+import { nextUint32 } from "../../../core/base/prng.ts";
+import { diskFailureOf, failStartup, loadFoundImages } from "./startup-recovery.ts";
+import {
+  type NodeState,
+  requestDisk,
+  enterPhase,
+  schedulePoll,
+  scheduleSweep,
+  logEvent,
+} from "../../state/node-state.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+
+export function reloadDirectories(node: NodeState, wanted: readonly DirectoryConfig[]): void {
+  if (node.runtime.phase === "stopping" || node.runtime.phase === "failed") return;
+  const { directories } = node;
+  forgetKeepLists(node, directories.wanted ?? node.config.directories, wanted);
+  for (const key of directories.failures.keys()) setProblem(node, directorySubject(key), null);
+  directories.failures.clear();
+  directories.wanted = wanted;
+  if (node.runtime.phase === "running") applyDirectories(node, wanted); // during startup, `finishStartup` applies the change later
+}
+
+/**
+ * Discards the keep lists of changed directories, which suspends removals until the new lists are read. This must
+ * happen immediately, even during startup, because the file reader reports each list only once.
+ */
+function forgetKeepLists(
+  node: NodeState,
+  before: readonly DirectoryConfig[],
+  wanted: readonly DirectoryConfig[],
+): void {
+  for (const old of before) {
+    const isSame = wanted.some((each) => isSameLocation(each, old) && each.keepListFile === old.keepListFile);
+    if (isSame) continue;
+    forgetKeepList(node.retention, old.key, !wanted.some(({ key }) => key === old.key));
+  }
+}
+
+function applyDirectories(node: NodeState, wanted: readonly DirectoryConfig[]): void {
+  const before = new Map(node.config.directories.map((each) => [each.key, each]));
+  const unchanged = wanted.filter((each) => isSameLocation(each, before.get(each.key)));
+  const unchangedKeys = new Set(unchanged.map(({ key }) => key));
+  const { scans, partlyRead } = node.directories;
+  let removed = before.size - unchanged.length;
+  for (const [key, { directory }] of scans) {
+    if (wanted.some((each) => isSameLocation(each, directory))) continue;
+    scans.delete(key);
+    forgetDamage(node, key);
+    if (partlyRead.delete(key)) removed += 1; // it was only out of service for a rescan
+  }
+  setDirectories(node, unchanged);
+  for (const each of before.values()) {
+    if (unchangedKeys.has(each.key)) continue;
+    dropDirectory(node, each);
+    forgetDamage(node, each.key);
+  }
+  cancelUnservedCleanups(node);
+  for (const each of unchanged) {
+    const old = before.get(each.key);
+    if (old !== undefined && JSON.stringify(old) !== JSON.stringify(each)) applyNewRules(node, each);
+  }
+  logEvent(node, "config_changed", {
+    directories: wanted.length,
+    added: wanted.length - unchanged.length,
+    removed,
+  });
+}
+
+function isSameLocation(a: DirectoryConfig, b: DirectoryConfig | undefined): boolean {
+  return a.key === b?.key && a.root === b.root && a.numLevels === b.numLevels;
+}
+
+function setDirectories(node: NodeState, directories: readonly DirectoryConfig[]): void {
+  const paths = directories.map(({ key }) => `/${key}` as VPath);
+  node.config = { ...node.config, directories };
+  node.directories.paths = new Set(paths);
+  node.directories.digest = digestOfConfigList(paths);
+  node.directories.areKeysChecked = false;
+  setInSyncMessage(node.gossip, null);
+  invalidateTruncatedConfigs(node.gossip.view);
+}
+
+function dropDirectory(node: NodeState, directory: DirectoryConfig): void {
+  emitDomainEvent(node, { kind: "directory_gone", directory });
+  for (const path of node.admission.queues.keys())
+    if (keyOf(path) === directory.key) evaluateNextUpload(node, path);
+}
+
+function applyNewRules(node: NodeState, { key, ...rules }: DirectoryConfig): void {
+  resetRetentionDecisions(node.retention, key);
+  clearExpiringProblem(node, uploadKeysSubject(key));
+  invalidateReconciledDirectory(node.antiEntropy, key);
+  if (rules.autoClean && rules.keepListFile !== null) return;
+  setProblem(node, `keep list of ${key}`, null);
+  if (rules.autoClean) return;
+  for (const path of node.catalog.sparse.keys())
+    if (keyOf(path) === key) setHidden(node.catalog, path, false);
+}
+
+/** Starts scanning the next directory that is waiting to be served, once it has no pending work. */
+export function scanNextDirectory(node: NodeState): void {
+  const { failures, scans } = node.directories;
+  const unserved = unservedDirectories(node).filter(({ key }) => !failures.has(key));
+  if (unserved.length === 0 && failures.size === 0 && node.runtime.phase === "running")
+    node.directories.wanted = null;
+  // Scan one directory at a time, because two scans of the same root would run conflicting tests of atomic exchange.
+  if (unserved.length === 0 || isScanning(node)) return;
+  const isDue = (key: string): boolean => node.now.mono >= (scans.get(key)?.at ?? 0);
+  const directory = unserved.find(({ key }) => isDue(key) && !isBusy(node, key));
+  if (directory === undefined) return;
+  const { key, root, numLevels } = directory;
+  const tag = nextUint32(node.runtime.prng).toString(16);
+  requestDisk(
+    node,
+    { kind: "adopt", directory },
+    { kind: "adopt", key, root, numLevels, tag, leftEntriesMin: node.config.limits.spareEntriesMin },
+  );
+}
+
+export function isScanning({ runtime }: NodeState): boolean {
+  for (const { kind } of runtime.operations.waiting.values())
+    if (kind === "adopt" || kind === "recover") return true;
+  return false;
+}
+
+/**
+ * Returns the directories that are configured but not yet served. During startup, that is the initial configuration.
+ */
+function unservedDirectories({
+  config,
+  directories: { paths, wanted },
+  runtime,
+}: NodeState): readonly DirectoryConfig[] {
+  if (runtime.phase === "starting") return config.directories;
+  return wanted?.filter(({ key }) => !paths.has(`/${key}` as VPath)) ?? [];
+}
+
+/** Returns true if the directory has disk operations, uploads, removals or deletions pending. */
+function isBusy(node: NodeState, key: string): boolean {
+  const isInDirectory = ({ path }: { readonly path: VPath }): boolean => keyOf(path) === key;
+  for (const each of node.runtime.operations.waiting.values())
+    if ("path" in each && isInDirectory(each)) return true;
+  for (const upload of node.admission.uploads.values()) if (isInDirectory(upload)) return true;
+  for (const removal of node.retention.running.values()) if (isInDirectory(removal)) return true;
+  return node.gc.oldTrees.some(isInDirectory);
+}
+
+export function handleDirectoryScan(node: NodeState, requested: DirectoryConfig, result: DiskResult): void {
+  const { wanted, failures, scans, paths } = node.directories;
+  const directory = unservedDirectories(node).find((each) => isSameLocation(each, requested));
+  if (directory === undefined) return; // the configuration changed again during the scan
+  const { key, root } = directory;
+  const before = scans.get(key);
+  const after = result.ok && result.value.kind === "adopted" ? result.value : before?.inventory;
+  if (after === undefined) {
+    const failure = diskFailureOf(result);
+    failures.set(key, failure);
+    if (node.runtime.phase === "starting") return finishStartup(node);
+    return setProblem(node, directorySubject(key), `cannot serve ${root}: ${describeDiskError(failure)}`);
+  }
+  const inventory = before === undefined ? after : mergeScans(before.inventory, after);
+  const count = before?.scans ?? 0;
+  const at = nextScanAt(node, inventory, count);
+  scans.set(key, { directory, inventory, scans: count + 1, at });
+  if (node.runtime.phase === "starting") return finishStartup(node);
+  if (at !== SCAN_FINISHED || wanted === null) return;
+  const isServed = ({ key: each }: DirectoryConfig): boolean =>
+    each === key || paths.has(`/${each}` as VPath);
+  setDirectories(node, wanted.filter(isServed));
+  const images = startServing(node, [directory]);
+  resumeIndexGc(node.gc, directory);
+  // Scrub the images, since other processes may have copied or modified them while the directory was not served.
+  scrubBases(
+    node.scrub,
+    basesOf(node.catalog).filter((base) => keyOf(base) === key),
+  );
+  recheckDamage(node, key);
+  logEvent(node, "directory_added", { directory: key, images });
+}
+
+/**
+ * After a rescan, scrubs previously damaged images immediately and forgets the damage of images that no longer exist.
+ */
+function recheckDamage(node: NodeState, key: string): void {
+  const isPartial = node.directories.partlyRead.has(key);
+  forgetDamage(node, key, (path) => isPartial || getEntry(node.catalog, path).committed !== null);
+  for (const path of node.scrub.damaged.keys())
+    if (keyOf(path) === key) rescheduleScrub(node.scrub, path, node.now.mono);
+}
+
+/**
+ * Finishes startup once every directory is scanned. All are served at once, or peers would think that the others are
+ * not configured.
+ */
+export function finishStartup(node: NodeState): void {
+  const { wasClean, wanted, failures, scans } = node.directories;
+  const { directories } = node.config;
+  const isScanPending = (key: string): boolean => !failures.has(key) && scans.get(key)?.at !== SCAN_FINISHED;
+  if (node.runtime.phase !== "starting" || directories.some(({ key }) => isScanPending(key))) return;
+  const reasons = directories.flatMap(({ key }) => failures.get(key) ?? []);
+  const [first] = reasons;
+  if (first !== undefined)
+    return failStartup(node, { ...first, detail: reasons.map(({ detail }) => detail).join("; ") });
+  enterPhase(node.runtime, "running");
+  const images = startServing(node, directories);
+  if (wasClean === false && images > 0) logEvent(node, "last_run_cut", { images });
+  scheduleSweep(node.runtime, node.now.mono);
+  logProblemChanges(node); // log startup problems before `recovered`
+  logEvent(node, "recovered", { images: node.catalog.images, downloads: node.downloads.running.size });
+  if (node.auth.quiet === null) node.effects.push({ kind: "ready" }); // a new server first queries its peers
+  if (wanted !== null) applyDirectories(node, wanted); // apply a reload that arrived during startup
+}
+
+/** Loads the scan results of these directories into the catalog. Returns the number of images found. */
+function startServing(node: NodeState, unserved: readonly DirectoryConfig[]): number {
+  const found: FoundImage[] = [];
+  const retained: RetainedTree[] = [];
+  for (const directory of unserved) {
+    const { key } = directory;
+    const scan = node.directories.scans.get(key);
+    if (scan === undefined) continue;
+    node.directories.scans.delete(key);
+    reportScanProblems(node, scan.inventory);
+    scheduleRescan(node, key, scan.inventory, node.now);
+    // Ignore results for other directories, which may have running downloads.
+    found.push(...scan.inventory.found.filter(({ path }) => keyOf(path) === key));
+    retained.push(...scan.inventory.kept.filter(({ path }) => keyOf(path) === key));
+    for (const tree of scan.inventory.left ?? []) scheduleTreeDeletion(node, { ...tree, directory });
+  }
+  loadFoundImages(node, found);
+  loadRetainedVersions(node, retained);
+  scheduleRoundNow(node.gossip, node.now);
+  schedulePoll(node.runtime, node.now); // peers may have images that we are missing
+  return found.length;
+}
+
+function scheduleRescan(node: NodeState, key: string, { unread }: DirectoryInventory, { mono }: Now): void {
+  const { partlyRead } = node.directories;
+  const since = partlyRead.get(key)?.since ?? mono;
+  partlyRead.delete(key);
+  if (unread.length === 0) return;
+  const wait = Math.min(Math.max(RESCAN_MIN_MS, mono - since), RESCAN_MAX_MS);
+  partlyRead.set(key, { since, rescanAt: (mono + wait) as MonoMs, unread });
+}
+/**
+ * Limits of the delay before rescanning an unreadable directory. The delay equals the duration of the failure so far.
+ */
+const RESCAN_MIN_MS = 8_000;
+const RESCAN_MAX_MS = 600_000;
+
+/**
+ * Takes a partly read directory out of service so that it is scanned again. Scanning a directory in use would mistake
+ * its stages for leftovers. If some of its images are being served, this waits until the directory is readable and
+ * idle. Called once per gossip round.
+ */
+export function rescanPartlyRead(node: NodeState): void {
+  const { partlyRead, scans, wanted } = node.directories;
+  if (partlyRead.size === 0 || wanted !== null) return;
+  const { directories } = node.config;
+  for (const directory of directories) {
+    const { key } = directory;
+    const known = partlyRead.get(key);
+    if (known === undefined || node.now.mono < known.rescanAt || isBusy(node, key)) continue;
+    const isInUse = basesOf(node.catalog).some((base) => keyOf(base) === key);
+    if (isInUse && (known.isReadable !== true || !isIdle(node, key))) continue;
+    // Delete spare trees before the rescan. Deletion can be slow, and the directory is out of service during the
+    // rescan.
+    if (discardLineages(node, (each) => each.key === key)) continue;
+    clearDirectoryProblems(node, key);
+    node.directories.wanted = directories;
+    const inventory = { found: [], kept: [], problems: [], unread: known.unread, complete: true };
+    scans.set(key, { directory, inventory, scans: SCAN_RETRIES_MAX, at: node.now.mono });
+    setDirectories(
+      node,
+      directories.filter((each) => each !== directory),
+    );
+    if (!isInUse) return;
+    dropDirectory(node, directory);
+    return cancelUnservedCleanups(node);
+  }
+}
+
+/**
+ * Returns true if a rescan would interrupt no upload, hook or canary release. Downloads of missing images restart by
+ * themselves.
+ */
+function isIdle({ catalog, downloads, hooks, canary }: NodeState, key: string): boolean {
+  const isRestoring = ({ path, pending }: Download): boolean =>
+    sparseMetadataAt(catalog.sparse, path).isMissing &&
+    getEntry(catalog, path).committed?.image === pending.image;
+  const uploads = [...downloads.running.values()].filter((each) => !isRestoring(each));
+  const paths = [...[...uploads, ...hooks.queue].map(({ path }) => path), ...hooks.running.keys()];
+  return canary.running.size === 0 && paths.every((path) => keyOf(path) !== key);
+}
+
+function directorySubject(key: string): ProblemSubject {
+  return `directory ${key}`;
+}
+
+export function reloadKeys(node: NodeState, keys: KeyRing): void {
+  setUserKeys(node.auth, keys);
+  node.directories.areKeysChecked = false;
+  // Signatures that were rejected as unknown may be valid with the new keys.
+  for (const { key } of node.config.directories) clearExpiringProblem(node, uploadKeysSubject(key));
+  invalidateAllReconciled(node.antiEntropy);
+}
+
+/**
+ * Reports names in `upload-keys` that have no key file. Like 0.6.12, we keep running without them. Runs only after a
+ * change.
+ */
+export function checkKeyNames(node: NodeState): void {
+  if (node.directories.areKeysChecked) return;
+  node.directories.areKeysChecked = true;
+  for (const { key, uploadKeys } of node.config.directories) {
+    const absent = uploadKeys.filter(
+      (name) => !node.auth.keys.named.has(name) && !node.auth.keys.ending.some((each) => each.name === name),
+    );
+    const subject = uploadKeysSubject(key);
+    if (absent.length > 0) setProblem(node, subject, missingKeyMessage(key, absent));
+    else if (!node.problems.expiring.has(subject)) setProblem(node, subject, null);
+  }
+}
+
+function uploadKeysSubject(key: string): ProblemSubject {
+  return `upload-keys of ${key}`;
+}
+
+function missingKeyMessage(key: string, absent: readonly string[]): string {
+  const withExtension = absent.find((name) => name.endsWith(".key"));
+  if (withExtension !== undefined)
+    return `upload-keys in configs/${key}.yaml lists ${withExtension}: write the name without the .key extension`;
+  const files = absent.map((name) => `keys/${name}.key`).join(", ");
+  return `missing key file ${files}: add the public key there, or remove its name from upload-keys in configs/${key}.yaml`;
+}

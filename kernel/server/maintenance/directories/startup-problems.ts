@@ -1,0 +1,68 @@
+/**
+ * Clears startup problems whose cause has been fixed, without a restart.
+ *
+ * A startup finding may have a check (`recovery/startup-checks.ts`), which is retried with backoff until it succeeds. Only
+ * one check runs at a time. A finding without a check concerns a single image, and is cleared when that image is stored
+ * or removed.
+ */
+import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
+import { nextRetryAt } from "../gc/delete-queue.ts";
+import { keyOf, type MonoMs } from "../../../core/model/ids.ts";
+import { requestDisk, type NodeState } from "../../state/node-state.ts";
+import { nextUint32 } from "../../../core/base/prng.ts";
+import type { StartFinding } from "../../state/monitoring/problems.ts";
+import { setStartFindings } from "../../monitoring/problems/messages.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+import { describeLeftover, type StartCheck } from "../../../storage/recovery/startup-checks.ts";
+
+/** Starts the next due re-check of a startup problem. Called once per gossip round, and after each check. */
+export function recheckStartupProblems(node: NodeState): void {
+  const { startFindings, list } = node.problems;
+  if (startFindings.size === 0 || node.directories.isChecking || node.runtime.phase !== "running") return;
+  for (const [subject, findings] of startFindings) {
+    if (!list.has(subject)) {
+      startFindings.delete(subject); // already cleared by a commit or a reload
+      continue;
+    }
+    const check = findings.find((each) => each.check !== null && each.dueAt <= node.now.mono)?.check;
+    if (check == null) continue;
+    node.directories.isChecking = true;
+    const tag = nextUint32(node.runtime.prng).toString(16);
+    return requestDisk(node, { kind: "check_start", check }, { kind: "check_start", check, tag });
+  }
+}
+
+/** Applies a check's result to all startup findings that share the check: clears them, or schedules a retry. */
+export function handleStartupCheck(node: NodeState, check: StartCheck, result: DiskResult): void {
+  node.directories.isChecking = false;
+  const id = JSON.stringify(check);
+  const isChecked = (finding: StartFinding): boolean =>
+    finding.check?.kind === check.kind && JSON.stringify(finding.check) === id;
+  const isAwaitingRescan = result.ok && requestRescan(node, check);
+  const update = (finding: StartFinding): readonly StartFinding[] => {
+    if (!isChecked(finding)) return [finding];
+    if (isAwaitingRescan) return [{ ...finding, dueAt: Infinity as MonoMs }];
+    if (result.ok) return [];
+    const text = check.kind === "leftover" ? describeLeftover(result) : finding.text;
+    return [
+      { text, check, failures: finding.failures + 1, dueAt: nextRetryAt(finding.failures + 1, node.now) },
+    ];
+  };
+  const affected: [ProblemSubject, readonly StartFinding[]][] = [...node.problems.startFindings].filter(
+    ([subject, findings]) => node.problems.list.has(subject) && findings.some(isChecked),
+  );
+  for (const [subject, findings] of affected) setStartFindings(node, subject, findings.flatMap(update));
+  recheckStartupProblems(node);
+}
+
+/**
+ * Requests a rescan of a directory that has become readable. Until then its images are missing from the catalog, so the
+ * problem stays.
+ */
+function requestRescan({ directories: { partlyRead } }: NodeState, check: StartCheck): boolean {
+  const key = check.kind === "readable" ? keyOf(check.base) : null;
+  const known = key === null ? undefined : partlyRead.get(key);
+  if (key === null || known === undefined) return false;
+  partlyRead.set(key, { ...known, isReadable: true });
+  return true;
+}

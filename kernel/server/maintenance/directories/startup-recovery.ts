@@ -1,0 +1,233 @@
+/**
+ * Startup recovery: loads the state saved by the previous process, builds the catalog from the directory scans, and
+ * resumes interrupted downloads and removals.
+ */
+import {
+  type PendingUpload,
+  abortPendingUpload,
+  getEntry,
+  putCommitted,
+  putPendingUpload,
+  putFirstSignedAt,
+  checkCatalogCapacity,
+} from "../../../reconciliation/catalog.ts";
+import { beginCanary, canaryFieldOf } from "../../releases/canary/plans.ts";
+import type { DirectoryConfig } from "../../../boundary/config.ts";
+import { type VPath, keyOf, levelOf, nameOf } from "../../../core/model/ids.ts";
+import { nextUint32 } from "../../../core/base/prng.ts";
+import { resumeRemoval } from "../retention/retention.ts";
+import { isInKeepList, markKeepListUsed } from "../../state/maintenance/retention.ts";
+import { rfc3339 } from "../../../core/base/rfc3339.ts";
+import { checkClockAtStartup } from "../../state/maintenance/retention-clock.ts";
+import { isDowngrade, isTombstoned } from "../../../reconciliation/conflict-resolution.ts";
+import { updateSparseMetadata, sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { startScrubNow, scrubUnidentified } from "../../state/maintenance/scrub.ts";
+import { basePathOf, imageName } from "../../../storage/io/on-disk-names.ts";
+import type { DiskRequest, DiskResult, FoundImage } from "../../../storage/disk-requests.ts";
+import { compareVersions, type VersionRank, stateOf, versionOf } from "../../../reconciliation/version.ts";
+import { requestCleanup } from "../gc/delete-queue.ts";
+import { restoreTransferCounters } from "../gc/transfer-counters.ts";
+import { startPendingDownload } from "../../replication/downloads/downloads.ts";
+import { forgetMissingImage } from "../../dispatch/domain-events.ts";
+import { reportScanProblems } from "./scans.ts";
+import type { ScanFailure } from "../../state/maintenance/directories.ts";
+import { missingImagesSubject, reportStartupFinding } from "../../monitoring/problems/messages.ts";
+import { scheduleRevert } from "../../replication/admission/revert-failed-writes.ts";
+import { notifyAborted } from "../../replication/receipts/receipts.ts";
+import {
+  type NodeState,
+  type PendingOperation,
+  requestDisk,
+  enterPhase,
+  logEvent,
+} from "../../state/node-state.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+
+export function handleRecoveryResult(node: NodeState, result: DiskResult): void {
+  if (node.runtime.phase !== "starting") return; // the server is shutting down
+  if (!result.ok || result.value.kind !== "recovered") return failStartup(node, diskFailureOf(result));
+  const { transfer, wasClean, ranUntil, listed, problems, complete, checks = [] } = result.value;
+  restoreTransferCounters(node.gc, transfer);
+  if (!wasClean) startScrubNow(node.scrub, node.now.mono);
+  for (const key of listed) markKeepListUsed(node.retention, key);
+  const clock = checkClockAtStartup(node.retention.clock, ranUntil, node.now);
+  if (clock !== null) setProblem(node, "clock", clock);
+  reportScanProblems(node, { found: [], kept: [], problems, unread: [], complete, checks });
+  node.directories.wasClean = wasClean;
+}
+
+export function diskFailureOf(result: DiskResult): ScanFailure {
+  return result.ok ? { code: "unexpected", detail: "" } : { code: result.code, detail: result.detail };
+}
+
+export function failStartup(node: NodeState, failure: ScanFailure): void {
+  enterPhase(node.runtime, "failed");
+  logEvent(node, "start_failed", failure);
+  node.effects.push({ kind: "failed", ...failure });
+}
+
+export function loadFoundImages(node: NodeState, all: readonly FoundImage[]): void {
+  // Deduplicate by path. Two pending uploads at one path would share a stage and receive each other's responses.
+  const found = [...new Map(all.map((each) => [each.path, each])).values()];
+  for (const each of found) loadFoundImage(node, each);
+  scrubUnidentified(node.scrub, unidentifiedPaths(node, found));
+  const counts = new Map<string, { images: number; gone: number }>();
+  for (const { path, committed } of found) {
+    if (committed === null) continue;
+    const key = keyOf(path);
+    const { images, gone } = counts.get(key) ?? { images: 0, gone: 0 };
+    counts.set(key, {
+      images: images + 1,
+      gone: gone + (sparseMetadataAt(node.catalog.sparse, path).isMissing ? 1 : 0),
+    });
+  }
+  for (const { key, root } of node.config.directories) {
+    const { images, gone } = counts.get(key) ?? { images: 0, gone: 0 };
+    if (gone === 0) continue;
+    const remedy =
+      gone === images
+        ? "; if the file system is not mounted, stop the server, mount it and start the server again"
+        : "";
+    const message = `${gone} of ${images} paths are missing from ${root}: the server downloads them again from its peers${remedy}`;
+    setProblem(node, missingImagesSubject(key), message);
+  }
+}
+
+/**
+ * Returns the paths whose trees may not match their state files, newest first, since a restored backup lacks the newest
+ * images.
+ */
+function unidentifiedPaths(node: NodeState, found: readonly FoundImage[]): readonly VPath[] {
+  const timeOf = (path: VPath): number => getEntry(node.catalog, path).committed?.timestamp ?? 0;
+  const others = found.filter(({ path, isOther }) => isOther && directoryOf(node, path) !== undefined);
+  return others.map(({ path }) => path).toSorted((a, b) => timeOf(b) - timeOf(a));
+}
+
+/** Returns the configured directory whose key and depth match the path. */
+function directoryOf(node: NodeState, path: VPath): DirectoryConfig | undefined {
+  return node.config.directories.find(
+    ({ key, numLevels }) => key === keyOf(path) && numLevels === levelOf(path),
+  );
+}
+
+function loadFoundImage(node: NodeState, found: FoundImage): void {
+  const directory = directoryOf(node, found.path);
+  if (directory === undefined) return;
+  if (found.floor !== null) {
+    const { timestamp, image } = found.floor;
+    updateSparseMetadata(node.catalog.sparse, found.path, { floor: { timestamp, image } });
+  }
+  loadHighWaterMark(node, found);
+  if (found.committed === null && found.promised === null) return;
+  const states = [found.committed, found.promised?.state ?? null];
+  const counts = states.map((state) => (state === null ? null : versionOf(state))?.signatures.length ?? 0);
+  const capacity = checkCatalogCapacity(node.catalog, found.path, Math.max(...counts), 0);
+  if (!capacity.ok) {
+    const message = `${found.path}: ${capacity.code} (${capacity.detail})`;
+    return reportStartupFinding(node, found.path, message);
+  }
+  const committed = found.committed === null ? null : versionOf(found.committed);
+  if (found.committed !== null && committed !== null) {
+    putCommitted(node.catalog, found.path, committed);
+    if (found.canary !== undefined) beginCanary(node, found.path, committed, found.canary);
+    for (const { timestamp } of found.committed.signatures)
+      putFirstSignedAt(node.catalog, found.path, timestamp);
+    if (
+      found.floor?.removing === true &&
+      found.promised === null &&
+      compareVersions(committed, found.floor) <= 0
+    )
+      return resumeRemoval(node, { path: found.path, directory, version: committed });
+    if (
+      isTombstoned(sparseMetadataAt(node.catalog.sparse, found.path), committed, () =>
+        isInKeepList(node.retention, found.path),
+      )
+    ) {
+      const isSame = found.floor !== null && compareVersions(committed, found.floor) === 0;
+      const description = isSame ? "a removed version" : "a version older than the removed one";
+      const message = `${found.path}: ${description} has reappeared on the disk: deploy it again to keep it, or delete it`;
+      const base = { root: directory.root, names: basePathOf(found.path) };
+      reportStartupFinding(node, found.path, message, {
+        kind: "removed",
+        directory: base,
+        name: imageName(nameOf(found.path)),
+      });
+    }
+  }
+  if (committed !== null && found.missing) {
+    updateSparseMetadata(node.catalog.sparse, found.path, { isMissing: true });
+    logEvent(node, "image_missing", { path: found.path, image: committed.image });
+  }
+  if (committed !== null && found.missing && found.promised === null) {
+    // The state file exists but the tree is missing, so download the same version again.
+    const promised: PendingUpload = {
+      ...committed,
+      stage: nextUint32(node.runtime.prng).toString(16),
+      mode: "append",
+    };
+    const location = { path: found.path, root: directory.root };
+    const request: DiskRequest = {
+      kind: "put_promise",
+      place: location,
+      state: stateOf(promised),
+      stage: promised.stage,
+      mode: promised.mode,
+      ...canaryFieldOf(node, found.path, promised),
+    };
+    putPendingUpload(node.catalog, found.path, promised);
+    return requestDisk(node, { kind: "restore", path: found.path, directory, promised }, request);
+  }
+  const version = found.promised === null ? null : versionOf(found.promised.state);
+  if (found.promised === null || version === null) return;
+  if (committed !== null && compareVersions(version, committed) < 0) {
+    // The upload record is older than the committed version. A power failure prevented its deletion.
+    const location = { path: found.path, root: directory.root };
+    const { stage } = found.promised;
+    return requestCleanup(node, "stale_promise", { kind: "abort", place: location, stage });
+  }
+  const promised = { ...version, stage: found.promised.stage, mode: found.promised.mode };
+  putPendingUpload(node.catalog, found.path, promised);
+  if (found.promised.canary !== undefined) beginCanary(node, found.path, version, found.promised.canary);
+  startPendingDownload(node, found.path, directory);
+}
+
+/**
+ * Loads the path's high-water mark if it is newer than the stored image and the tombstone, and reports the regression.
+ */
+function loadHighWaterMark(
+  node: NodeState,
+  { path, committed, promised, floor, published }: FoundImage,
+): void {
+  const stored = committed === null ? null : versionOf(committed);
+  const isCoveredBy = (by: VersionRank | null): boolean =>
+    by !== null && published !== null && compareVersions(by, published) >= 0;
+  if (published === null || isCoveredBy(stored) || isCoveredBy(floor)) return;
+  updateSparseMetadata(node.catalog.sparse, path, { published });
+  const newest = `${published.image.slice(0, 8)} signed at ${rfc3339(published.timestamp)}`;
+  const symptom =
+    stored === null
+      ? `the state file of the last deployed version, ${newest}, is missing`
+      : `the version on the disk is older than the last deployed version, ${newest}`;
+  const message = `${path}: ${symptom}: the server downloads that version or a newer one from a peer; if no peer has it, deploy it again`;
+  const shouldReport =
+    stored === null ? promised === null : isDowngrade(sparseMetadataAt(node.catalog.sparse, path), stored);
+  if (shouldReport) reportStartupFinding(node, path, message);
+}
+
+/**
+ * Starts downloading a missing image once its upload record is written. On failure the image is forgotten, so
+ * anti-entropy can fetch it.
+ */
+export function handleRestoreResult(
+  node: NodeState,
+  { path, directory, promised }: Extract<PendingOperation, { kind: "restore" }>,
+  result: DiskResult,
+): void {
+  if (getEntry(node.catalog, path).pending?.stage !== promised.stage) return; // superseded by another upload
+  if (result.ok) return startPendingDownload(node, path, directory);
+  logEvent(node, "disk_failed", { what: "restore", path, code: result.code, detail: result.detail });
+  abortPendingUpload(node.catalog, path, promised.stage);
+  forgetMissingImage(node, path);
+  scheduleRevert(node, path, { stage: promised.stage }, result);
+  notifyAborted(node, path, promised.image, result.code);
+}

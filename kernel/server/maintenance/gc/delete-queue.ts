@@ -1,0 +1,108 @@
+/**
+ * Deletes unwanted trees from the disk. A failed deletion is reported as a problem and retried with exponential
+ * backoff.
+ */
+import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
+import { type MonoMs, type Now, type VPath, keyOf } from "../../../core/model/ids.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+import { describeDiskError } from "../../../storage/io/error-messages.ts";
+import type { CleanupRequest } from "../../state/maintenance/gc.ts";
+import { type NodeState, type PendingOperation, requestDisk, logEvent } from "../../state/node-state.ts";
+import { refreshMounts } from "../../monitoring/problems/mount-points.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+
+const RETRY_INITIAL_MS = 1_000;
+const RETRY_MAX_MS = 60_000; // so a repaired disk is used again within a minute
+
+/** Returns the time of the next retry after `tries` failures, with exponential backoff. */
+export function nextRetryAt(tries: number, now: Now): MonoMs {
+  return (now.mono + Math.min(RETRY_INITIAL_MS * 2 ** Math.min(tries, 10), RETRY_MAX_MS)) as MonoMs;
+}
+
+/** Maximum number of failed deletions queued for retry. The next startup scan finds any others. */
+const FAILED_CLEANUPS_MAX = 10_000;
+
+/** Requests the deletion of a tree. `what` labels the operation in the log. */
+export function requestCleanup(node: NodeState, what: string, request: CleanupRequest, tries = 0): void {
+  requestDisk(node, { kind: "cleanup", what, path: request.place.path, request, tries }, request);
+}
+
+export function handleCleanupResult(
+  node: NodeState,
+  waiting: Extract<PendingOperation, { kind: "cleanup" }>,
+  result: DiskResult,
+): void {
+  const { what, path, request, tries } = waiting;
+  const { failedCleanups } = node.gc;
+  refreshMounts(node, path);
+  const position = failedCleanups.findIndex((each) => isSameCleanup(each.request, request));
+  if (!result.ok && tries === 0)
+    logEvent(node, "disk_failed", { what, path, code: result.code, detail: result.detail }); // log only the first failure
+  // `stage_incomplete` means that an upload record still refers to the tree, so the tree must stay.
+  if (result.ok || result.code === "stage_incomplete" || !isServed(node, request)) {
+    if (position < 0) return;
+    failedCleanups.splice(position, 1);
+  } else {
+    const failure = { code: result.code, detail: result.detail };
+    const retry = { what, request, tries: tries + 1, at: nextRetryAt(tries, node.now), failure };
+    if (position >= 0) failedCleanups[position] = retry;
+    else if (failedCleanups.length < FAILED_CLEANUPS_MAX) failedCleanups.push(retry);
+  }
+  reportCleanups(node, path);
+}
+
+function isSameCleanup(a: CleanupRequest, b: CleanupRequest): boolean {
+  return (
+    a.stage === b.stage && a.kind === b.kind && a.place.path === b.place.path && a.place.root === b.place.root
+  );
+}
+
+/**
+ * Reports a single problem for all undeletable trees of a path. It names the oldest trees, so that its text is stable.
+ */
+function reportCleanups(node: NodeState, path: VPath): void {
+  const failures = node.gc.failedCleanups
+    .filter(({ request }) => request.place.path === path)
+    .map(({ failure }) => failure);
+  const [first] = failures;
+  if (first === undefined) return setProblem(node, cleanupSubject(path), null);
+  const others = failures.slice(1, NAMED_TREES_MAX).map(({ detail }) => detail);
+  if (failures.length > NAMED_TREES_MAX) others.push(`and ${failures.length - NAMED_TREES_MAX} more`);
+  const more =
+    others.length === 0 ? "" : `; other old directories of this path also remain (${others.join("; ")})`;
+  setProblem(
+    node,
+    cleanupSubject(path),
+    `${describeDiskError(first)}; the server keeps trying to delete it${more}`,
+  );
+}
+const NAMED_TREES_MAX = 3;
+
+/** Retries the failed deletions whose backoff has expired. Called once per gossip round. */
+export function retryCleanups(node: NodeState): void {
+  const { failedCleanups } = node.gc;
+  for (const [at, each] of failedCleanups.entries()) {
+    if (each.at > node.now.mono) continue;
+    failedCleanups[at] = { ...each, at: Infinity as MonoMs };
+    requestCleanup(node, each.what, each.request, each.tries);
+  }
+}
+
+/**
+ * Cancels deletion retries in directories that are no longer served. A server that serves them later may resume their
+ * stages.
+ */
+export function cancelUnservedCleanups(node: NodeState): void {
+  for (const each of node.gc.failedCleanups.splice(0)) {
+    if (isServed(node, each.request)) node.gc.failedCleanups.push(each);
+    else setProblem(node, cleanupSubject(each.request.place.path), null);
+  }
+}
+
+function isServed({ config }: NodeState, { place: { path, root } }: CleanupRequest): boolean {
+  return config.directories.some((each) => each.key === keyOf(path) && each.root === root);
+}
+
+function cleanupSubject(path: VPath): ProblemSubject {
+  return `cleanup of ${path}`;
+}

@@ -1,0 +1,54 @@
+/**
+ * Persists the server's own bookkeeping: transfer counters, the last trusted clock reading and the clean-shutdown
+ * marker.
+ */
+import { isTimeToSave, isClockTrusted } from "../../state/maintenance/retention-clock.ts";
+import type { DiskRequest } from "../../../storage/disk-requests.ts";
+import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
+
+export function savePeriodically(node: NodeState): void {
+  if (node.gc.isTransferDirty) saveTransfer(node);
+  if (isTimeToSave(node.retention.clock, node.now)) saveTime(node);
+}
+
+/** Saves state at shutdown. `started` is true if the startup scan had completed. */
+export function saveOnShutdown(node: NodeState, started: boolean): void {
+  const isIdle = started && ![...node.runtime.operations.waiting.values()].some(isMutation);
+  saveTransfer(node);
+  if (!started) return;
+  if (isClockTrusted(node.retention.clock, node.now)) saveTime(node);
+  if (isIdle) save(node, { kind: "mark_clean" });
+}
+
+function saveTime(node: NodeState): void {
+  save(node, { kind: "save_time", time: node.now.wall, listed: [...node.retention.hadNames] });
+}
+
+function saveTransfer(node: NodeState): void {
+  node.gc.isTransferDirty = false;
+  save(node, { kind: "save_transfer", transfer: node.gc.transfer });
+}
+
+function save(node: NodeState, request: DiskRequest): void {
+  requestDisk(node, { kind: "save" }, request);
+}
+
+/**
+ * Returns true if the disk operation modifies images or their state files, so that interrupting it is an unclean
+ * shutdown.
+ */
+function isMutation({ kind }: PendingOperation): boolean {
+  switch (kind) {
+    case "adopt":
+    case "store":
+    case "fetch":
+    case "restore":
+    case "revert_records":
+    case "remove":
+    case "cleanup":
+    case "drop_index":
+      return true;
+    default:
+      return false;
+  }
+}

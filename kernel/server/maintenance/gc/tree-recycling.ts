@@ -1,0 +1,268 @@
+/**
+ * Tree recycling: chooses which replaced tree of a large image is reused as the next version's stage
+ * (`reuse/recycle-tree.ts`).
+ *
+ *   replaced -> (retained) -> grace period -> spare tree, trimmed -> reused by a stage -> remainder deleted
+ *
+ * Recycling relies on a path's lineage: the in-memory record of which files stayed unchanged across this process's own
+ * commits. Whenever the lineage might be wrong, it must be discarded. Its spare trees are then deleted, its other old
+ * trees expire normally, and the next version is hard-linked and verified in full.
+ */
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import type { DirectoryConfig } from "../../../boundary/config.ts";
+import type { Download } from "../../../block-scheduling/download-state.ts";
+import type { MonoMs, VPath } from "../../../core/model/ids.ts";
+import { requestDisk, type NodeState } from "../../state/node-state.ts";
+import {
+  AGE_MAX,
+  NOTHING_INHERITED,
+  type CurrentVersionAges,
+  type SpareTree,
+} from "../../../storage/reuse/file-generations.ts";
+import type { DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
+import type { GcOperation, TreeLineage, OldTree } from "../../state/maintenance/gc.ts";
+
+/**
+ * Maximum number of paths tracked for tree recycling, evicted in LRU order. Each costs a spare tree and one byte of
+ * memory per index entry.
+ */
+const LINEAGES_MAX = 1_000;
+/** How long a superseded download's stage is kept for reuse while the newer download fetches its index. */
+const SUPERSEDED_MS = 5_000;
+
+/** Adds the reusable spare tree, and the files inherited from it, to a download's disk request. */
+export function withSpareTree(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
+  const { path, pending } = download;
+  const { successors } = node.gc;
+  const successor = successors.get(path);
+  if (request.kind === "prepare_stage") {
+    if (!isLarge(node, download) || isRecyclingUnsafe(node, download)) discardLineage(node, path);
+    if (!isLarge(node, download)) return request;
+    // Preparing the same stage again resumes it, so files inherited earlier no longer count as verified.
+    const lineage = successor?.stage === pending.stage ? undefined : node.gc.lineages.get(path);
+    successors.set(path, {
+      stage: pending.stage,
+      inherited: lineage === undefined ? null : "awaited",
+      ready: null,
+    });
+    if (lineage === undefined) return request;
+    // A restored version is linked from its own retained tree, so it needs no spare tree.
+    const spare = request.kept === undefined ? takeSpare(node, path, lineage) : null;
+    return { ...request, heritage: { present: liveVersionOf(lineage), spare } };
+  }
+  if ((request.kind !== "ready_stage" && request.kind !== "commit") || successor?.stage !== pending.stage)
+    return request;
+  if (request.kind === "commit" && request.isReady === true) return request;
+  // Inherited files skip verification only once. After a failure, or a `check` hook that may have written, the whole
+  // tree is read.
+  const inherited =
+    isRecyclingUnsafe(node, download) || successor.inherited === "awaited" ? null : successor.inherited;
+  successors.set(path, { ...successor, inherited: null, ready: null });
+  if (inherited === null) discardLineage(node, path);
+  // Verify every file before a `check` hook runs. Otherwise the hook would be blamed for another process's
+  // modifications.
+  const unverified = request.kind === "ready_stage" ? { settled: NOTHING_INHERITED.settled } : {};
+  return { ...request, inherited: { ...(inherited ?? NOTHING_INHERITED), ...unverified } };
+}
+
+function isLarge({ config }: NodeState, { directory, index }: Download): boolean {
+  return !directory.appendOnly && (index?.entryCount ?? 0) >= config.limits.spareEntriesMin;
+}
+
+/**
+ * Returns true if recycling is unsafe: an operation failed, or the live tree may be damaged or differ from the recorded
+ * one.
+ */
+function isRecyclingUnsafe(
+  { catalog, gc, scrub }: NodeState,
+  { path, pending, failures }: Download,
+): boolean {
+  const present = getEntry(catalog, path).committed?.image;
+  const isLiveTreeKnown = !gc.uncertainCommits.has(path) && !sparseMetadataAt(catalog.sparse, path).isMissing;
+  const isRepair = present === pending.image;
+  const isLineageStale = present !== gc.lineages.get(path)?.image;
+  return failures > 0 || !isLiveTreeKnown || isRepair || isLineageStale || scrub.damaged.has(path);
+}
+
+function liveVersionOf({ image, generations }: TreeLineage): CurrentVersionAges {
+  return { image, ages: generations.ages };
+}
+
+/**
+ * Takes the spare tree that expires first, or else a just-expired old tree. Its remainder is deleted after the request
+ * that reuses it.
+ */
+function takeSpare(node: NodeState, path: VPath, lineage: TreeLineage): SpareTree | null {
+  const taken = lineage.spares.shift();
+  if (taken !== undefined) {
+    node.gc.oldTrees.push({
+      path,
+      directory: lineage.directory,
+      stage: taken.spare.stage,
+      at: node.now.mono,
+    });
+    return taken.spare;
+  }
+  const expired = node.gc.oldTrees.find(
+    (each) => each.path === path && each.at <= node.now.mono && lineage.replaced.has(each.stage),
+  );
+  return expired === undefined ? null : takeReplacedTree(lineage, expired.stage);
+}
+
+function takeReplacedTree({ replaced }: TreeLineage, stage: string): SpareTree | null {
+  const spare = replaced.get(stage) ?? null;
+  replaced.delete(stage);
+  return spare;
+}
+
+/** Records the inherited files and file generations from a disk result of a large image's download. */
+export function recordRecyclingResult(
+  { gc: { successors } }: NodeState,
+  download: Download,
+  result: DiskResult,
+): void {
+  const successor = successors.get(download.path);
+  if (successor?.stage !== download.pending.stage || !result.ok) return;
+  const { value } = result;
+  if (value.kind === "stage" && successor.inherited === "awaited")
+    successors.set(download.path, { ...successor, inherited: value.inherited ?? null });
+  if ((value.kind === "ready" || value.kind === "committed") && value.descent !== undefined)
+    successors.set(download.path, { ...successor, ready: value.descent });
+}
+
+/** Updates the recycling state after a commit. The replaced tree now has the name of the download's stage. */
+export function advanceLineage(node: NodeState, { path, directory, pending }: Download): void {
+  const { successors, lineages } = node.gc;
+  const { stage, image } = pending;
+  const successor = successors.get(path);
+  successors.delete(path);
+  const generations = successor?.stage === stage ? successor.ready : null;
+  if (generations === null) return discardLineage(node, path);
+  const before = lineages.get(path);
+  const aged = (spare: SpareTree): SpareTree => ({ ...spare, behind: spare.behind + 1 });
+  const displaced = before === undefined ? [] : [{ stage, behind: 0, stamps: before.generations.stamps }];
+  const trees = [...(before?.replaced.values() ?? []), ...displaced].map(aged);
+  const replaced = new Map(trees.filter(({ behind }) => behind < AGE_MAX).map((each) => [each.stage, each]));
+  const spares = (before?.spares ?? []).map((each) => ({ ...each, spare: aged(each.spare) }));
+  lineages.delete(path);
+  lineages.set(path, { image, directory, generations, replaced, spares });
+  const [oldest] = lineages.keys();
+  if (oldest !== undefined && lineages.size > LINEAGES_MAX) discardLineage(node, oldest);
+}
+
+/**
+ * Updates the recycling state when a download ends without a commit. Returns true if its stage is kept as a spare tree,
+ * which happens when it reused a spare tree and a newer download is about to start. The directories that it moved match
+ * the live version.
+ */
+export function endRecycling(node: NodeState, download: Download, isSuperseded: boolean): boolean {
+  const { path, pending, phase } = download;
+  const successor = node.gc.successors.get(path);
+  node.gc.successors.delete(path);
+  // A `check` hook may have modified shared files.
+  if (phase.kind === "held" && phase.isTouched) discardLineage(node, path);
+  const lineage = node.gc.lineages.get(path);
+  const inherited =
+    successor?.stage === pending.stage && successor.inherited !== "awaited" ? successor.inherited : null;
+  if (!isSuperseded || lineage === undefined || inherited === null || inherited.stamps.length === 0)
+    return false;
+  const spare = { stage: pending.stage, behind: 0, stamps: inherited.stamps };
+  lineage.spares.unshift({ spare, until: (node.now.mono + SUPERSEDED_MS) as MonoMs });
+  return true;
+}
+
+/**
+ * Turns an old tree whose grace period has expired into a spare tree, and returns true if it was worth keeping. The
+ * previous spare tree stays for one more grace period: when versions arrive about as often as trees expire, two trees
+ * may expire between one pair of versions and none between the next.
+ */
+export function recycleExpiredTree(node: NodeState, { path, stage }: OldTree): boolean {
+  const lineage = node.gc.lineages.get(path);
+  if (lineage === undefined || !lineage.replaced.has(stage)) return false;
+  const spare = takeReplacedTree(lineage, stage);
+  const isUseful = spare !== null && 2 * countUnchanged(lineage, spare) >= node.config.limits.spareEntriesMin;
+  if (isUseful) {
+    const last = lineage.spares.at(-1);
+    dropSpares(node, path, (each) => each !== last);
+    if (last !== undefined) last.until ??= (node.now.mono + node.config.limits.oldTreeGraceMs) as MonoMs;
+    lineage.spares.push({ spare, until: null });
+  } else dropSpares(node, path, () => true);
+  // Trim all spare trees, because an older spare also shares files with the tree that just expired.
+  const location = { path, root: lineage.directory.root };
+  for (const { spare: each } of lineage.spares) {
+    const request = {
+      kind: "trim_spare",
+      place: location,
+      spare: each,
+      present: liveVersionOf(lineage),
+    } as const;
+    requestDisk(node, { kind: "trim_spare", path, stage: each.stage }, request);
+  }
+  return isUseful;
+}
+
+/** Counts the entries of a spare tree that are unchanged in the live version. */
+function countUnchanged({ generations: { ages } }: TreeLineage, { behind }: SpareTree): number {
+  let count = 0;
+  for (let at = 0; at < ages.length; at++) if ((ages[at] ?? 0) >= behind) count += 1;
+  return count;
+}
+
+/**
+ * Handles the result of trimming a spare tree. If trimming failed, the tree is deleted, and a failed deletion is
+ * reported as a problem.
+ */
+export function handleSpareTrimmed(
+  node: NodeState,
+  { path, stage }: Extract<GcOperation, { kind: "trim_spare" }>,
+  result: DiskResult,
+): void {
+  const entry = node.gc.lineages.get(path)?.spares.find(({ spare }) => spare.stage === stage);
+  if (entry === undefined) return;
+  if (result.ok && result.value.kind === "trimmed")
+    entry.spare = { ...entry.spare, stamps: result.value.stamps };
+  else dropSpares(node, path, (each) => each === entry);
+}
+
+/** Deletes the spare trees whose expiry time has passed. */
+export function expireSpares(node: NodeState): void {
+  for (const [path, { spares }] of node.gc.lineages)
+    if (spares.length > 0) dropSpares(node, path, ({ until }) => until !== null && until <= node.now.mono);
+}
+
+function dropSpares(
+  { gc, now }: NodeState,
+  path: VPath,
+  matches: (entry: TreeLineage["spares"][number]) => boolean,
+): void {
+  const lineage = gc.lineages.get(path);
+  if (lineage === undefined) return;
+  for (const entry of lineage.spares.splice(0)) {
+    if (!matches(entry)) lineage.spares.push(entry);
+    else gc.oldTrees.push({ path, directory: lineage.directory, stage: entry.spare.stage, at: now.mono });
+  }
+}
+
+export function discardLineage(node: NodeState, path: VPath): void {
+  dropSpares(node, path, () => true);
+  node.gc.lineages.delete(path);
+}
+
+/** Discards the recycling state of the matching directories. Returns true if they had any spare trees. */
+export function discardLineages(node: NodeState, matches: (directory: DirectoryConfig) => boolean): boolean {
+  const matching = [...node.gc.lineages].filter(([, { directory }]) => matches(directory));
+  const hadSpares = matching.some(([, { spares }]) => spares.length > 0);
+  for (const [path] of matching) discardLineage(node, path);
+  return hadSpares;
+}
+
+/** Returns the stage names of the spare trees at a path. */
+export function spareStagesAt({ gc }: NodeState, path: VPath): readonly string[] {
+  return gc.lineages.get(path)?.spares.map(({ spare }) => spare.stage) ?? [];
+}
+
+/** Returns true if a commit at this path may reuse files from a spare tree without verifying them. */
+export function mayRecycleFiles({ gc }: NodeState, path: VPath): boolean {
+  return gc.lineages.has(path) || gc.successors.has(path);
+}

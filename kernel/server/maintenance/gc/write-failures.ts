@@ -1,0 +1,27 @@
+/** Reports directories that cannot be written to, even while no upload is running. */
+import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
+import type { DiskSpace } from "../../../boundary/event.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+import { clearRootProblem } from "../../monitoring/problems/messages.ts";
+import { describeDiskError } from "../../../storage/io/error-messages.ts";
+import { volumeNameOf } from "./space.ts";
+
+export function reportWriteFailures(node: NodeState, volumes: readonly DiskSpace[]): void {
+  const served = new Set(node.config.directories.map(({ root }) => root));
+  const failures = new Map<ProblemSubject, string>();
+  for (const { root, refusal } of volumes) {
+    if (refusal === undefined || (root !== null && !served.has(root))) continue; // reported as a separate problem
+    failures.set(diskSubject(root), `cannot write new files there: ${describeDiskError(refusal)}`);
+    // Replace the equivalent startup problem, which would not be cleared when the directory becomes writable.
+    if (root !== null) clearRootProblem(node, root);
+  }
+  for (const subject of node.problems.list.keys())
+    if (subject.startsWith(DISK_SUBJECT_PREFIX) && !failures.has(subject)) setProblem(node, subject, null);
+  for (const [subject, message] of failures) setProblem(node, subject, message);
+}
+const DISK_SUBJECT_PREFIX = "disk of ";
+
+function diskSubject(root: DiskSpace["root"]): ProblemSubject {
+  return `${DISK_SUBJECT_PREFIX}${volumeNameOf(root)}`;
+}

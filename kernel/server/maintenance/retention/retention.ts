@@ -1,0 +1,287 @@
+/**
+ * Retention (`auto-clean`): removes the images that a directory's policy does not keep.
+ *
+ *   kept -> not kept (hidden from listings) -> still not kept in the next pass -> removing -> removed, leaving a tombstone
+ *
+ * Each pass evaluates some base directories in turn. Nothing is removed while the wall clock is untrusted, or while the
+ * directory's keep list has an error.
+ *
+ * The tombstone rejects the removed version and all older ones from any source, except that the removed version may
+ * return if the keep list names it. The high-water mark rejects older versions even if the state file is lost.
+ * `docs/dev/architecture.md` lists the steps of a removal.
+ */
+import {
+  basesOf,
+  type Catalog,
+  entriesOf,
+  getEntry,
+  headOf,
+  setHidden,
+  setPathActivity,
+} from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { compareVersions } from "../../../reconciliation/version.ts";
+import { nextRetryAt } from "../gc/delete-queue.ts";
+import { deferTreeDeletion } from "../gc/deferred-deletion.ts";
+import {
+  scheduleRemovalRetry,
+  type RemovalOperation,
+  takeFailedRemovals,
+} from "../../state/maintenance/gc.ts";
+import { directoryAt } from "../../../boundary/config.ts";
+import { joinVPath, keyOf, levelOf, type MonoMs, type VPath } from "../../../core/model/ids.ts";
+import type { ImageLookup, KeepFile, KeepListDirectory } from "../../../core/model/keep-list.ts";
+import { emitDomainEvent } from "../../dispatch/domain-events.ts";
+import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
+import { nextUint32 } from "../../../core/base/prng.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+import { clearObsoleteRemovalProblems } from "../../monitoring/problems/messages.ts";
+import { evaluateNextUpload } from "../../replication/admission/admission.ts";
+import { invalidateReconciledDirectory } from "../../state/replication/anti-entropy.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+import { describeDiskError } from "../../../storage/io/error-messages.ts";
+import { checkClock } from "../../state/maintenance/retention-clock.ts";
+import {
+  createKeepListState,
+  hasListedNames,
+  evaluateKeepList,
+  updateKeepList,
+} from "../../state/maintenance/retention-keep-list.ts";
+import {
+  committedImageAges,
+  isInKeepList,
+  keepListProblemOf,
+  RETENTION_INTERVAL_MS,
+  type ImageRemoval,
+  type RetentionState,
+  applyRetentionPolicy,
+} from "../../state/maintenance/retention.ts";
+
+/**
+ * Maximum number of images evaluated per retention pass. A base directory is always evaluated whole, even if it is
+ * larger.
+ */
+const IMAGES_PER_PASS_MAX = 10_000;
+const REMOVALS_RUNNING_MAX = 4;
+/**
+ * Up to this many stuck removals do not count towards the concurrency limit. One disk may be broken while the others
+ * are full.
+ */
+const REMOVALS_STUCK_MAX = 64;
+/**
+ * Maximum number of tombstones per server, equal to the image limit. Each takes about 200 bytes. At the limit, removals
+ * stop.
+ */
+const TOMBSTONES_MAX = 1_000_000;
+
+/** Runs a retention pass if one is due. Called once per gossip round. */
+export function runRetention(node: NodeState): void {
+  if (node.now.mono >= node.retention.nextAt) runPass(node);
+  clearObsoleteRemovalProblems(node);
+}
+
+/** Evaluates the retention policy for the next base directories in the queue, and starts the resulting removals. */
+function runPass(node: NodeState): void {
+  const state = node.retention;
+  state.nextAt = (node.now.mono + RETENTION_INTERVAL_MS) as MonoMs;
+  evaluateKeepLists(node);
+  if (!isClockSteady(node) || state.waiting.length > 0) return;
+  if (state.queue.length === 0) state.queue = basesToClean(node);
+  let images = 0;
+  while (images < IMAGES_PER_PASS_MAX) {
+    const base = state.queue.shift();
+    if (base === undefined) break;
+    images += node.catalog.bases.get(base)?.entries.size ?? 0;
+    evaluateBase(node, base);
+  }
+  startRemovals(node);
+}
+
+/**
+ * Applies a changed keep list. A listed image is unmarked for removal immediately, even if it is listed only briefly.
+ */
+export function handleKeepListChange(node: NodeState, location: KeepListDirectory, file: KeepFile): void {
+  const { retention: state, catalog, now } = node;
+  const { key } = location;
+  const keepList = state.keepLists.get(key) ?? createKeepListState(location);
+  state.keepLists.set(key, keepList);
+  updateKeepList(keepList, location, file);
+  if (hasListedNames(keepList) && !state.hadNames.has(key)) {
+    state.hadNames.add(key);
+    state.clock.saveAt = now.mono; // persist this now, for the next startup
+  }
+  evaluateKeepList(keepList, imagesIn(catalog), state.hadNames.has(key), now.mono);
+  for (const path of state.markedForRemoval.keys())
+    if (isInKeepList(state, path)) state.markedForRemoval.delete(path);
+  state.waiting = state.waiting.filter(({ path }) => !isInKeepList(state, path));
+  invalidateReconciledDirectory(node.antiEntropy, key); // a rejected offer may now be wanted
+  const directory = node.config.directories.find((each) => each.key === key);
+  // Do not report errors until startup has scanned the disk, because the meaning of a line depends on which images
+  // exist.
+  if (node.runtime.phase !== "running" || directory === undefined) return;
+  setProblem(node, `keep list of ${key}`, keepListProblemOf(node.retention, directory));
+}
+
+function imagesIn(catalog: Catalog): ImageLookup {
+  return {
+    has: (path) => headOf(getEntry(catalog, path)) !== null,
+    in: (base) => entriesOf(catalog, base).flatMap(([name]) => joinVPath(base, name) ?? []),
+  };
+}
+
+/** Re-evaluates all keep lists, because a line may refer to a different image as images come and go. */
+function evaluateKeepLists(node: NodeState): void {
+  const { retention: state, config, catalog, now } = node;
+  for (const directory of config.directories) {
+    const { key, autoClean, keepListFile } = directory;
+    if (!autoClean || keepListFile === null) continue;
+    const keepList = state.keepLists.get(key);
+    if (keepList !== undefined)
+      evaluateKeepList(keepList, imagesIn(catalog), state.hadNames.has(key), now.mono);
+    setProblem(node, `keep list of ${key}`, keepListProblemOf(state, directory));
+  }
+}
+
+function basesToClean({ config, catalog }: NodeState): VPath[] {
+  const autoCleanKeys = new Set(
+    config.directories.filter(({ autoClean }) => autoClean).map(({ key }) => key),
+  );
+  return autoCleanKeys.size === 0 ? [] : basesOf(catalog).filter((base) => autoCleanKeys.has(keyOf(base)));
+}
+
+function isClockSteady(node: NodeState): boolean {
+  const state = node.retention;
+  const status = checkClock(state.clock, node.now);
+  if (status.kind === "set") {
+    state.markedForRemoval.clear();
+    state.waiting = [];
+  }
+  const message = status.kind === "steady" ? null : status.what;
+  if (status.kind === "steady" || message !== null) setProblem(node, "clock", message);
+  return status.kind === "steady";
+}
+
+function evaluateBase(node: NodeState, base: VPath): void {
+  const { retention: state, catalog, now } = node;
+  const directory = directoryAt(node.config, base);
+  if (directory === undefined || levelOf(base) !== directory.numLevels - 1) return;
+  // While the keep list has an error, hidden images reappear in listings and earlier removal decisions are discarded.
+  const mayClean = keepListProblemOf(state, directory) === null;
+  const survivors = mayClean
+    ? applyRetentionPolicy(state, base, committedImageAges(catalog, base), directory, now)
+    : null;
+  for (const [name, { committed }] of entriesOf(catalog, base)) {
+    const path = joinVPath(base, name);
+    if (path === null || committed === null) continue;
+    // A recently delisted image is kept in addition to those that the policy selects, so it displaces none of them.
+    const shouldRemove = survivors !== null && !survivors.has(name) && !isInKeepList(state, path);
+    if (sparseMetadataAt(catalog.sparse, path).isHidden !== shouldRemove)
+      setHidden(catalog, path, shouldRemove);
+    const before = state.markedForRemoval.get(path);
+    if (shouldRemove && before !== undefined && compareVersions(before, committed) === 0)
+      state.waiting.push({ path, directory, version: committed });
+    if (shouldRemove) state.markedForRemoval.set(path, committed);
+    else state.markedForRemoval.delete(path);
+  }
+}
+
+function startRemovals(node: NodeState): void {
+  const { retention: state, catalog, admission } = node;
+  while (state.running.size - state.stuck.size < REMOVALS_RUNNING_MAX) {
+    const removal = state.waiting.shift();
+    if (removal === undefined) return;
+    const { path } = removal;
+    if (
+      state.running.has(path) ||
+      admission.queues.has(path) ||
+      !isRemovalStillValid(state, removal, catalog)
+    )
+      continue;
+    const { sparse } = catalog;
+    if (sparse.size >= TOMBSTONES_MAX && sparseMetadataAt(sparse, path).floor === null) continue;
+    requestRemoval(node, beginRemoval(node, removal));
+  }
+}
+
+/**
+ * Returns true if a removal is still valid: the version is unchanged, no upload is pending, and the keep list does not
+ * protect it.
+ */
+function isRemovalStillValid(
+  state: RetentionState,
+  { path, directory, version }: ImageRemoval,
+  catalog: Catalog,
+): boolean {
+  const { committed, pending, work } = getEntry(catalog, path);
+  if (work !== "none" || pending !== null || committed === null) return false;
+  if (compareVersions(committed, version) !== 0) return false;
+  return keepListProblemOf(state, directory) === null && !isInKeepList(state, path);
+}
+
+function beginRemoval(node: NodeState, removal: ImageRemoval): RemovalOperation {
+  node.retention.running.set(removal.path, removal);
+  setPathActivity(node.catalog, removal.path, "removing");
+  return { kind: "remove", ...removal, stage: nextUint32(node.runtime.prng).toString(16), tries: 0 };
+}
+
+function requestRemoval(node: NodeState, waiting: RemovalOperation): void {
+  const { path, directory, stage, version } = waiting;
+  const floor = { timestamp: version.timestamp, image: version.image };
+  requestDisk(node, waiting, { kind: "remove", place: { path, root: directory.root }, floor, stage });
+}
+
+/**
+ * Handles the result of a removal. If it failed with the image still at its path, a later pass decides again. Once the
+ * tree is hidden the removal is final, and it is retried until it succeeds.
+ */
+export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, result: DiskResult): void {
+  const { path, directory, stage, tries } = waiting;
+  const hasBegun = !result.ok && result.code === "removal_begun";
+  // Schedule the deletion even after a failure, because the tree may already be renamed and the next removal uses a
+  // different name.
+  if (tries === 0) deferTreeDeletion(node, { path, directory, stage });
+  if (!result.ok && tries === 0) {
+    const { code, detail } = result;
+    logEvent(node, "disk_failed", { what: "remove", path, code, detail });
+  }
+  const message = result.ok || result.code === "state_changed" ? null : describeDiskError(result);
+  setProblem(node, `removal of ${path}`, message);
+  if (hasBegun) {
+    scheduleRemovalRetry(node.gc, { ...waiting, tries: tries + 1 }, nextRetryAt(tries, node.now));
+    if (node.retention.stuck.size < REMOVALS_STUCK_MAX) node.retention.stuck.add(path);
+    return startRemovals(node);
+  }
+  if (result.ok) emitDomainEvent(node, { kind: "removed", removal: waiting });
+  finishRemoval(node, path);
+}
+
+function finishRemoval(node: NodeState, path: VPath): void {
+  setPathActivity(node.catalog, path, "none");
+  node.retention.running.delete(path);
+  node.retention.stuck.delete(path);
+  node.retention.markedForRemoval.delete(path);
+  startRemovals(node);
+  evaluateNextUpload(node, path);
+}
+
+/** Resumes a removal that startup found in progress and could not finish. */
+export function resumeRemoval(node: NodeState, removal: ImageRemoval): void {
+  setHidden(node.catalog, removal.path, true);
+  scheduleRemovalRetry(node.gc, beginRemoval(node, removal), node.now.mono);
+}
+
+/**
+ * Retries failed removals once per gossip round. Those in directories that are no longer configured are left to a later
+ * startup.
+ */
+export function retryRemovals(node: NodeState): void {
+  for (const { waiting, at } of takeFailedRemovals(node.gc)) {
+    const { path, directory } = waiting;
+    const isServed = node.config.directories.some(
+      ({ key, root }) => key === keyOf(path) && root === directory.root,
+    );
+    if (!isServed) finishRemoval(node, path);
+    else if (at > node.now.mono) scheduleRemovalRetry(node.gc, waiting, at);
+    else requestRemoval(node, waiting);
+  }
+}

@@ -1,0 +1,38 @@
+/** Finds outdated paths: paths for which this server knows of a newer version than the one it serves. */
+import { awaitedServers, canaryOf } from "../releases/canary/plans.ts";
+import { getEntry } from "../../reconciliation/catalog.ts";
+import { compareVersions, type VersionRank } from "../../reconciliation/version.ts";
+import type { VPath } from "../../core/model/ids.ts";
+import type { NodeState } from "../state/node-state.ts";
+
+const DOWNLOAD_PROBLEM_PREFIX = "download ";
+
+/**
+ * Returns the outdated paths. A version that is waiting for earlier canary servers is not due yet and does not count.
+ */
+export function outdatedPaths(node: NodeState): ReadonlySet<VPath> {
+  const paths = new Set<VPath>();
+  for (const { path, pending } of node.downloads.running.values()) {
+    const canary = canaryOf(node, path, pending);
+    if (canary === null || awaitedServers(node, canary).length === 0) paths.add(path);
+  }
+  for (const { path, isSignatureOnly } of node.antiEntropy.backlog) if (!isSignatureOnly) paths.add(path);
+  for (const [path, { isMissing }] of node.catalog.sparse) if (isMissing) paths.add(path);
+  for (const path of node.hooks.persisted.keys())
+    if (newerRejectedVersionAt(node, path) !== null) paths.add(path);
+  // Between retries of a download that failed on a disk error, only the problem list records that the path is outdated.
+  for (const about of node.problems.list.keys())
+    if (about.startsWith(DOWNLOAD_PROBLEM_PREFIX))
+      paths.add(about.slice(DOWNLOAD_PROBLEM_PREFIX.length) as VPath);
+  return paths;
+}
+
+/**
+ * Returns the version that this server's `check` hook rejected at `path`, if it is newer than the committed version.
+ */
+export function newerRejectedVersionAt({ hooks, catalog }: NodeState, path: VPath): VersionRank | null {
+  const refused = hooks.persisted.get(path)?.refused ?? null;
+  if (refused === null) return null;
+  const { committed } = getEntry(catalog, path);
+  return committed === null || compareVersions(refused, committed) > 0 ? refused : null;
+}

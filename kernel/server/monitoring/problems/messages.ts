@@ -1,0 +1,228 @@
+/**
+ * Builds the messages of problems about images and directories, and clears those problems when the image is replaced or
+ * removed, or the directory is no longer served.
+ */
+import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
+import { clearMissing, getEntry, headOf } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import type { DirectoryConfig } from "../../../boundary/config.ts";
+import { type Address, type MonoMs, type Now, type VPath, keyOf, levelOf } from "../../../core/model/ids.ts";
+import type { Upload } from "../../state/replication/admission.ts";
+import { clearScrubState } from "../../state/maintenance/scrub.ts";
+import type { RootName } from "../../../storage/io/syscall-types.ts";
+import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
+import { rfc3339 } from "../../../core/base/rfc3339.ts";
+import { type DISK_ERROR_EXPLANATIONS, describeDiskError } from "../../../storage/io/error-messages.ts";
+import { setRetryBackoff } from "../../replication/downloads/retry-backoff.ts";
+import { reportExpiringProblem } from "./expiring-problems.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { setProblem, type StartFinding } from "../../state/monitoring/problems.ts";
+
+export function missingImagesSubject(key: string): ProblemSubject {
+  return `images of ${key}`;
+}
+
+/** Records that an image missing at startup was restored or abandoned. Returns false if the image was not missing. */
+export function resolveMissingImage(node: NodeState, path: VPath): boolean {
+  if (!clearMissing(node.catalog, path)) return false;
+  const key = keyOf(path);
+  for (const [other, { isMissing }] of node.catalog.sparse)
+    if (isMissing && keyOf(other) === key) return true;
+  setProblem(node, missingImagesSubject(key), null);
+  return true;
+}
+
+/** Reports a startup finding. All findings about the same path or directory are combined into one problem. */
+export function reportStartupFinding(
+  node: NodeState,
+  label: string,
+  finding: string,
+  check: StartCheck | null = null,
+): void {
+  const subject = startupSubject(label);
+  const text = finding.startsWith(`${label}: `) ? finding.slice(label.length + 2) : finding;
+  const before = node.problems.list.has(subject) ? (node.problems.startFindings.get(subject) ?? []) : [];
+  if (before.length >= START_FINDINGS_MAX) return;
+  const dueAt = (node.now.mono + FIRST_CHECK_MS) as MonoMs;
+  setStartFindings(node, subject, [...before, { text, check, failures: 0, dueAt }]);
+}
+const FIRST_CHECK_MS = 1_000;
+/** Maximum number of startup findings per path or directory. The next startup finds any others. */
+const START_FINDINGS_MAX = 1_000;
+const START_CHARACTERS_MAX = 1_000;
+
+/** Rebuilds a startup problem's message from its findings, or clears the problem if there are none. */
+export function setStartFindings(
+  node: NodeState,
+  subject: ProblemSubject,
+  findings: readonly StartFinding[],
+): void {
+  let message: string | null = null;
+  for (const { text } of findings) {
+    if (message === null) message = text;
+    else if (message.length >= START_CHARACTERS_MAX) break;
+    else if (!message.includes(text)) message = `${message}; ${text}`;
+  }
+  setProblem(node, subject, message);
+  if (node.problems.list.has(subject)) node.problems.startFindings.set(subject, findings);
+  else node.problems.startFindings.delete(subject);
+}
+
+function startupSubject(label: string): ProblemSubject {
+  return `start: ${label}`;
+}
+
+/** Returns the label under which startup findings about a root directory are reported. */
+export function rootLabelOf(root: RootName): string {
+  return `directory ${root}`;
+}
+
+/** Clears the startup problem of a path. */
+export function clearStartupProblem(node: NodeState, path: VPath): void {
+  setProblem(node, startupSubject(path), null);
+}
+
+/** Clears the startup problem of a root directory, after an image was stored there or it is no longer served. */
+export function clearRootProblem(node: NodeState, root: RootName): void {
+  setProblem(node, startupSubject(rootLabelOf(root)), null);
+}
+
+/** Clears the problems of failed removals that are no longer needed. Called once per gossip round. */
+export function clearObsoleteRemovalProblems(node: NodeState): void {
+  const { catalog } = node;
+  for (const subject of node.problems.list.keys()) {
+    if (!subject.startsWith(REMOVAL_PREFIX)) continue;
+    const path = subject.slice(REMOVAL_PREFIX.length) as VPath;
+    const isWanted =
+      sparseMetadataAt(catalog.sparse, path).isHidden || getEntry(catalog, path).work === "removing";
+    if (!isWanted) setProblem(node, subject, null);
+  }
+}
+const REMOVAL_PREFIX = "removal of ";
+
+/** Reports that a peer sent a listing that cannot be parsed. */
+export function reportInvalidListing(
+  node: NodeState,
+  base: VPath,
+  { address, code }: { readonly address: Address; readonly code: string },
+): void {
+  const message = `${address} sent an invalid listing (${code}): upgrade or restart that server`;
+  reportExpiringProblem(node, `listing of ${base}`, message);
+}
+
+/** Reports that a peer uses a different `num-levels` for this directory. */
+export function reportLevelMismatch(
+  node: NodeState,
+  { key, numLevels }: DirectoryConfig,
+  { address, base }: { readonly address: Address; readonly base: VPath },
+): void {
+  const theirs = `${address} stores this base directory with num-levels ${levelOf(base) + 1}`;
+  const message = `${theirs}, but this server uses ${numLevels}, so its versions are not replicated: use the same num-levels on all servers`;
+  reportExpiringProblem(node, `num-levels of ${key}`, message);
+}
+
+/** Forgets the damage that scrubbing found in a directory, except at the paths for which `shouldKeep` returns true. */
+export function forgetDamage(
+  node: NodeState,
+  key: string,
+  shouldKeep: (path: VPath) => boolean = () => false,
+): void {
+  const shouldForget = (path: VPath): boolean => keyOf(path) === key && !shouldKeep(path);
+  for (const path of node.scrub.damaged.keys()) if (shouldForget(path)) clearScrubState(node.scrub, path);
+  for (const subject of node.problems.list.keys())
+    if (subject.startsWith("damage of ") && shouldForget(subject.slice("damage of ".length) as VPath))
+      setProblem(node, subject, null);
+}
+
+/**
+ * Clears the problems of a directory that is no longer served. Damage must survive a rescan, so `forgetDamage` clears
+ * it separately.
+ */
+export function clearDirectoryProblems(node: NodeState, key: string): void {
+  const prefixes = [`download /${key}/`, `removal of /${key}/`, `start: /${key}/`, `listing of /${key}/`];
+  const subjects: readonly ProblemSubject[] = [
+    startupSubject(`/${key}`),
+    missingImagesSubject(key),
+    `listing of /${key}`,
+    `upload-keys of ${key}`,
+    `num-levels of ${key}`,
+  ];
+  for (const subject of subjects) setProblem(node, subject, null);
+  for (const subject of node.problems.list.keys())
+    if (prefixes.some((each) => subject.startsWith(each))) setProblem(node, subject, null);
+}
+
+/** Disk errors that persist until an operator intervenes. A full disk is reported separately. */
+const PERSISTENT_DISK_ERRORS: readonly string[] = [
+  "already_exists",
+  "missing",
+  "not_a_directory",
+  "is_a_link",
+  "images_of_other_levels",
+  "name_too_long",
+  "not_permitted",
+  "read_only",
+  "catalog_full",
+] satisfies (keyof typeof DISK_ERROR_EXPLANATIONS)[];
+
+/**
+ * Reports that the disk rejected a peer's version, and backs off. Peers offer an image several times per second, and
+ * each attempt would fail. The backoff equals the duration of the failure so far, within limits.
+ */
+export function reportUnstorableOffer(node: NodeState, { path, version }: Upload, code: string): void {
+  if (!PERSISTENT_DISK_ERRORS.includes(code)) return;
+  const backOff = (backoffMs: number): void =>
+    setRetryBackoff(node.downloads, path, version, (node.now.mono + backoffMs) as MonoMs);
+  if (isStoredOrPending(node, path, version)) return backOff(BACKOFF_MAX_MS);
+  const subject: ProblemSubject = `download ${path}`;
+  const cause = describeDiskError({ code, detail: "" });
+  const message = `other servers have this version, but this server cannot store it: ${cause}; the server retries automatically`;
+  // Replace the message: only the latest error applies.
+  if (node.problems.list.get(subject) !== message) setProblem(node, subject, null);
+  const since = reportExpiringProblem(node, subject, message);
+  backOff(
+    since === null
+      ? BACKOFF_MAX_MS
+      : Math.min(Math.max(BACKOFF_MIN_MS, node.now.mono - since), BACKOFF_MAX_MS),
+  );
+}
+const BACKOFF_MIN_MS = 1_000;
+/** Maximum retry backoff, which is also the longest delay after an operator has fixed the cause. */
+const BACKOFF_MAX_MS = 120_000;
+
+/**
+ * Returns true if the image is already stored or pending, so that only an extra signature was rejected, which is
+ * harmless.
+ */
+function isStoredOrPending({ catalog }: NodeState, path: VPath, { image }: Upload["version"]): boolean {
+  return headOf(getEntry(catalog, path))?.image === image;
+}
+
+/**
+ * Reports a peer's version that has no valid signature. It is one problem per directory, since a peer can list any
+ * number of names.
+ */
+export function reportUnsignedOffer(node: NodeState, { path, version }: Upload): void {
+  if (isStoredOrPending(node, path, version)) return;
+  const subject: ProblemSubject = `upload-keys of ${keyOf(path)}`;
+  // A missing key file is already reported and may be the cause.
+  if (node.problems.list.has(subject) && !node.problems.expiring.has(subject)) return;
+  const signed = rfc3339(version.timestamp).slice(0, 16).replace("T", " ");
+  const message = `${path}: another server has a version signed on ${signed} UTC, but not by any key that was valid on this server at that time`;
+  const retired = `if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: ${retiredKeyLineOf(version.timestamp, node.now)}`;
+  reportExpiringProblem(
+    node,
+    subject,
+    `${message}: ${retired}; otherwise give all servers the same keys and upload-keys`,
+  );
+}
+
+/**
+ * Returns an example `retired-keys` line. The expiry date denotes midnight, so the next midnight is the earliest that
+ * covers the signature.
+ */
+function retiredKeyLineOf(timestamp: number, { wall }: Now): string {
+  const midnight = (Math.floor(Math.max(timestamp, wall) / DAY_MS) + 1) * DAY_MS;
+  return `expiry-time="${rfc3339(midnight).slice(0, 10).replaceAll("-", "")}Z" ssh-ed25519 AAAA...`;
+}
+const DAY_MS = 86_400_000;

@@ -1,0 +1,143 @@
+/**
+ * Builds the summary of a server that the dashboard displays.
+ *
+ * The dashboard polls every few seconds, so responses are kept small. Field names match those of `/status/` and
+ * `/downloading/`.
+ */
+import { newerRejectedVersionAt } from "../outdated-paths.ts";
+import { basesOf, entriesOf, getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import type { ConnectivityError } from "../../../boundary/status/connectivity-errors.ts";
+import { rootCausesFirst } from "../../../boundary/status/secondary-problems.ts";
+import { countServers, lastSeenAtAddress } from "../../../gossip/peer-table.ts";
+import {
+  type Address,
+  compareVPath,
+  joinVPath,
+  nameOf,
+  parentOf,
+  parseVPath,
+} from "../../../core/model/ids.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { isOwnPeerEntry } from "../../cluster/membership/failure-detector.ts";
+import { rfc3339 } from "../../../core/base/rfc3339.ts";
+import { commitDelayFieldsOf, type Json, problemRows, progressOf } from "./status.ts";
+import { compareText } from "../../../core/base/text.ts";
+
+const RUNNING_MAX = 20;
+const PROBLEMS_MAX = 50;
+const DIRECTORIES_MAX = 200;
+const ADDRESSES_MAX = 8;
+const FREE_BYTES_DIGITS = 3;
+/** Maximum number of paths in one response, which limits it to a megabyte or two. */
+export const PATHS_MAX = 10_000;
+
+/** Returns this server's summary, including the version at each of `paths` (null for unknown or invalid paths). */
+export function overviewOf(node: NodeState, paths: readonly string[]): { readonly [key: string]: Json } {
+  const { config, catalog, gossip, runtime, membership } = node;
+  const downloads = node.downloads.running;
+  const running = [...downloads.values()].toSorted((a, b) => compareVPath(a.path, b.path));
+  return {
+    machine_id: config.machine,
+    hostname: config.hostname,
+    addresses: ownAddresses(node).slice(0, ADDRESSES_MAX),
+    run: membership.incarnationId,
+    state: runtime.phase,
+    zone: config.settings.zone,
+    mode: config.security.mode,
+    images: catalog.committed,
+    free_bytes: leastFreeBytes(node),
+    fetched_bytes: node.gc.transfer.fetched.bytes,
+    served_bytes: node.gc.transfer.served.bytes,
+    downloads: downloads.size,
+    peers: {
+      listed: gossip.view.listed.size,
+      known: countServers(gossip.view),
+      contacts: Object.fromEntries(connectivityErrorsOf(node).slice(0, PROBLEMS_MAX)),
+    },
+    directories: config.directories.slice(0, DIRECTORIES_MAX).map(({ key }) => key),
+    running: running.slice(0, RUNNING_MAX).map((each) => {
+      const progress = { ...progressOf(node, each), timestamp: rfc3339(each.pending.timestamp) };
+      return {
+        path: each.path,
+        ...progress,
+        has_source: each.sourceLostSince === null,
+        ...commitDelayFieldsOf(node, each),
+      };
+    }),
+    problems: rootCausesFirst(problemRows(node)).slice(0, PROBLEMS_MAX),
+    paths: Object.fromEntries(paths.map((path) => [path, versionAt(node, path)])),
+    refused: Object.fromEntries(paths.flatMap((path) => rejectedVersionFields(node, path))),
+  };
+}
+
+/**
+ * Free space on the fullest disk of the base directories, or null before the first measurement. It is rounded, because every change of
+ * an overview is sent to the browsers again.
+ */
+function leastFreeBytes({ gc }: NodeState): number | null {
+  const disks = [...gc.space.volumes.values()].filter(
+    ({ root, totalBytes }) => root !== null && totalBytes > 0,
+  );
+  if (disks.length === 0) return null;
+  return Number(Math.min(...disks.map(({ freeBytes }) => freeBytes)).toPrecision(FREE_BYTES_DIGITS));
+}
+
+/**
+ * Returns when the server at a listed address last sent us a packet (Unix time in ms), or null if not since start-up.
+ */
+export function lastSeenWallTime(
+  { gossip: { view }, runtime: { clock } }: NodeState,
+  address: Address,
+): number | null {
+  const entry = view.listed.get(address);
+  const at = entry === undefined ? null : lastSeenAtAddress(view, entry);
+  return at === null ? null : Math.round(clock.wall - (clock.mono - at));
+}
+
+function rejectedVersionFields(node: NodeState, text: string): readonly (readonly [string, Json])[] {
+  const path = parseVPath(text);
+  const rejected = path === null ? null : newerRejectedVersionAt(node, path);
+  return rejected === null ? [] : [[text, { image: rejected.image, timestamp: rfc3339(rejected.timestamp) }]];
+}
+
+/** Returns the addresses in the peer list that belong to this server itself. */
+function ownAddresses(node: NodeState): readonly Address[] {
+  const own = [...node.gossip.view.listed.values()].filter((entry) => isOwnPeerEntry(node, entry));
+  return own.map(({ address }) => address).toSorted(compareText);
+}
+
+/** Returns the reported connectivity error of each listed server that has one, sorted by address. */
+function connectivityErrorsOf({
+  gossip: { view },
+}: NodeState): readonly (readonly [Address, ConnectivityError])[] {
+  return [...view.listed.values()]
+    .flatMap(({ address, probes }) => (probes?.reported == null ? [] : [[address, probes.reported] as const]))
+    .toSorted(([a], [b]) => compareText(a, b));
+}
+
+function versionAt(node: NodeState, text: string): Json {
+  const path = parseVPath(text);
+  if (path === null || sparseMetadataAt(node.catalog.sparse, path).isMissing) return null;
+  const { committed } = getEntry(node.catalog, path);
+  return committed === null ? null : { image: committed.image, timestamp: rfc3339(committed.timestamp) };
+}
+
+/** Returns one page of committed images, ordered by base directory and name, starting after the path `after`. */
+export function pathsAfter(node: NodeState, after: string): { readonly [path: string]: Json } {
+  const page: [string, Json][] = [];
+  const last = parseVPath(after);
+  const lastBase = last === null ? null : parentOf(last);
+  for (const base of basesOf(node.catalog)) {
+    if (lastBase !== null && compareVPath(base, lastBase) < 0) continue;
+    for (const [name, { committed }] of entriesOf(node.catalog, base)) {
+      const path = joinVPath(base, name);
+      if (path === null || committed === null || sparseMetadataAt(node.catalog.sparse, path).isMissing)
+        continue;
+      if (last !== null && base === lastBase && compareText(nameOf(path), nameOf(last)) <= 0) continue;
+      page.push([path, { image: committed.image, timestamp: rfc3339(committed.timestamp) }]);
+      if (page.length === PATHS_MAX) return Object.fromEntries(page);
+    }
+  }
+  return Object.fromEntries(page);
+}

@@ -1,0 +1,382 @@
+/**
+ * The JSON status pages of a server, as pure functions of its state. The daemon that serves them adds process details
+ * such as memory and threads.
+ *
+ * Pages that ciruela 0.6.12 also has keep its paths and field names, because scripts depend on them.
+ * `docs/compatibility.md` lists the differences.
+ */
+import { rfc3339 } from "../../../core/base/rfc3339.ts";
+import { entriesOf, getEntry, headOf } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { awaitedServers, canaryOf, canaryStepOf } from "../../releases/canary/plans.ts";
+import { countSlots } from "../../../block-scheduling/blocks/block-states.ts";
+import { type Health, liveness, readiness } from "./health.ts";
+import { metricsOf } from "./metrics.ts";
+import { type Download, progressMask } from "../../../block-scheduling/download-state.ts";
+import { recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
+import { countServers, lastSeenAtAddress, peersOf } from "../../../gossip/peer-table.ts";
+import { historyPage } from "../../releases/history/history-endpoint.ts";
+import { type VPath, compareVPath, parseVPath } from "../../../core/model/ids.ts";
+import { deletedImages } from "../../cluster/membership/legacy-downloads.ts";
+import { silentPeerEntries, formatWallTime } from "../../cluster/membership/failure-detector.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { isStalled } from "../stalls/stalled-downloads.ts";
+import { readablePage } from "../../cluster/auth/remote-authorisation.ts";
+import { renderFilteredPage } from "../../cluster/auth/page-filter.ts";
+import { securityPage } from "../../cluster/auth/security-status.ts";
+import {
+  HISTORY_ROUTE,
+  NEWEST_ROUTE,
+  parsePathParameters,
+  percentDecode,
+} from "../../../boundary/status/status-page-parser.ts";
+import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
+import { confirmationPage } from "../../replication/serving/confirmation.ts";
+import { compareText, toBase64 } from "../../../core/base/text.ts";
+import type { Version } from "../../../reconciliation/version.ts";
+
+export { type Health, formatHealthSummary } from "./health.ts";
+export { type HistoryPage, type HistoryRow, signedBytes } from "../../releases/history/history-endpoint.ts";
+export { type Metric, metricsOf, printMetrics } from "./metrics.ts";
+export { planRelay, type RelayPlan } from "../../cluster/membership/relay-plan.ts";
+export { authorisationQueryFor } from "../../cluster/auth/remote-authorisation.ts";
+export { renderFilteredPage };
+export type Json = string | number | boolean | null | readonly Json[] | { readonly [key: string]: Json };
+
+/** Returns the status page for a request target, or null if there is no such page. */
+export function statusPage(node: NodeState, target: string): Json | null {
+  return renderFilteredPage(target, (path) => unfilteredPage(node, path)) as Json | null;
+}
+
+function unfilteredPage(node: NodeState, path: string): Json | null {
+  if (path.startsWith("/list-dir/")) return listDirPage(node, path.slice("/list-dir".length));
+  if (path.startsWith(HISTORY_ROUTE)) return historyPage(node, path.slice(HISTORY_ROUTE.length - 1));
+  if (path.startsWith(CONFIRMATION_ROUTE))
+    return confirmationPage(node, path.slice(CONFIRMATION_ROUTE.length - 1));
+  if (path.split("?", 1)[0] === NEWEST_ROUTE) return newestPage(node, parsePathParameters(path));
+  return PAGES.get(path)?.(node) ?? MONITORING.get(path)?.(node) ?? readablePage(node, path);
+}
+
+/** Returns the result of the health probe at this URL path, or null if the path is not a probe. */
+export function healthOf(node: NodeState, path: string): Health | null {
+  return PROBES.get(path)?.(node) ?? null;
+}
+
+const PAGES: ReadonlyMap<string, (node: NodeState) => Json> = new Map([
+  ["/", indexPage],
+  ["/status/", summaryPage],
+  ["/downloading/", downloadingPage],
+  ["/base-dirs/", baseDirsPage],
+  ["/configs/", configsPage],
+  ["/deleted/", deletedPage],
+  ["/watching/", watchingPage],
+  ["/watched/", watchedPage],
+  ["/peers/", peersPage],
+  ["/cluster/downloading/", clusterDownloading],
+  ["/cluster/complete/", clusterComplete],
+  ["/cluster/deleted/", clusterDeleted],
+  ["/cluster/watching/", clusterWatching],
+  ["/cluster/dirs/", clusterDirs],
+  ["/cluster/configs/", clusterConfigs],
+]);
+
+const PROBES: ReadonlyMap<string, (node: NodeState) => Health> = new Map([
+  ["/livez", liveness],
+  ["/readyz", readiness],
+]);
+/** Endpoints for monitoring systems, which are served as plain text. */
+const MONITORING: ReadonlyMap<string, (node: NodeState) => Json> = new Map<string, (node: NodeState) => Json>(
+  [["/metrics", metricsOf], ...PROBES],
+);
+
+function indexPage(): Json {
+  return {
+    pages: [...PAGES.keys(), "/list-dir/BASE", "/history/PATH", NEWEST_ROUTE].slice(1),
+    monitoring: [...MONITORING.keys()],
+  };
+}
+
+function summaryPage(node: NodeState): Json {
+  const { config, catalog } = node;
+  const { view } = node.gossip;
+  return {
+    machine_id: config.machine,
+    hostname: config.hostname,
+    run: node.membership.incarnationId,
+    state: node.runtime.phase,
+    features: config.features,
+    zone: config.settings.zone,
+    images: catalog.committed,
+    downloads: node.downloads.running.size,
+    connections: node.connections.conns.size,
+    peers: {
+      listed: view.listed.size,
+      known: countServers(view),
+      resolved: node.auth.isPeerListResolved,
+      silent: silentPeers(node),
+      copies: duplicateIdPeers(node),
+      other_features: peersWithOtherFeatures(node),
+    },
+    datagrams_refused: {
+      unlisted: view.unlisted,
+      undecodable: view.undecodable,
+      from: recentUnlistedSenders(view, node.runtime.clock.mono),
+    },
+    transfer: node.gc.transfer,
+    conflicts: Object.fromEntries(
+      [...node.antiEntropy.conflicts].map(([path, { ours, theirs }]) => [path, { ours, theirs }]),
+    ),
+    security: securityPage(node),
+    problems: problemRows(node),
+    after_pending: afterPending(node),
+  };
+}
+
+/**
+ * Lists the committed versions whose `after` hook is running or queued. Their receipts are delayed until it finishes.
+ */
+function afterPending({ hooks }: NodeState): Json {
+  return [...hooks.persisted]
+    .flatMap(([path, { owed: pendingHooks }]) => pendingHooks.map(({ image }) => ({ path, image })))
+    .toSorted((a, b) => compareVPath(a.path, b.path))
+    .slice(0, AFTER_PENDING_MAX);
+}
+const AFTER_PENDING_MAX = 1_000;
+
+type ProblemRow = { readonly about: string; readonly what: string; readonly since: string };
+
+/** Lists the current problems. `since` is when a problem was first logged, and is reset by a restart. */
+export function problemRows({ problems: { list, log }, runtime }: NodeState): readonly ProblemRow[] {
+  return Array.from(list, ([about, what]) => {
+    return { about, what, since: rfc3339((log.logged.get(about)?.since ?? runtime.clock).wall) };
+  });
+}
+
+/** Lists the peer addresses that are not responding, so that a client that counts servers can include them. */
+function silentPeers(node: NodeState): Json {
+  return silentPeerEntries(node)
+    .slice(0, SILENT_MAX)
+    .map((entry) => {
+      const lastSeenAt = lastSeenAtAddress(node.gossip.view, entry);
+      return {
+        addr: entry.address,
+        name: entry.name,
+        since: lastSeenAt === null ? null : formatWallTime(node, lastSeenAt),
+      };
+    });
+}
+const SILENT_MAX = 1_000;
+
+/** Lists the peers that have a duplicate machine ID, because `/peers/` shows only one server per ID. */
+function duplicateIdPeers({ gossip: { view }, runtime }: NodeState): Json {
+  return [...view.duplicateIds.keys()]
+    .toSorted(compareText)
+    .slice(0, DUPLICATE_IDS_MAX)
+    .flatMap((address) => {
+      const entry = view.listed.get(address);
+      if (entry === undefined) return [];
+      const { name, lastMachine, lastSeenAt } = entry;
+      const last_heard = lastSeenAt === null ? null : formatWallTime({ runtime }, lastSeenAt);
+      return [{ addr: address, name, machine_id: lastMachine, last_heard }];
+    });
+}
+const DUPLICATE_IDS_MAX = 1_000; // the same limit as for silent peers
+
+/** Lists the peers that advertise different features from ours. Empty if the whole cluster runs the same release. */
+function peersWithOtherFeatures({ config, gossip: { view } }: NodeState): Json {
+  const own = config.features.join();
+  return peersOf(view)
+    .filter(({ features }) => features !== null && features.join() !== own)
+    .slice(0, OTHER_FEATURES_MAX)
+    .map(({ address, name, features }) => ({ addr: address, name, features }));
+}
+const OTHER_FEATURES_MAX = 1_000; // the same limit as for silent peers
+
+export function progressOf(node: NodeState, download: Download): { readonly [key: string]: Json } {
+  const { pending, slots } = download;
+  const stalled = isStalled(node, download);
+  const source = node.receipts.images.has(pending.image);
+  const blocks = {
+    new_blocks: slots?.count ?? null,
+    missing_blocks: slots === null ? null : slots.count - countSlots(slots, "stored"),
+  };
+  return { image_id: pending.image, mask: progressMask(download), stalled, source, ...blocks };
+}
+
+/**
+ * Lists the running downloads. Each includes the committed version at its path, because listings only show the pending
+ * one.
+ */
+function downloadingPage(node: NodeState): Json {
+  const all = [...node.downloads.running.values()].toSorted((a, b) => compareVPath(a.path, b.path));
+  return Object.fromEntries(
+    all.map((each) => {
+      const committed = sparseMetadataAt(node.catalog.sparse, each.path).isMissing
+        ? null
+        : committedAt(node, each.path);
+      const progress = progressOf(node, each);
+      const committedJson = committed === null ? null : versionToJson(committed);
+      const has_source = each.sourceLostSince === null;
+      return [
+        each.path,
+        { ...progress, committed: committedJson, has_source, ...commitDelayFieldsOf(node, each) },
+      ];
+    }),
+  );
+}
+
+/**
+ * Describes what delays a download's commit: the canary servers that it waits for, the current canary step, and whether
+ * our `check` hook is running (`is_checked`).
+ */
+export function commitDelayFieldsOf(
+  node: NodeState,
+  { path, pending }: Download,
+): { readonly [key: string]: Json } {
+  const canary = canaryOf(node, path, pending);
+  const machines = canary === null ? [] : awaitedServers(node, canary);
+  const due = node.hooks.running.get(path)?.job;
+  return {
+    waits_for: machines.map((machine) => node.gossip.view.peers.get(machine)?.name ?? machine),
+    canary: canary === null ? null : canaryStepOf(canary),
+    is_checked: due?.kind === "check" && due.stage === pending.stage,
+  };
+}
+
+function versionToJson({ image, timestamp, signatures }: Version): Json {
+  const at = rfc3339(timestamp);
+  return {
+    image,
+    signatures: signatures.map((bytes) => ({ timestamp: at, signature: `ssh-ed25519 ${toBase64(bytes)}` })),
+  };
+}
+
+function baseDirsPage(node: NodeState): Json {
+  const pages: [string, Json][] = [];
+  for (const [base, { digest, at }] of [...node.antiEntropy.digests].toSorted(([a], [b]) =>
+    compareVPath(a, b),
+  )) {
+    const entries = node.catalog.bases.get(base)?.entries;
+    let running = 0;
+    for (const { pending } of entries?.values() ?? []) if (pending !== null) running += 1;
+    const scan = { hash: digest, num_subdirs: entries?.size ?? 0, num_downloading: running, last_scan: at };
+    pages.push([base, scan]);
+  }
+  return Object.fromEntries(pages);
+}
+
+function configsPage(node: NodeState): Json {
+  return Object.fromEntries(
+    node.config.directories.map(({ key, root, appendOnly, numLevels, autoClean }) => [
+      key,
+      { append_only: appendOnly, num_levels: numLevels, auto_clean: autoClean, directory: root },
+    ]),
+  );
+}
+
+function deletedPage(node: NodeState): Json {
+  const { awaited, deleted } = deletedImages(node);
+  return [...awaited, ...deleted];
+}
+
+function watchingPage(node: NodeState): Json {
+  return [...node.receipts.paths.keys()].toSorted(compareVPath);
+}
+
+/** Lists the paths that other servers are watching, each with our committed image or "absent". */
+function watchedPage(node: NodeState): Json {
+  const paths = new Set(peersOf(node.gossip.view).flatMap((peer) => [...peer.watching]));
+  return Object.fromEntries(
+    [...paths].toSorted(compareVPath).map((path) => [path, committedAt(node, path)?.image ?? "absent"]),
+  );
+}
+
+function committedAt(node: NodeState, path: VPath): Version | null {
+  const end = path.lastIndexOf("/");
+  const base = node.catalog.bases.get(path.slice(0, end) as VPath);
+  return base?.entries.get(path.slice(end + 1))?.committed ?? null;
+}
+
+function peersPage(node: NodeState): Json {
+  return Object.fromEntries(
+    peersOf(node.gossip.view).map(({ machine, address, name, lastSeenAt, features, zone }) => [
+      machine,
+      {
+        id: machine,
+        addr: address,
+        hostname: name,
+        name,
+        last_heard: formatWallTime(node, lastSeenAt),
+        features,
+        zone,
+      },
+    ]),
+  );
+}
+
+/** Lists the newest version and signatures of each path in a base directory. Reads only from memory. */
+function listDirPage(node: NodeState, text: string): Json | null {
+  const trimmed = text.endsWith("/") && text.length > 1 ? text.slice(0, -1) : text;
+  const path = [trimmed, percentDecode(trimmed)]
+    .map(parseVPath)
+    .find((each) => each !== null && node.catalog.bases.has(each));
+  if (path === undefined || path === null) return null;
+  const page: [string, Json][] = [];
+  for (const [name, entry] of entriesOf(node.catalog, path)) {
+    const head = headOf(entry);
+    if (head !== null) page.push([name, versionToJson(head)]);
+  }
+  return Object.fromEntries(page);
+}
+
+/** Returns the same data as `/list-dir/`, but only for the given paths. */
+function newestPage({ catalog }: NodeState, paths: readonly VPath[]): Json {
+  return Object.fromEntries(
+    paths.flatMap((path) => {
+      const head = headOf(getEntry(catalog, path));
+      return head === null ? [] : [[path, versionToJson(head)]];
+    }),
+  );
+}
+
+function clusterDownloading(node: NodeState): Json {
+  return byMachine(node, (peer) =>
+    Object.fromEntries(
+      [...peer.inProgress].map(([path, { image, mask, stalled, source }]) => [
+        path,
+        { image_id: image, mask, stalled, source },
+      ]),
+    ),
+  );
+}
+
+function clusterComplete(node: NodeState): Json {
+  return byMachine(node, (peer) => [...peer.complete].map(([path, image]) => [path, image]));
+}
+
+function clusterDeleted(node: NodeState): Json {
+  return byMachine(node, (peer) => peer.deleted.map(([path, image]) => [path, image]));
+}
+
+function clusterWatching(node: NodeState): Json {
+  return byMachine(node, (peer) => [...peer.watching].toSorted(compareVPath));
+}
+
+function clusterDirs(node: NodeState): Json {
+  const machines = new Map<VPath, string[]>();
+  for (const { machine, configs: paths } of peersOf(node.gossip.view)) {
+    for (const path of paths) machines.set(path, [...(machines.get(path) ?? []), machine]);
+  }
+  return Object.fromEntries([...machines].toSorted(([a], [b]) => compareVPath(a, b)));
+}
+
+function clusterConfigs(node: NodeState): Json {
+  return byMachine(node, (peer) => ({
+    hash: peer.configDigest,
+    configs: [...peer.configs].toSorted(compareVPath),
+  }));
+}
+
+function byMachine(node: NodeState, page: (peer: ReturnType<typeof peersOf>[number]) => Json): Json {
+  return Object.fromEntries(peersOf(node.gossip.view).map((peer) => [peer.machine, page(peer)]));
+}

@@ -1,0 +1,70 @@
+/**
+ * Frees space for a download that does not fit, without deleting retained versions in vain.
+ *
+ *   delete spare and replaced trees -> estimate the reclaimable space -> enough: evict the older half, repeat
+ *                                                                    `-> too little: keep all retained versions
+ *
+ * Retained versions share most files with the live version, so their size does not indicate how much space deleting
+ * them would free. If the estimate fails, they are evicted anyway.
+ */
+import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
+import type { RootName } from "../../../storage/io/syscall-types.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+import { evictableVersions, evictOlderHalf, freeUnretained } from "./retained-versions.ts";
+import type { HistoryOperation } from "../../state/releases/history.ts";
+
+/**
+ * Takes the next step towards freeing `shortfallBytes` for a stage. Returns false if nothing more can be freed.
+ * Otherwise the caller measures free space and calls again.
+ */
+export function freeSpaceFor(
+  node: NodeState,
+  stage: string,
+  root: RootName,
+  shortfallBytes: number,
+): boolean {
+  const { estimates } = node.history;
+  const isFreeing = freeUnretained(node, root);
+  const versions = evictableVersions(node, root);
+  if (versions.length === 0) return isFreeing;
+  // Wait for running deletions, because hard links in those trees would make the estimate too low.
+  if (isFreeing || isDeletingIn(node, root)) {
+    estimates.delete(stage);
+    return true;
+  }
+  const estimate = estimates.get(stage);
+  if (estimate?.bytes === null) return true;
+  if (estimate === undefined || versions.some((each) => !estimate.stages.has(each.stage))) {
+    const trees = versions.map((each) => ({ path: each.path, stage: each.stage }));
+    const pending = { stages: new Set(trees.map((each) => each.stage)), bytes: null };
+    estimates.set(stage, pending);
+    requestDisk(
+      node,
+      { kind: "count_reclaimable", estimate: pending },
+      { kind: "count_reclaimable", root, trees },
+    );
+    return true;
+  }
+  return estimate.bytes >= shortfallBytes && evictOlderHalf(node, root);
+}
+
+export function handleReclaimEstimate(
+  node: NodeState,
+  { kind, estimate }: Extract<HistoryOperation, { kind: "count_reclaimable" }>,
+  result: DiskResult,
+): void {
+  if (!result.ok) logEvent(node, "disk_failed", { what: kind, code: result.code, detail: result.detail });
+  estimate.bytes = result.ok && result.value.kind === "reclaimable" ? result.value.bytes : Infinity;
+}
+
+/** Discards the reclaimable-space estimates of stages that are no longer waiting for space. */
+export function pruneEstimates({ history, gc }: NodeState): void {
+  for (const stage of history.estimates.keys())
+    if (!gc.space.awaitingMeasurement.has(stage)) history.estimates.delete(stage);
+}
+
+function isDeletingIn({ runtime }: NodeState, root: RootName): boolean {
+  return [...runtime.operations.waiting.values()].some(
+    (each) => each.kind === "cleanup" && each.request.place.root === root,
+  );
+}

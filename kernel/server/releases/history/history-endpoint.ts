@@ -1,0 +1,101 @@
+/**
+ * The `/history/PATH/` endpoint: the live and retained versions of a path, newest first. In its JSON, "present" means
+ * live, "kept" means retained, and `taken_back` means rolled back.
+ */
+import { newerRejectedVersionAt } from "../../monitoring/outdated-paths.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import type { Version } from "../../../reconciliation/version.ts";
+import { settingsOf } from "../../../boundary/config.ts";
+import { keyOf, levelOf, parseImageId, parseVPath, type VPath } from "../../../core/model/ids.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
+import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
+import { parseRfc3339, rfc3339 } from "../../../core/base/rfc3339.ts";
+import { uploadPayload } from "../../../signatures/payload.ts";
+import { toBase64 } from "../../../core/base/text.ts";
+import type { Signing } from "../../../core/wire/signed-state.ts";
+import { retainedAt } from "../../state/releases/history.ts";
+
+export type HistoryPage = {
+  readonly path: VPath;
+  /** Number of replaced versions that this server is configured to retain. */
+  readonly keep_versions: number;
+  readonly versions: readonly HistoryRow[];
+  /** The newer version that this server's `check` hook rejected, if any. */
+  readonly refused: { readonly image: string; readonly timestamp: string } | null;
+};
+export type HistoryRow = {
+  readonly image: string;
+  readonly state: "present" | "kept";
+  /** True if the version was rolled back, by a user or by a failed canary release. */
+  readonly taken_back: boolean;
+  /** True if this server's `after` hook failed for the version. */
+  readonly after_failed: boolean;
+  readonly signatures: readonly SignatureRow[];
+  /** The original signatures of an image that was later re-signed, or null. */
+  readonly first: readonly SignatureRow[] | null;
+};
+type SignatureRow = { readonly timestamp: string; readonly signature: string };
+
+/** Returns the version history of a path, or null if the path is not in a served directory. */
+export function historyPage(node: NodeState, text: string): HistoryPage | null {
+  const trimmed = text.replace(/\/$/, "");
+  // Try the path both as given and decoded: clients percent-encode special characters, but a name may also contain a
+  // literal `%`.
+  const paths = [trimmed, percentDecode(trimmed)].flatMap((each) => parseVPath(each) ?? []);
+  const path = paths.find((each) => isKnown(node, each)) ?? paths.at(-1);
+  const directory = node.config.directories.find(({ key }) => path !== undefined && key === keyOf(path));
+  if (path === undefined || directory?.numLevels !== levelOf(path)) return null;
+  const { committed } = getEntry(node.catalog, path);
+  const refused = newerRejectedVersionAt(node, path);
+  const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
+  return {
+    path,
+    keep_versions: settingsOf(node.config.settings, directory.key).keepVersions,
+    versions: [
+      ...(isOnDisk ? [rowOf(committed, "present", false, hasAfterHookFailed(node, path, committed))] : []),
+      ...retainedAt(node.history, path).map((each) =>
+        rowOf(each.version, "kept", each.isTakenBack, each.hasFailed === true),
+      ),
+    ],
+    refused: refused === null ? null : { image: refused.image, timestamp: rfc3339(refused.timestamp) },
+  };
+}
+
+function isKnown(node: NodeState, path: VPath): boolean {
+  const hasImage = getEntry(node.catalog, path).committed !== null;
+  return hasImage || retainedAt(node.history, path).length > 0 || newerRejectedVersionAt(node, path) !== null;
+}
+
+/** Reconstructs the payload that a version's signatures cover, from its row in the history. */
+export function signedBytes(
+  path: VPath,
+  { image, signatures }: Pick<HistoryRow, "image" | "signatures">,
+): Uint8Array | null {
+  const id = parseImageId(image);
+  const timestamp = parseRfc3339(signatures[0]?.timestamp ?? "");
+  return id === null || timestamp === null ? null : uploadPayload(path, id, timestamp);
+}
+
+function rowOf(
+  version: Version,
+  state: HistoryRow["state"],
+  isTakenBack: boolean,
+  afterFailed: boolean,
+): HistoryRow {
+  const { image, first } = version;
+  return {
+    image,
+    state,
+    taken_back: isTakenBack,
+    after_failed: afterFailed,
+    signatures: signaturesOf(version),
+    first: first === undefined ? null : signaturesOf(first),
+  };
+}
+
+function signaturesOf({ timestamp, signatures }: Signing): readonly SignatureRow[] {
+  const at = rfc3339(timestamp);
+  return signatures.map((bytes) => ({ timestamp: at, signature: `ssh-ed25519 ${toBase64(bytes)}` }));
+}

@@ -1,0 +1,289 @@
+/**
+ * Decides which replaced versions are retained on the disk for rollbacks (`keep-versions`).
+ *
+ *   committed -> replaced, and retained with a record on the disk -> dropped, and deleted (`gc/deferred-deletion.ts`)
+ *   held for a canary release -> rolled back, and retained so that it can be released again
+ *
+ * A path retains the configured number of newest versions, and each image at most once. Rolled-back versions are
+ * dropped first and never displace others; the latest one is retained in addition until a newer upload arrives. With
+ * `auto-clean`, retained versions count towards their base directory's limit and are dropped before any live image.
+ * They are also evicted when disk space runs low.
+ */
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
+import { canaryOf } from "../canary/plans.ts";
+import {
+  compareVersions,
+  type VersionRank,
+  stateOf,
+  isRollbackOf,
+  type Version,
+  versionOf,
+} from "../../../reconciliation/version.ts";
+import { endGracePeriod, deferTreeDeletion } from "../../maintenance/gc/deferred-deletion.ts";
+import { discardLineages } from "../../maintenance/gc/tree-recycling.ts";
+import { directoryAt, type DirectoryConfig, settingsOf } from "../../../boundary/config.ts";
+import type { Download } from "../../../block-scheduling/download-state.ts";
+import { compareVPath, keyOf, levelOf, parentOf, type VPath } from "../../../core/model/ids.ts";
+import { type NodeState, requestDisk, logEvent } from "../../state/node-state.ts";
+import { scrubFirst } from "../../state/maintenance/scrub.ts";
+import type { RootName } from "../../../storage/io/syscall-types.ts";
+import type { DiskResult, RetainedTree } from "../../../storage/disk-requests.ts";
+import {
+  type HistoryOperation,
+  type RetainedVersion,
+  retainedAt,
+  setRetainedVersions,
+} from "../../state/releases/history.ts";
+
+/** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
+export function retainReplaced(node: NodeState, { path, directory, pending }: Download): void {
+  const isSameImage = ({ version }: RetainedVersion): boolean => version.image === pending.image;
+  const isRestore = retainedAt(node.history, path).some(isSameImage);
+  if (isRestore) {
+    scrubFirst(node.scrub, [path]); // it was linked without verification
+    dropRetainedVersions(node, path, isSameImage);
+  }
+  const { committed } = getEntry(node.catalog, path);
+  // The replaced tree may hold a different image: one whose commit failed after the switch, or one restored from a
+  // backup.
+  const isTreeKnown = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
+  const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
+  if (isOnDisk && isTreeKnown && committed.image !== pending.image) {
+    // A failed canary version counts as rolled back even if a newer upload, and not the pre-signed rollback, replaces
+    // it.
+    const hasCanaryFailed = (canaryOf(node, path, committed)?.failed ?? null) !== null;
+    const isTakenBack = hasCanaryFailed || (isRestore && isRollbackOf(pending, committed));
+    const failure = hasAfterHookFailed(node, path, committed) ? ({ hasFailed: true } as const) : {};
+    const { stage } = pending;
+    retain(node, path, { version: committed, directory, stage, isTakenBack, ...failure });
+  }
+  enforcePathLimit(node, path, pending);
+}
+
+/**
+ * Retains a version that was rolled back while held for a canary release, or rejected by the `check` hook. Its tree is
+ * complete and unmodified, so it can be released again without its uploader.
+ */
+export function retainUnreleased(node: NodeState, { path, directory, pending, phase }: Download): void {
+  const { committed } = getEntry(node.catalog, path);
+  if (phase.kind !== "held" || phase.isTouched || committed?.image === pending.image) return;
+  const { stage, mode: _, ...version } = pending;
+  dropRetainedVersions(node, path, (each) => each.version.image === version.image);
+  retain(node, path, { version, directory, stage, isTakenBack: true });
+  enforcePathLimit(node, path, committed);
+}
+
+/**
+ * Retains a version after the `check` hook rejected it or failed. If the upload was a rollback, the existing retained
+ * version is left unchanged. Flagging it as rolled back would make it the first to be deleted, and hide it from the
+ * next rollback.
+ */
+export function retainAfterFailedCheck(node: NodeState, download: Download): void {
+  const isRollback = retainedAt(node.history, download.path).some(
+    ({ version, isTakenBack }) => version.image === download.pending.image && !isTakenBack,
+  );
+  if (!isRollback) retainUnreleased(node, download);
+}
+
+function retain(node: NodeState, path: VPath, retained: RetainedVersion): void {
+  const isKnown = retainedAt(node.history, path).some(
+    ({ version }) => version.image === retained.version.image,
+  );
+  if (isKnown || versionsMax(node, path, null) === 0) return;
+  const { version, directory, ...record } = retained;
+  setSorted(node, path, [...retainedAt(node.history, path), retained]);
+  const location = { path, root: directory.root };
+  const request = { kind: "keep_version", place: location, state: stateOf(version), ...record } as const;
+  requestDisk(node, { kind: "keep_version", path, stage: record.stage }, request);
+}
+
+/**
+ * Drops a retained version if its record could not be written, because the next startup would not recognise its tree.
+ */
+export function handleRetainResult(
+  node: NodeState,
+  { path, stage }: Extract<HistoryOperation, { kind: "keep_version" }>,
+  result: DiskResult,
+): void {
+  if (result.ok) return;
+  logEvent(node, "disk_failed", { what: "keep_version", path, code: result.code, detail: result.detail });
+  dropRetainedVersions(node, path, (each) => each.stage === stage);
+}
+
+/**
+ * Loads the retained versions found at startup. Trees from a configuration with a different depth are left untouched,
+ * like its images.
+ */
+export function loadRetainedVersions(node: NodeState, trees: readonly RetainedTree[]): void {
+  for (const { path, state, ...record } of trees) {
+    const directory = directoryAt(node.config, path);
+    const version = versionOf(state);
+    if (directory === undefined || directory.numLevels !== levelOf(path) || version === null) continue;
+    setSorted(node, path, [...retainedAt(node.history, path), { version, directory, ...record }]);
+  }
+  for (const path of new Set(trees.map((each) => each.path))) {
+    const { committed } = getEntry(node.catalog, path);
+    const images = retainedAt(node.history, path).map(({ version }) => version.image);
+    // A power failure can resurrect a deleted record, which then duplicates the live version or another retained
+    // version.
+    const isDuplicate = (each: RetainedVersion, at: number): boolean =>
+      each.version.image === committed?.image || images.indexOf(each.version.image) < at;
+    dropRetainedVersions(node, path, isDuplicate);
+  }
+}
+
+/**
+ * Enforces the limits on retained versions once per gossip round, since the settings or the number of images may have
+ * changed.
+ */
+export function enforceVersionLimits(node: NodeState): void {
+  const paths = [...node.history.retained.keys()].toSorted(compareVPath);
+  const mayLower = node.now.mono >= node.history.enforceLimitsFrom;
+  for (const path of mayLower ? paths : [])
+    enforcePathLimit(node, path, getEntry(node.catalog, path).committed);
+  for (const directory of node.config.directories)
+    if (directory.autoClean) enforceBaseLimits(node, directory);
+}
+
+/**
+ * With `auto-clean`, drops retained versions until they and the live images of each base directory fit within
+ * `keepMax`.
+ */
+function enforceBaseLimits(node: NodeState, { key, keepMax }: DirectoryConfig): void {
+  const bases = new Map<VPath, RetainedVersionAtPath[]>();
+  for (const each of listRetained(node, ({ path }) => keyOf(path) === key)) {
+    const base = parentOf(each.path) ?? each.path;
+    bases.set(base, [...(bases.get(base) ?? []), each]);
+  }
+  for (const [base, retained] of bases) {
+    const images = node.catalog.bases.get(base)?.entries.size ?? 0;
+    dropFirst(node, retained, images + retained.length - keepMax);
+  }
+}
+
+export function dropRetainedVersions(
+  node: NodeState,
+  path: VPath,
+  matches: (retained: RetainedVersion, at: number) => boolean,
+): void {
+  const before = retainedAt(node.history, path);
+  const dropped = before.filter(matches);
+  if (dropped.length === 0) return;
+  setRetainedVersions(
+    node.history,
+    path,
+    before.filter((each) => !dropped.includes(each)),
+  );
+  for (const { directory, stage } of dropped) {
+    const location = { path, root: directory.root };
+    requestDisk(node, { kind: "forget_version" }, { kind: "forget_version", place: location, stage });
+    deferTreeDeletion(node, { path, directory, stage });
+  }
+}
+
+/** Forgets the retained versions of a directory that is no longer served. They stay on the disk, like its images. */
+export function forgetRetainedVersions(node: NodeState, key: string): void {
+  for (const path of node.history.retained.keys())
+    if (keyOf(path) === key) setRetainedVersions(node.history, path, []);
+}
+
+/**
+ * Frees disk space by deleting spare trees, or else trees in their grace period, or else the older half of the retained
+ * versions. Returns false if there is nothing to delete.
+ *
+ * @param root Null for the database, which may share a disk with any directory.
+ */
+export function freeDiskSpace(node: NodeState, root: RootName | null): boolean {
+  return freeUnretained(node, root) || evictOlderHalf(node, root);
+}
+
+/** Deletes the spare trees, or else the old trees in their grace period. Returns false if there are none. */
+export function freeUnretained(node: NodeState, root: RootName | null): boolean {
+  return (
+    discardLineages(node, (directory) => isInRoot(directory, root)) ||
+    endGracePeriod(node, ({ directory }) => isInRoot(directory, root))
+  );
+}
+
+/** Returns the retained versions under `root` that may be evicted, in eviction order. */
+export function evictableVersions(node: NodeState, root: RootName | null): readonly RetainedVersionAtPath[] {
+  // A rollback that needs space for copies must not evict the version that it is restoring.
+  const isRestored = ({ path, version }: RetainedVersionAtPath): boolean =>
+    node.downloads.running.get(path)?.pending.image === version.image;
+  return listRetained(node, (each) => isInRoot(each.directory, root) && !isRestored(each));
+}
+
+/** Evicts the older half of the retained versions under `root`. Returns false if there is nothing to delete. */
+export function evictOlderHalf(node: NodeState, root: RootName | null): boolean {
+  const retained = evictableVersions(node, root);
+  const count = Math.ceil(retained.length / 2);
+  for (const { path, version } of retained.slice(0, count))
+    logEvent(node, "version_evicted", { path, image: version.image, timestamp: version.timestamp });
+  dropFirst(node, retained, count);
+  return endGracePeriod(node, ({ directory }) => isInRoot(directory, root));
+}
+
+function isInRoot(directory: DirectoryConfig, root: RootName | null): boolean {
+  return root === null || directory.root === root;
+}
+
+type RetainedVersionAtPath = RetainedVersion & { readonly path: VPath };
+
+/** Returns the matching retained versions in eviction order: rolled-back versions first, then the oldest. */
+function listRetained(
+  { history }: NodeState,
+  matches: (retained: RetainedVersionAtPath) => boolean,
+): readonly RetainedVersionAtPath[] {
+  return [...history.retained]
+    .flatMap(([path, versions]) => versions.map((each): RetainedVersionAtPath => ({ path, ...each })))
+    .filter(matches)
+    .toSorted((a, b) => compareRetained(b, a) || compareVPath(a.path, b.path));
+}
+
+/** Orders retained versions by priority. The result is negative if `a` should be retained longer than `b`. */
+function compareRetained(a: RetainedVersion, b: RetainedVersion): number {
+  return Number(a.isTakenBack) - Number(b.isTakenBack) || compareVersions(b.version, a.version);
+}
+
+function dropFirst(node: NodeState, retained: readonly RetainedVersionAtPath[], count: number): void {
+  for (const { path, stage } of retained.slice(0, Math.max(0, count)))
+    dropRetainedVersions(node, path, (each) => each.stage === stage);
+}
+
+function setSorted(node: NodeState, path: VPath, versions: readonly RetainedVersion[]): void {
+  setRetainedVersions(
+    node.history,
+    path,
+    versions.toSorted((a, b) => compareVersions(b.version, a.version)),
+  );
+}
+
+/** Drops a path's retained versions beyond its limit. `live` is the version that is live or about to become live. */
+function enforcePathLimit(
+  node: NodeState,
+  path: VPath,
+  live: Pick<Version, "timestamp" | "image" | "first"> | null,
+): void {
+  const max = versionsMax(node, path, live);
+  if (max === 0 && node.now.mono < node.history.enforceLimitsFrom) return;
+  const all = retainedAt(node.history, path).toSorted(compareRetained);
+  const withinLimit = all.slice(0, max);
+  const lastRolledBack = all.find(({ isTakenBack }) => isTakenBack);
+  const deployedAt = (live?.first ?? live)?.timestamp ?? 0;
+  // Keep the latest rolled-back version until a newer upload arrives, so that it can be released again.
+  const shouldRetain = (each: RetainedVersion): boolean =>
+    withinLimit.includes(each) || (each === lastRolledBack && each.version.timestamp > deployedAt);
+  dropRetainedVersions(node, path, (each) => !shouldRetain(each));
+}
+
+/**
+ * Returns how many versions to retain. A canary release allows one extra, so that rolling it back loses no older
+ * version.
+ */
+function versionsMax(node: NodeState, path: VPath, live: VersionRank | null): number {
+  const { keepVersions } = settingsOf(node.config.settings, keyOf(path));
+  if (keepVersions === 0 || live === null) return keepVersions;
+  return canaryOf(node, path, live) === null ? keepVersions : keepVersions + 1;
+}

@@ -1,0 +1,60 @@
+/**
+ * The `after` hook: runs once for each version that was committed and is still live.
+ *
+ *   pending (persisted before the version becomes visible) -> hook runs -> result reported
+ */
+import { assert } from "../../../core/base/assert.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { directoryAt } from "../../../boundary/config.ts";
+import { type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
+import type { ImageId, VPath } from "../../../core/model/ids.ts";
+import { type NodeState, logEvent } from "../../state/node-state.ts";
+import { EMPTY_HOOK_STATE } from "../../../core/wire/files/hook-file.ts";
+import type { HookHandler } from "./handler.ts";
+import {
+  isSameOrResigned,
+  storeHookReport,
+  persistHookState,
+  cacheHookState,
+  hookReportOf,
+} from "./persistent-state.ts";
+import type { HookJob } from "../../state/releases/hooks.ts";
+import { announceHookResults } from "./report-results.ts";
+import { updateHookProblem, describeHookOutcome } from "./failures.ts";
+
+export const AFTER_HOOK_HANDLER: HookHandler<"after"> = {
+  // If the tree was missing at startup, the hook stays pending. The commit that restores the tree queues it again.
+  targetOf: ({ catalog }, job) =>
+    isSameOrResigned(getEntry(catalog, job.path).committed, job) &&
+    !sparseMetadataAt(catalog.sparse, job.path).isMissing
+      ? { image: job.image, old: job.old, stage: null }
+      : null,
+  onFinish: finishAfterHook,
+};
+
+function finishAfterHook(node: NodeState, job: HookJob<"after">, outcome: HookOutcome | null): void {
+  const { path, image, timestamp } = job;
+  const succeeded = outcome === null || outcome.kind === "ok";
+  const failed = succeeded ? null : { timestamp, image, why: describeHookOutcome(outcome) };
+  if (outcome !== null) {
+    const before = hookReportOf(node, path, image) ?? EMPTY_HOOK_REPORT;
+    const { how, output } = succeeded ? { how: "", output: "" } : outcome;
+    storeHookReport(node, path, job, { ...before, after: succeeded ? "done" : "failed", how, output });
+    if (!succeeded) logEvent(node, "hook_failed", { hook: "after", path, image, how, output });
+  }
+  const { owed, refused } = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
+  const hookState = { owed: owed.filter((each) => !isSameOrResigned(job, each)), refused, failed };
+  const directory = directoryAt(node.config, path);
+  assert(directory !== undefined, "the hooks of a removed directory were discarded");
+  cacheHookState(node, path, hookState);
+  updateHookProblem(node, path);
+  persistHookState(node, { path, image, stage: null }, hookState, directory);
+  // Report a failure without waiting for the disk, because a rollback may replace the version before the write
+  // completes.
+  if (failed !== null) reportHooksIfLive(node, path, image);
+}
+
+export function reportHooksIfLive(node: NodeState, path: VPath, image: ImageId): void {
+  if (getEntry(node.catalog, path).committed?.image === image) announceHookResults(node, path, image);
+}

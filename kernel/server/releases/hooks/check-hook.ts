@@ -1,0 +1,100 @@
+/**
+ * The `check` hook: inspects the complete tree of a version before it is committed, and may reject it.
+ *
+ *   download complete -> hook runs -> commit
+ *                                 \-> rejection persisted -> download aborted
+ */
+import { canaryAllowsCommit } from "../canary/plans.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { applyDownloadActions, schedulerView } from "../../replication/downloads/downloads.ts";
+import { commitHeldDownload } from "../../../block-scheduling/download.ts";
+import type { Download } from "../../../block-scheduling/download-state.ts";
+import {
+  CHECK_FAILED,
+  CHECK_REFUSED,
+  type HookOutcome,
+  EMPTY_HOOK_REPORT,
+} from "../../../core/model/hook-report.ts";
+import { emitDomainEvent } from "../../dispatch/domain-events.ts";
+import { type NodeState, logEvent } from "../../state/node-state.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+import { EMPTY_HOOK_STATE } from "../../../core/wire/files/hook-file.ts";
+import type { HookHandler } from "./handler.ts";
+import {
+  scanForModifications,
+  isRejectedByCheck,
+  storeHookReport,
+  persistHookState,
+  checkRejectionReason,
+  cacheHookState,
+} from "./persistent-state.ts";
+import type { HookJob } from "../../state/releases/hooks.ts";
+import { gossipRejections } from "./report-results.ts";
+import { checkRejectedMessage, describeHookOutcome } from "./failures.ts";
+
+export const CHECK_HOOK_HANDLER: HookHandler<"check"> = {
+  targetOf(node, job) {
+    const image = downloadAwaitingCheck(node, job)?.pending.image;
+    const old = getEntry(node.catalog, job.path).committed?.image ?? null;
+    return image === undefined ? null : { image, old, stage: job.stage };
+  },
+  /** In a canary release, the `check` hook waits until the servers in earlier steps have succeeded. */
+  mustWait(node, job) {
+    const download = downloadAwaitingCheck(node, job);
+    return download !== null && !canaryAllowsCommit(node, job.path, download.pending);
+  },
+  tryResolve(node, job) {
+    const download = downloadAwaitingCheck(node, job);
+    if (download === null || !isRejectedByCheck(node, job.path, download.pending)) return false;
+    abortCheckedDownload(node, download, CHECK_REFUSED);
+    return true;
+  },
+  onStart(node, job) {
+    const download = downloadAwaitingCheck(node, job);
+    if (download?.phase.kind === "held") download.phase = { ...download.phase, isTouched: true };
+  },
+  onFinish(node, job, outcome) {
+    const download = downloadAwaitingCheck(node, job);
+    if (download === null) return;
+    if (outcome === null) proceedToCommit(node, download);
+    else scanForModifications(node, download, outcome); // `tamper-check.ts` then calls `finishCheckHook`
+  },
+};
+
+/** Returns the download that is waiting for this `check` hook, or null if it has ended. */
+export function downloadAwaitingCheck(
+  { downloads }: NodeState,
+  { path, stage }: Omit<HookJob<"check">, "kind">,
+): Download | null {
+  const download = downloads.running.get(path);
+  return download?.phase.kind === "held" && download.pending.stage === stage ? download : null;
+}
+
+export function finishCheckHook(node: NodeState, download: Download, outcome: HookOutcome): void {
+  const { path, pending, directory } = download;
+  const { timestamp, image, stage } = pending;
+  const { kind, how, output } = outcome;
+  if (kind === "ok") {
+    storeHookReport(node, path, pending, { ...EMPTY_HOOK_REPORT, check: "passed" });
+    return proceedToCommit(node, download);
+  }
+  const reason = kind === "failed" ? CHECK_FAILED : checkRejectionReason(download);
+  storeHookReport(node, path, pending, { ...EMPTY_HOOK_REPORT, check: "refused", how, output }, reason);
+  logEvent(node, "hook_failed", { hook: "check", path, image, how, output });
+  const refused = { timestamp, image, why: describeHookOutcome(outcome) };
+  setProblem(node, `hooks of ${path}`, checkRejectedMessage(refused));
+  // The hook did not run to completion. That may be transient, so the version is retried when a peer offers it again.
+  if (kind === "failed") return abortCheckedDownload(node, download, reason);
+  const hookState = { ...(node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE), refused };
+  cacheHookState(node, path, hookState);
+  persistHookState(node, { path, image, stage }, hookState, directory);
+}
+
+function proceedToCommit(node: NodeState, download: Download): void {
+  applyDownloadActions(node, commitHeldDownload(download, schedulerView(node)));
+}
+
+export function abortCheckedDownload(node: NodeState, download: Download, reason: string): void {
+  emitDomainEvent<"given_up">(node, { kind: "given_up", download, reason });
+  gossipRejections(node, download.path);
+}

@@ -1,0 +1,254 @@
+/**
+ * Tracks the hook state of each path: pending `after` hooks, the version that `check` rejected, and recent hook
+ * results.
+ *
+ * The hook state is persisted in `NAME.hook` before a version becomes visible, so that a restart reruns interrupted
+ * hooks but not finished ones.
+ */
+import { canaryOf } from "../canary/plans.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
+import {
+  type DirectoryConfig,
+  type DirectorySettings,
+  directoryAt,
+  settingsOf,
+} from "../../../boundary/config.ts";
+import {
+  commitStatusOf,
+  type Download,
+  downloadLocationOf,
+} from "../../../block-scheduling/download-state.ts";
+import { HOOK_EVENTS } from "../../../core/model/hook-events.ts";
+import { type ImageId, keyOf, type VPath } from "../../../core/model/ids.ts";
+import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
+import {
+  type PersistedHookState,
+  EMPTY_HOOK_STATE,
+  isEmptyHookState,
+} from "../../../core/wire/files/hook-file.ts";
+import {
+  CHECK_CHANGED,
+  CHECK_REFUSED,
+  type HookOutcome,
+  type HookReport,
+} from "../../../core/model/hook-report.ts";
+
+export function hookSettingsAt({ config }: Pick<NodeState, "config">, path: VPath): DirectorySettings {
+  return settingsOf(config.settings, keyOf(path));
+}
+
+/**
+ * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook, in case
+ * the commit fails.
+ */
+export function hookStateForCommit(node: NodeState, { path, pending }: Download): PersistedHookState | null {
+  const before = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
+  const { committed } = getEntry(node.catalog, path);
+  const { timestamp, image } = pending;
+  const stillPending = before.owed.filter((each) => isSameOrResigned(committed, each));
+  const isNew = committed?.image !== image; // a repair of the same image does not rerun the hook
+  const needsHook = isNew && hookSettingsAt(node, path).after !== null;
+  // A version whose hook has not started is skipped, so the next hook's list of changed files must include its changes
+  // too.
+  const skipped = stillPending.find((each) => !hasStarted(node, path, each));
+  // On a rollback, diff against the skipped version, which applications have seen. Otherwise the list of changes would
+  // be empty.
+  const old = skipped === undefined || skipped.old === image ? (committed?.image ?? null) : skipped.old;
+  const pendingHooks = needsHook ? [...stillPending, { timestamp, image, old }] : stillPending;
+  // Keep the rejection on record if the incoming version is older than the rejected one.
+  const isOlder = before.refused !== null && compareVersions(pending, before.refused) < 0;
+  const refused = isOlder ? before.refused : null;
+  const hookState = { owed: pendingHooks, refused, failed: isNew ? null : before.failed };
+  return isEmptyHookState(hookState) && isEmptyHookState(before) ? null : hookState;
+}
+
+function hasStarted({ hooks }: NodeState, path: VPath, pendingHook: VersionRank): boolean {
+  const running = hooks.running.get(path);
+  return running?.job.kind === "after" && running.op !== null && isSameOrResigned(running.job, pendingHook);
+}
+
+export function hasHooks(node: NodeState, key: string): boolean {
+  const settings = settingsOf(node.config.settings, key);
+  return HOOK_EVENTS.some((event) => settings[event] !== null);
+}
+
+/**
+ * Returns true if the path's hook state has been read from the disk, or is not needed because the directory has no
+ * hooks.
+ */
+export function isHookStateLoaded(node: NodeState, path: VPath): boolean {
+  return !hasHooks(node, keyOf(path)) || node.hooks.loadStatus.get(keyOf(path)) === "known";
+}
+
+/**
+ * Returns true if a complete tree must wait for a `check` hook or a canary step. An image that is already live is
+ * exempt.
+ */
+export function mustHoldBeforeCommit(node: NodeState, { path, pending }: Download): boolean {
+  const { committed } = getEntry(node.catalog, path);
+  if (committed?.image === pending.image) return false;
+  // Wait until the stored hook state has been read, because this version's commit would overwrite it.
+  if (!isHookStateLoaded(node, path)) return true;
+  return hookSettingsAt(node, path).check !== null || canaryOf(node, path, pending) !== null;
+}
+
+/** Queues the `check` hook for a download whose tree is complete. */
+export function queueCheckHook({ hooks }: NodeState, { path, pending }: Download): void {
+  hooks.queue.push({ kind: "check", path, stage: pending.stage });
+}
+
+/** Queues the `after` hook for a newly committed version. Must be called before the catalog is updated. */
+export function queueAfterHook(node: NodeState, download: Download): void {
+  const { hooks } = node;
+  const { path, pending } = download;
+  const hookState = hookStateForCommit(node, download);
+  if (hookState === null) return;
+  cacheHookState(node, path, hookState);
+  // Drop the queued hooks of replaced versions. If one is restored later, its hook needs a different previous version.
+  for (const each of hooks.queue.splice(0))
+    if (each.kind !== "after" || each.path !== path || each.image === pending.image) hooks.queue.push(each);
+  const pendingHook = hookState.owed.find((each) => isSameOrResigned(pending, each));
+  if (pendingHook !== undefined) hooks.queue.push({ kind: "after", path, ...pendingHook });
+}
+
+/** Persists a path's hook state. `target.stage` names the download that `check` rejected, and is null for `after`. */
+export function persistHookState(
+  node: NodeState,
+  target: Omit<Extract<PendingOperation, { kind: "hook_marked" }>, "kind">,
+  hookState: PersistedHookState,
+  { root }: DirectoryConfig,
+): void {
+  const location = { path: target.path, root };
+  // A running commit has already issued its own hook state. This write replaces it, so it must keep the new version's
+  // pending hook.
+  const download = node.downloads.running.get(target.path);
+  const next =
+    download === undefined || commitStatusOf(download) === null ? null : hookStateForCommit(node, download);
+  const written = { ...hookState, owed: next?.owed ?? hookState.owed };
+  requestDisk(node, { kind: "hook_marked", ...target }, { kind: "put_mark", place: location, mark: written });
+}
+
+/** Reruns a failed `after` hook when its version is re-signed, since the cause may have been fixed. */
+export function retryAfterHook(node: NodeState, path: VPath, { timestamp, image }: VersionRank): void {
+  const hookState = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
+  const { failed } = hookState;
+  const directory = directoryAt(node.config, path);
+  if (failed?.image !== image || failed.timestamp >= timestamp || directory === undefined) return;
+  if (hookSettingsAt(node, path).after === null) return;
+  const pendingHook = { timestamp, image, old: null };
+  const next = { ...hookState, owed: [...hookState.owed, pendingHook], failed: null };
+  cacheHookState(node, path, next);
+  persistHookState(node, { path, image, stage: null }, next, directory);
+  node.hooks.queue.push({ kind: "after", path, ...pendingHook });
+}
+
+export function cacheHookState({ hooks }: NodeState, path: VPath, hookState: PersistedHookState): void {
+  if (isEmptyHookState(hookState)) hooks.persisted.delete(path);
+  else hooks.persisted.set(path, hookState);
+}
+
+/**
+ * Returns true if the image's `after` hook is, or may be, still pending. Until it finishes, the image is not reported
+ * as complete.
+ */
+export function hasPendingHook(node: NodeState, path: VPath, image: ImageId): boolean {
+  const { hooks } = node;
+  if (hookSettingsAt(node, path).after !== null && !isHookStateLoaded(node, path)) return true;
+  return hooks.persisted.get(path)?.owed.some((each) => each.image === image) === true;
+}
+
+/** Returns true if this server's `check` hook rejected the version. A newer signature makes it a different version. */
+export function isRejectedByCheck(
+  { hooks }: NodeState,
+  path: VPath,
+  { image, timestamp }: VersionRank,
+): boolean {
+  const refused = hooks.persisted.get(path)?.refused ?? null;
+  return refused !== null && refused.image === image && timestamp <= refused.timestamp;
+}
+
+/** Returns true if the `after` hook failed for this version, including before a restart. */
+export function hasAfterHookFailed({ hooks }: NodeState, path: VPath, { image }: VersionRank): boolean {
+  return hooks.persisted.get(path)?.failed?.image === image;
+}
+
+/**
+ * Number of hook reports kept per path. Clients may still be waiting for the result of a version that was quickly
+ * replaced.
+ */
+const REPORTS_MAX = 3;
+
+export function storeHookReport(
+  { hooks }: NodeState,
+  path: VPath,
+  { timestamp, image }: VersionRank,
+  report: HookReport,
+  rejectionReason: string | null = null,
+): void {
+  const others = (hooks.reports.get(path) ?? []).filter((each) => each.image !== image);
+  hooks.reports.set(path, [{ timestamp, image, report, rejectionReason }, ...others].slice(0, REPORTS_MAX));
+}
+
+/** Returns the hook results for an image, or null if no hook on this server has run for it. */
+export function hookReportOf({ hooks }: NodeState, path: VPath, image: ImageId): HookReport | null {
+  return hooks.reports.get(path)?.find((each) => each.image === image)?.report ?? null;
+}
+
+/** Discards the hook report of a removed image, since no client waits for it. Reports of rejected versions are kept. */
+export function discardHookReport(
+  { hooks }: NodeState,
+  { path, version }: { readonly path: VPath; readonly version: VersionRank },
+): void {
+  const others = (hooks.reports.get(path) ?? []).filter(({ image }) => image !== version.image);
+  if (others.length === 0) hooks.reports.delete(path);
+  else hooks.reports.set(path, others);
+}
+
+/**
+ * Kills the running `check` hook of a download that ended without a commit. Must be called before its tree is deleted.
+ */
+export function cancelCheckHook(node: NodeState, download: Download): void {
+  const running = node.hooks.running.get(download.path);
+  if (running?.job.kind !== "check" || running.op === null) return;
+  node.effects.push({ kind: "end_hook", op: running.op });
+  scanForModifications(node, download, null);
+}
+
+/** Starts a scan for files that the `check` hook modified. Called however the hook ended. */
+export function scanForModifications(node: NodeState, download: Download, outcome: HookOutcome | null): void {
+  if (download.phase.kind !== "held") return;
+  const { since } = download.phase;
+  const { image, stage } = download.pending;
+  const request = { kind: "find_written", place: downloadLocationOf(download), image, stage, since } as const;
+  requestDisk(node, { kind: "hook_written", download, since, end: outcome }, request);
+}
+
+/** Returns the reason code for aborting a download that the `check` hook rejected or modified. */
+export function checkRejectionReason({ phase }: Download): string {
+  return phase.kind === "held" && phase.isTouched ? CHECK_CHANGED : CHECK_REFUSED;
+}
+
+/**
+ * Cancels the hooks of a directory that is no longer served. Pending hooks stay on the disk, and run when it is served
+ * again.
+ */
+export function cancelDirectoryHooks({ hooks, effects }: NodeState, key: string): void {
+  const isInDirectory = (path: VPath): boolean => keyOf(path) === key;
+  for (const running of hooks.running.values()) {
+    if (!isInDirectory(running.job.path)) continue;
+    running.isCancelled = true;
+    if (running.op !== null) effects.push({ kind: "end_hook", op: running.op });
+  }
+  for (const each of hooks.queue.splice(0)) if (!isInDirectory(each.path)) hooks.queue.push(each);
+  for (const paths of [hooks.persisted, hooks.reports])
+    for (const path of paths.keys()) if (isInDirectory(path)) paths.delete(path);
+  hooks.loadStatus.delete(key);
+}
+
+/** Returns true if `version` is the given version, or the same image re-signed with a later timestamp. */
+export function isSameOrResigned(version: VersionRank | null, pendingHook: VersionRank): boolean {
+  return (
+    version !== null && version.image === pendingHook.image && compareVersions(version, pendingHook) >= 0
+  );
+}

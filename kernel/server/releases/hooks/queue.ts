@@ -1,0 +1,177 @@
+/**
+ * The hook queue. It treats all kinds of hook alike, and delegates the specifics to `HANDLERS`.
+ *
+ *   queued -> changed files are listed -> process runs -> finished
+ *
+ * Pending hooks and rejections are persisted, so that a restart reruns interrupted hooks but not finished ones.
+ * Receipts for a version are sent only after its hooks have finished.
+ */
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { directoryAt } from "../../../boundary/config.ts";
+import type { HookRun } from "../../../boundary/effect.ts";
+import type { HookEvent } from "../../../core/model/hook-events.ts";
+import { type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
+import { compareVPath, keyOf, type OpId } from "../../../core/model/ids.ts";
+import { type NodeState, type PendingOperation, requestDisk, logEvent } from "../../state/node-state.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+import { AFTER_HOOK_HANDLER, reportHooksIfLive } from "./after-hook.ts";
+import { CHECK_HOOK_HANDLER, downloadAwaitingCheck, abortCheckedDownload } from "./check-hook.ts";
+import type { HookHandler } from "./handler.ts";
+import {
+  isHookStateLoaded,
+  hasHooks,
+  hookSettingsAt,
+  hasPendingHook,
+  isSameOrResigned,
+  storeHookReport,
+  checkRejectionReason,
+  cacheHookState,
+} from "./persistent-state.ts";
+import type { HookJob } from "../../state/releases/hooks.ts";
+import { announceHookResults } from "./report-results.ts";
+import { updateHookProblem } from "./failures.ts";
+
+const HANDLERS: { readonly [Event in HookEvent]: HookHandler<Event> } = {
+  check: CHECK_HOOK_HANDLER,
+  after: AFTER_HOOK_HANDLER,
+};
+
+/** Maximum number of concurrent hooks. Each may occupy a CPU core, and some servers have few. */
+const CONCURRENT_HOOKS_MAX = 4;
+
+/** Loads the persisted hook state of directories for which it is not yet known. Called once per gossip round. */
+export function loadHookStates(node: NodeState): void {
+  for (const { key } of node.config.directories) {
+    if (!hasHooks(node, key) || node.hooks.loadStatus.has(key)) continue;
+    node.hooks.loadStatus.set(key, "asked");
+    requestDisk(node, { kind: "hook_marks", key }, { kind: "read_marks", key });
+  }
+}
+
+export function handleHookStatesLoaded(
+  node: NodeState,
+  { key }: Extract<PendingOperation, { kind: "hook_marks" }>,
+  result: DiskResult,
+): void {
+  if (!node.hooks.loadStatus.has(key)) return; // the directory is no longer served
+  const subject = `hooks of /${key}` as const;
+  if (!result.ok || result.value.kind !== "marks") {
+    node.hooks.loadStatus.delete(key); // retry in the next gossip round
+    const detail = result.ok ? "" : `: ${result.detail}`;
+    return setProblem(
+      node,
+      subject,
+      `cannot read the hook results from the database, so new versions are on hold${detail}`,
+    );
+  }
+  setProblem(node, subject, null);
+  node.hooks.loadStatus.set(key, "known");
+  for (const { path, mark: hookState } of result.value.marks) {
+    if (node.hooks.persisted.has(path)) continue; // newer state was written since the read
+    cacheHookState(node, path, hookState);
+    updateHookProblem(node, path);
+    const { failed } = hookState;
+    const report = { ...EMPTY_HOOK_REPORT, after: "failed", how: failed?.why ?? "" } as const;
+    if (failed !== null) storeHookReport(node, path, failed, report); // for clients that upload the version again
+    const pendingHook = hookState.owed.find((each) =>
+      isSameOrResigned(getEntry(node.catalog, path).committed, each),
+    );
+    if (pendingHook !== undefined) node.hooks.queue.push({ kind: "after", path, ...pendingHook });
+  }
+  sendWithheldReceipts(node, key);
+}
+
+/** Sends the receipts that were withheld from clients while the directory's hook state was loading. */
+function sendWithheldReceipts(node: NodeState, key: string): void {
+  for (const path of [...node.receipts.paths.keys()].toSorted(compareVPath)) {
+    const { committed } = getEntry(node.catalog, path);
+    if (keyOf(path) === key && committed !== null && !hasPendingHook(node, path, committed.image))
+      announceHookResults(node, path, committed.image);
+  }
+}
+
+/** Starts every queued hook that is allowed to run now. */
+export function runHooks(node: NodeState): void {
+  const { hooks } = node;
+  if (hooks.queue.length === 0) return;
+  for (const job of hooks.queue.splice(0)) {
+    const isFree = hooks.running.size < CONCURRENT_HOOKS_MAX && !hooks.running.has(job.path);
+    if (isFree && isHookStateLoaded(node, job.path) && handlerOf(job).mustWait?.(node, job) !== true)
+      startHook(node, job);
+    else hooks.queue.push(job);
+  }
+}
+
+function handlerOf({ kind: event }: HookJob): HookHandler<HookEvent> {
+  return HANDLERS[event];
+}
+
+function startHook(node: NodeState, job: HookJob): void {
+  const target = hookTargetOf(node, job);
+  if (target === null) return; // the version was replaced while the hook was queued
+  if (handlerOf(job).tryResolve?.(node, job) === true) return;
+  if (hookSettingsAt(node, job.path)[job.kind] === null) return handlerOf(job).onFinish(node, job, null);
+  node.hooks.running.set(job.path, { job, op: null, isCancelled: false });
+  const { image, old: before } = target;
+  requestDisk(node, { kind: "hook_changes", job }, { kind: "list_changes", image, before });
+}
+
+/** Returns the location and versions to run the hook on, or null if the hook is no longer needed. */
+function hookTargetOf(node: NodeState, job: HookJob): Omit<HookRun, "event" | "hook" | "changes"> | null {
+  const root = directoryAt(node.config, job.path)?.root;
+  const target = handlerOf(job).targetOf(node, job);
+  return root === undefined || target === null ? null : { place: { path: job.path, root }, ...target };
+}
+
+export function handleChangesListed(
+  node: NodeState,
+  { job }: Extract<PendingOperation, { kind: "hook_changes" }>,
+  result: DiskResult,
+): void {
+  const { path, kind: event } = job;
+  const running = node.hooks.running.get(path);
+  if (running?.job !== job) return;
+  if (running.isCancelled) return void node.hooks.running.delete(path);
+  const target = hookTargetOf(node, job);
+  const hook = hookSettingsAt(node, path)[event];
+  if (target === null || hook === null) {
+    node.hooks.running.delete(path);
+    node.hooks.queue.push(job); // requeue it, since the hook may no longer be configured
+    return;
+  }
+  handlerOf(job).onStart?.(node, job);
+  const op = registerOperation(node.runtime.operations, { kind: "hook", job });
+  running.op = op;
+  const changes = result.ok && result.value.kind === "bytes" ? result.value.bytes : new Uint8Array();
+  const { place, stage, image, old } = target;
+  node.effects.push({ kind: "run_hook", op, event, hook, place, stage, image, old, changes });
+}
+
+export function handleHookExit(
+  node: NodeState,
+  op: OpId,
+  { job }: Extract<PendingOperation, { kind: "hook" }>,
+  outcome: HookOutcome,
+): void {
+  const { path } = job;
+  const running = node.hooks.running.get(path);
+  if (running?.op !== op) return;
+  node.hooks.running.delete(path);
+  if (running.isCancelled) return;
+  handlerOf(job).onFinish(node, job, outcome);
+}
+
+/** Reports a hook's result once it is persisted, so that a restart will not run the hook again. */
+export function handleHookStatePersisted(
+  node: NodeState,
+  { path, image, stage }: Extract<PendingOperation, { kind: "hook_marked" }>,
+  result: DiskResult,
+): void {
+  if (!result.ok)
+    logEvent(node, "disk_failed", { what: "put_mark", path, code: result.code, detail: result.detail });
+  if (stage === null) return reportHooksIfLive(node, path, image);
+  const download = downloadAwaitingCheck(node, { path, stage });
+  if (download !== null) abortCheckedDownload(node, download, checkRejectionReason(download));
+}

@@ -1,0 +1,92 @@
+/** Sends hook results to clients that wait for an image on this server, and to peers on which clients are waiting. */
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { supportsFeature } from "../../../core/features/feature.ts";
+import { sendTo, broadcastChange } from "../../../gossip/rounds.ts";
+import { watchersOf } from "../../../gossip/peer-table.ts";
+import type { ImageId, VPath } from "../../../core/model/ids.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { sendReceipts } from "../../replication/receipts/receipts.ts";
+import type { GossipMessage } from "../../../core/wire/packets/packet.ts";
+import { hasPendingHook, hookReportOf } from "./persistent-state.ts";
+import type { VersionHookReport } from "../../state/releases/hooks.ts";
+import { AFTER_FAILED, type HookReport } from "../../../core/model/hook-report.ts";
+
+/** Maximum length of hook output in a gossip packet, which must also fit a possibly long path. */
+const OUTPUT_LENGTH_MAX = 300;
+/** Maximum number of `Refused` messages sent per gossip round. */
+const REJECTIONS_PER_ROUND_MAX = 8;
+
+/** Sends receipts and gossips completion once the live image's hooks have finished. */
+export function announceHookResults(node: NodeState, path: VPath, image: ImageId): void {
+  if (hasPendingHook(node, path, image)) return; // the version was re-signed, so its hook runs again
+  if (sparseMetadataAt(node.catalog.sparse, path).isMissing) return; // reported when the tree is restored
+  sendReceipts(node, path, image);
+  broadcastChange(
+    node.gossip.view,
+    path,
+    completeMessageOf(node, path, image),
+    node.runtime.prng,
+    node.effects,
+  );
+}
+
+export function completeMessageOf(node: NodeState, path: VPath, image: ImageId): GossipMessage {
+  const report = hookReportOf(node, path, image);
+  if (report === null) return { type: "Complete", path, image };
+  const { committed } = getEntry(node.catalog, path);
+  const failed = report.after === "failed" && committed !== null ? { timestamp: committed.timestamp } : {};
+  return { type: "Complete", path, image, hooks: truncateReport(report), ...failed };
+}
+
+/**
+ * Notifies peers whose clients wait for a version that was rejected here, or was replaced after its `after` hook
+ * failed. Called immediately, and again in each gossip round because packets may be lost.
+ *
+ * @param only The path to report, or null for all paths.
+ */
+export function gossipRejections(node: NodeState, only: VPath | null): void {
+  let sent = 0;
+  for (const [path, reports] of node.hooks.reports) {
+    if (only !== null && path !== only) continue;
+    for (const each of reports) {
+      const reason = failureReasonOf(node, path, each);
+      if (reason === null) continue;
+      const { image, timestamp, report } = each;
+      const hooks = truncateReport(report);
+      for (const peer of watchersOf(node.gossip.view, path)) {
+        if (sent === REJECTIONS_PER_ROUND_MAX) return;
+        if (!supportsFeature(peer, "hooks")) continue;
+        sent += 1;
+        sendTo(
+          node.gossip.view,
+          peer,
+          { type: "Refused", path, image, timestamp, reason, hooks },
+          node.effects,
+        );
+      }
+    }
+  }
+}
+
+/**
+ * Returns the reason code for a version that a hook rejected or failed, or null if its image is live or being
+ * downloaded again.
+ */
+function failureReasonOf(
+  node: NodeState,
+  path: VPath,
+  { image, report, rejectionReason }: VersionHookReport,
+): string | null {
+  const { committed, pending } = getEntry(node.catalog, path);
+  if (committed?.image === image || pending?.image === image) return null;
+  return report.after === "failed" ? AFTER_FAILED : rejectionReason;
+}
+
+function truncateReport(report: HookReport): HookReport {
+  return {
+    ...report,
+    how: report.how.slice(0, OUTPUT_LENGTH_MAX),
+    output: report.output.slice(-OUTPUT_LENGTH_MAX),
+  };
+}

@@ -1,0 +1,152 @@
+/**
+ * Restores the database to match the catalog after a failed write of an upload record or state file.
+ *
+ *   write fails -> upload rejected, catalog unchanged -> `revert_records`, with backoff until it succeeds
+ *
+ * A failed write may have been applied partly or fully, since a sync can fail after the rename. Left in place, it could
+ * prevent a running download from committing, because its upload record was overwritten. The signature of a rejected
+ * upload could also block versions that the catalog accepts.
+ *
+ * Each attempt is built from the current catalog. It must not start while a write is in flight that the catalog does
+ * not reflect yet, or it would undo that write. Later writes queue behind it on the path's lock.
+ */
+import { canaryFieldOf } from "../../releases/canary/plans.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { compareVersions, type VersionRank, stateOf } from "../../../reconciliation/version.ts";
+import { nextRetryAt } from "../../maintenance/gc/delete-queue.ts";
+import { directoryFor } from "../../../boundary/config.ts";
+import type { ImageId, VPath } from "../../../core/model/ids.ts";
+import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
+import type { DiskRequest, DiskResult, ImageLocation } from "../../../storage/disk-requests.ts";
+import type { DiskFailure, PendingRevert } from "../../state/replication/admission.ts";
+
+/** Maximum number of paths with a pending revert. Any others are reconciled with the database at the next startup. */
+const PENDING_REVERTS_MAX = 10_000;
+/** Maximum number of rejected stages, and of re-signed images, remembered per path. */
+const REJECTED_PER_PATH_MAX = 64;
+/** Error codes that a storage routine returns before writing anything, so that there is nothing to revert. */
+const CODES_WITHOUT_WRITE: readonly string[] = [
+  "already_exists",
+  "older_than_present",
+  "images_of_other_levels",
+];
+
+/**
+ * The write that failed: a new download's upload record, or additional signatures of a committed or downloading image.
+ */
+export type FailedWrite = { readonly stage: string } | { readonly resignedImage: ImageId };
+
+export function scheduleRevert(
+  node: NodeState,
+  path: VPath,
+  write: FailedWrite,
+  failure: DiskFailure | null,
+): void {
+  const { reverts } = node.admission;
+  const before = reverts.get(path);
+  if (failure !== null && CODES_WITHOUT_WRITE.includes(failure.code)) return;
+  if (before === undefined && reverts.size >= PENDING_REVERTS_MAX) return;
+  const revert = before ?? createRevert(node, failure);
+  if ("stage" in write) addBounded(revert.refusedStages, write.stage);
+  else addBounded(revert.resignedImages, write.resignedImage);
+  revert.isOutdated = revert.isRunning;
+  revert.retryAt = node.now.mono;
+  reverts.set(path, revert);
+  startRevert(node, path, revert);
+}
+
+function createRevert({ now }: NodeState, failure: DiskFailure | null): PendingRevert {
+  const progress = { failure, attempts: 0, retryAt: now.mono, isRunning: false, isOutdated: false };
+  return { refusedStages: [], resignedImages: [], ...progress };
+}
+
+function addBounded<Item>(items: Item[], item: Item): void {
+  if (!items.includes(item)) items.push(item);
+  if (items.length > REJECTED_PER_PATH_MAX) items.shift();
+}
+
+/** Retries the pending reverts whose backoff has expired. Called once per gossip round. */
+export function retryReverts(node: NodeState): void {
+  for (const [path, revert] of node.admission.reverts) startRevert(node, path, revert);
+}
+
+function startRevert(node: NodeState, path: VPath, revert: PendingRevert): void {
+  if (revert.isRunning || revert.retryAt > node.now.mono || isWriteInFlight(node, path)) return;
+  const directory = directoryFor(node.config, path);
+  if (typeof directory === "string") {
+    // The directory is no longer served. If it returns, its catalog entries are loaded from the database anyway.
+    node.admission.reverts.delete(path);
+    return;
+  }
+  revert.isRunning = true;
+  requestDisk(
+    node,
+    { kind: "revert_records", path },
+    buildRequest(node, { path, root: directory.root }, revert),
+  );
+}
+
+function isWriteInFlight({ catalog, admission }: NodeState, path: VPath): boolean {
+  const { work } = getEntry(catalog, path);
+  const [ticket] = admission.queues.get(path) ?? [];
+  return (
+    work === "committing" || work === "removing" || (ticket !== undefined && admission.storing.has(ticket))
+  );
+}
+
+function buildRequest(node: NodeState, location: ImageLocation, revert: PendingRevert): DiskRequest {
+  const { path } = location;
+  const { committed, pending } = getEntry(node.catalog, path);
+  const { published, floor } = sparseMetadataAt(node.catalog.sparse, path);
+  return {
+    kind: "revert_records",
+    place: location,
+    committed: committed && { state: stateOf(committed), ...canaryFieldOf(node, path, committed) },
+    pending: pending && {
+      state: stateOf(pending),
+      stage: pending.stage,
+      mode: pending.mode,
+      ...canaryFieldOf(node, path, pending),
+    },
+    published: newestOf([committed, published, floor]),
+    refusedStages: [...revert.refusedStages],
+    resignedImages: [...revert.resignedImages],
+  };
+}
+
+function newestOf(versions: readonly (VersionRank | null)[]): VersionRank | null {
+  const newest = versions
+    .filter((version) => version !== null)
+    .toSorted(compareVersions)
+    .at(-1);
+  return newest === undefined ? null : { timestamp: newest.timestamp, image: newest.image };
+}
+
+export function handleRevertResult(node: NodeState, path: VPath, result: DiskResult): void {
+  const revert = node.admission.reverts.get(path);
+  if (revert === undefined) return;
+  const { isOutdated } = revert;
+  revert.isRunning = false;
+  revert.isOutdated = false;
+  if (!result.ok) {
+    const { code, detail } = result;
+    if (revert.attempts === 0) logEvent(node, "disk_failed", { what: "revert_records", path, code, detail });
+    revert.failure = result;
+    revert.retryAt = nextRetryAt(revert.attempts++, node.now);
+  } else if (isOutdated) startRevert(node, path, revert);
+  else node.admission.reverts.delete(path);
+}
+
+/**
+ * Replaces a commit's `stage_incomplete` error with the underlying disk error while a revert is pending. A commit
+ * returns `stage_incomplete` if its upload record is missing, and a few of those abort the download, whereas a disk
+ * error is retried indefinitely.
+ */
+export function attributeToPendingRevert(node: NodeState, path: VPath, result: DiskResult): DiskResult {
+  const revert =
+    result.ok || result.code !== "stage_incomplete" ? undefined : node.admission.reverts.get(path);
+  if (revert === undefined) return result;
+  revert.retryAt = node.now.mono;
+  return revert.failure ?? result;
+}

@@ -1,0 +1,611 @@
+/**
+ * Runs a server's downloads. The block scheduler (`block-scheduling/scheduler.ts` and its siblings) decides what each download does
+ * next. This module supplies it with candidate sources, carries out its network and disk requests, and feeds the
+ * results back.
+ *
+ * Results may arrive after a download was superseded, so they are matched by stage name and not only by path.
+ */
+import { type Feature, supportsFeature } from "../../../core/features/feature.ts";
+import { assert, unreachable } from "../../../core/base/assert.ts";
+import { getEntry, newestEntriesIn, setPathActivity } from "../../../reconciliation/catalog.ts";
+import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
+import type { DirectoryConfig, Limits } from "../../../boundary/config.ts";
+import {
+  handleDataResponse,
+  handleDeltaResponse,
+  handleChecksumResponse,
+  handleRequestFailure,
+  handleDownloadDiskResult,
+  handleNeighboursChosen,
+  acceptUploadedIndex,
+  isPermanentDiskError,
+  handleRecordStored,
+  retryNow,
+  handleSourcesChanged,
+  startDownload,
+  tickDownload,
+} from "../../../block-scheduling/download.ts";
+import {
+  type DownloadRequestPurpose,
+  commitStatusOf,
+  type DownloadDiskPurpose,
+  type Download,
+  type DownloadOutput,
+  type DownloadContext,
+  progressMask,
+} from "../../../block-scheduling/download-state.ts";
+import {
+  awaitsStage,
+  countReusedData,
+  repeatStagePreparation,
+} from "../../../block-scheduling/download-planner.ts";
+import { cacheWrittenBlocks } from "../../../block-scheduling/blocks/block-cache.ts";
+import { fitsIndexBudget, grantIndexMemory } from "../../../block-scheduling/index-memory-budget.ts";
+import type { BlockSourceId } from "../../../block-scheduling/blocks/block-states.ts";
+import type { SourceCandidate } from "../../../block-scheduling/sources/source-selection.ts";
+import { broadcastChange } from "../../../gossip/rounds.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+import { payloadBytesOf } from "../serving/responses.ts";
+import { describeDiskError } from "../../../storage/io/error-messages.ts";
+import { mayRevealPath } from "../../cluster/auth/read-authorisation.ts";
+import { withRetainedTree } from "../../releases/history/restore.ts";
+import {
+  queueCheckHook,
+  mustHoldBeforeCommit,
+  hookStateForCommit,
+} from "../../releases/hooks/persistent-state.ts";
+import {
+  type Peer,
+  type PeerListEntry,
+  mayServePath,
+  peersOf,
+  unresponsiveAddressesOf,
+  activePeersOf,
+  watchersOf,
+} from "../../../gossip/peer-table.ts";
+import {
+  type Address,
+  type ConnId,
+  type ImageId,
+  type MonoMs,
+  type VPath,
+  parentOf,
+  keyOf,
+} from "../../../core/model/ids.ts";
+import { sample, sampleMatching } from "../../../core/base/prng.ts";
+import { isUploader, assignedShareOf, clientsServing } from "../../state/replication/receipts.ts";
+import {
+  sendRpcRequest,
+  connectionTo,
+  isAtRequestLimit,
+  isConnOpen,
+  mayDial,
+  connSupports,
+} from "../../../rpc/connections.ts";
+import { reserveTransfer, finishTransfer } from "../../../rpc/rate-limiter.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+import { BUSY, type Notification, type Request, type Response } from "../../../core/wire/messages/message.ts";
+import { type GossipMessage, MASK_INDEX, MASK_WHOLE } from "../../../core/wire/packets/packet.ts";
+import {
+  reserveSpace,
+  isMeasured,
+  requestMeasurement,
+  updateReservation,
+  withSpaceLimit,
+} from "../../maintenance/gc/space-reservations.ts";
+import { recordRecyclingResult, withSpareTree } from "../../maintenance/gc/tree-recycling.ts";
+import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
+import { emitDomainEvent } from "../../dispatch/domain-events.ts";
+import {
+  allPeersSupportNonUtf8,
+  probePeerVersions,
+  nonUtf8NameMessage,
+} from "../../cluster/membership/version-detection.ts";
+import {
+  endSubscriptions,
+  refreshSubscriptions,
+  subscribeToNeighbours,
+  announceIndex,
+  announceBitmap,
+} from "./subscriptions.ts";
+import { type NodeState, type RequestTag, requestDisk, scheduleSweep } from "../../state/node-state.ts";
+import { trackOrphanedDownloads } from "./orphaned-downloads.ts";
+import { checkShortage, hasSupplyingClient, noteDamagedBlock, noteRefusal } from "./unavailable-blocks.ts";
+import {
+  findDownloadByStage,
+  type DownloadTag,
+  prioritiseDownloads,
+} from "../../state/replication/downloads.ts";
+
+export const SWEEP_INTERVAL_MS = 250;
+
+const REUSE_IMAGES_MAX = 37; // same as 0.6.12
+
+/** Error codes that a download recovers from by itself. All other codes are reported to the operator as problems. */
+const RECOVERABLE_CODES: readonly string[] = [
+  "index_missing",
+  "index_invalid",
+  "block_hash_mismatch",
+  "copy_unreserved",
+];
+
+const NO_SPACE_RESULT = {
+  ok: false,
+  code: "no_space",
+  detail: "free space would drop below the reserve",
+} as const;
+
+/**
+ * Builds the block scheduler's view of the server. Under a bandwidth limit, `blocks` caps the download's in-flight
+ * blocks.
+ */
+export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
+  return {
+    limits: node.config.settings.downloadRate === null ? fetchLimits(node) : pacedLimits(node, blocks),
+    now: node.now.mono,
+    wall: node.now.wall,
+    prng: node.runtime.prng,
+    candidates: (download) => candidatesFor(node, download),
+    supportsNonUtf8Names: () => allPeersSupportNonUtf8(node),
+    supportsBatches: (holder) => sourceSupports(node, holder, "many-blocks"),
+    supportsLongResponses: (holder) => sourceSupports(node, holder, "long-answers"),
+    isDeltaTransferEnabled: node.config.features.includes("moved-blocks"),
+    supportsChecksums: (holder) => sourceSupports(node, holder, "moved-blocks"),
+    hasIndexMemory: () => fitsIndexBudget(node.downloads.running.values(), node.config.limits),
+    waitsForCheck: (download) => mustHoldBeforeCommit(node, download),
+    hookStateOf: (download) => hookStateForCommit(node, download),
+  };
+}
+
+/**
+ * Divides the global limit on in-flight blocks among the running downloads. Clients may upload hundreds of images at
+ * once, and received blocks stay in memory while the disk is busy. The number of outstanding network and disk requests
+ * is an upper bound on the total in flight.
+ */
+function fetchLimits({
+  config: { limits },
+  downloads: { running },
+  connections,
+  runtime,
+}: NodeState): Limits {
+  const share = Math.max(1, Math.floor(limits.blocksOfAllMax / Math.max(1, running.size)));
+  if (connections.calls + runtime.operations.waiting.size >= limits.blocksOfAllMax)
+    return capInFlight(limits, share);
+  return share < limits.longInflightMax ? { ...limits, longInflightMax: share } : limits;
+}
+
+function capInFlight(limits: Limits, blocks: number): Limits {
+  return {
+    ...limits,
+    blocksInflightMax: Math.min(limits.blocksInflightMax, blocks),
+    longInflightMax: Math.min(limits.longInflightMax, blocks),
+    blocksTogether: 1,
+  };
+}
+
+/** Returns the limits under `download-rate`, where downloads take turns to request blocks (see `bandwidth-limits.ts`). */
+function pacedLimits(node: NodeState, blocks: number): Limits {
+  node.downloads.pacing.isDue = true;
+  return capInFlight(fetchLimits(node), blocks);
+}
+
+/**
+ * Returns a download's candidate sources: holders of the image first, then servers that may have it. Up to `sourcesMax`
+ * are sampled on each call. A client that announced the image without uploading it is used only as a last resort, or
+ * any client could occupy all the slots.
+ */
+function candidatesFor(node: NodeState, download: Download): readonly SourceCandidate[] {
+  const { path, pending } = download;
+  const { image } = pending;
+  const mayBeConfigured = mayServePath(path);
+  const mayContact = ({ address }: Peer | PeerListEntry): boolean =>
+    mayDial(node.connections, address, node.now.mono);
+  const has = (peer: Peer): boolean => (maskAt(peer, path, image) ?? 0) > 0;
+  const isSubscribed = ({ address }: Peer | PeerListEntry): boolean => download.neighbours.all.has(address);
+  const known = activePeersOf(
+    node.gossip.view,
+    (peer) => has(peer) && mayBeConfigured(peer) && mayContact(peer) && !isSubscribed(peer),
+  );
+  const { sourcesMax } = node.config.limits;
+  const connected = clientsServing(node.receipts, image).filter(
+    (conn) => isConnOpen(node.connections, conn) && mayRevealPath(node, conn, path),
+  );
+  const uploaders = connected
+    .filter((conn) => isUploader(node.receipts, conn, image))
+    .slice(0, sourcesMax / 2);
+  const hasNoOtherSource = uploaders.length === 0 && known.length === 0 && download.neighbours.all.size === 0;
+  const clients = (hasNoOtherSource ? sample(node.runtime.prng, connected, sourcesMax / 2) : uploaders).map(
+    (conn): SourceCandidate => ({
+      holder: `conn:${conn}`,
+      client: true,
+      mask: hasNoOtherSource ? null : MASK_WHOLE,
+      connected: true,
+      announces: false,
+      part: assignedShareOf(node.receipts, conn, image),
+    }),
+  );
+  const neighbours = [...download.neighbours.all].map(
+    ([holder, { hasWholeImage, hasIndex }]): SourceCandidate => {
+      const peer = node.gossip.view.listed.get(holder as Address)?.currentPeer ?? null;
+      const gossipedMask = peer === null ? null : maskAt(peer, path, image);
+      const mask = hasWholeImage ? MASK_WHOLE : (gossipedMask ?? (hasIndex ? MASK_INDEX : null));
+      return { holder, client: false, mask, connected: true, announces: true, part: null };
+    },
+  );
+  const holders = sample(node.runtime.prng, known, sourcesMax);
+  // Include configured peers that we have never heard from. A server that no peer lists yet receives no gossip.
+  const unknown = sampleMatching<Peer | PeerListEntry>(
+    node.runtime.prng,
+    [...peersOf(node.gossip.view), ...unresponsiveAddressesOf(node.gossip.view)],
+    Math.max(1, sourcesMax - clients.length - holders.length),
+    (each) =>
+      mayContact(each) &&
+      !isSubscribed(each) &&
+      (!("machine" in each) || (mayBeConfigured(each) && !has(each))),
+  );
+  const others = [...holders, ...unknown].map((each): SourceCandidate => {
+    const mask = "machine" in each ? maskAt(each, path, image) : null;
+    const connected = node.connections.dialled.has(each.address);
+    const announces = "machine" in each && supportsFeature(each, "follow");
+    return { holder: each.address, client: false, mask, connected, announces, part: null };
+  });
+  return [...clients, ...neighbours, ...others];
+}
+
+function maskAt(peer: Peer, path: VPath, image: ImageId): number | null {
+  if (peer.complete.get(path) === image) return MASK_WHOLE;
+  const progress = peer.inProgress.get(path);
+  return progress?.image === image ? progress.mask : null;
+}
+
+/**
+ * Starts the download once its upload record is durable, or allows a download that started early to write to the disk.
+ */
+export function startPendingDownload(node: NodeState, path: VPath, directory: DirectoryConfig): void {
+  const { pending } = getEntry(node.catalog, path);
+  assert(pending !== null, "a download requires a pending upload");
+  const early = node.downloads.early.get(path);
+  node.downloads.early.delete(path);
+  if (early?.pending.stage === pending.stage) {
+    setRunning(node, early);
+    return applyDownloadActions(node, handleRecordStored(early, schedulerView(node)));
+  }
+  const reuse = reusableImagesFor(node, path, pending.image);
+  const { download, out: actions } = startDownload(path, directory, pending, reuse, schedulerView(node));
+  setRunning(node, download);
+  applyDownloadActions(node, actions);
+}
+
+function setRunning(node: NodeState, download: Download): void {
+  node.downloads.running.set(download.path, download);
+  setPathActivity(node.catalog, download.path, "fetching");
+  prioritiseDownloads(node.downloads, node.now);
+}
+
+/**
+ * Starts a download while its upload record is still being written, so that the index and first blocks are requested
+ * sooner. This requires a sender with the `follow` feature. Servers and clients of 0.6.12 are not contacted until the
+ * record is durable.
+ *
+ * @param client The connection that carried the upload. Null if a subscribing peer announced the version, in which case
+ *   it is forwarded to our neighbours immediately.
+ */
+export function startEarlyDownload(
+  node: NodeState,
+  { path, directory, pending }: Pick<Download, "path" | "directory" | "pending">,
+  client: ConnId | null,
+): void {
+  const reuse = reusableImagesFor(node, path, pending.image);
+  const { download, out: actions } = startDownload(
+    path,
+    directory,
+    pending,
+    reuse,
+    schedulerView(node),
+    false,
+  );
+  node.downloads.early.set(path, download);
+  prioritiseDownloads(node.downloads, node.now);
+  if (client === null) subscribeToNeighbours(node, download);
+  applyDownloadActions(node, actions);
+  const sent = client === null ? undefined : node.downloads.pushedIndexes.get(client);
+  if (client !== null && sent?.image === pending.image) deliverIndex(node, download, client, sent.text);
+}
+
+/**
+ * Handles an index that a client pushes right after its upload request. It is buffered until the signature is verified.
+ */
+export function handlePushedIndex(
+  node: NodeState,
+  conn: ConnId,
+  { image, text }: Extract<Notification, { type: "Index" }>,
+): void {
+  for (const download of node.downloads.early.values())
+    if (download.pending.image === image && isUploader(node.receipts, conn, image))
+      return deliverIndex(node, download, conn, text);
+  for (const { origin, version } of node.admission.uploads.values())
+    if (origin.kind === "client" && origin.conn === conn && version.image === image)
+      node.downloads.pushedIndexes.set(conn, { image, text });
+}
+
+function deliverIndex(node: NodeState, download: Download, conn: ConnId, text: Uint8Array): void {
+  node.downloads.pushedIndexes.delete(conn);
+  applyDownloadActions(node, acceptUploadedIndex(download, `conn:${conn}`, text));
+}
+
+/** Cancels a download that was started early, because its upload was rejected. */
+export function cancelEarlyDownload(node: NodeState, path: VPath, version: VersionRank): void {
+  const download = node.downloads.early.get(path);
+  if (download === undefined || compareVersions(download.pending, version) !== 0) return;
+  node.downloads.early.delete(path);
+  endSubscriptions(node, download, false);
+  // Clear the download's problem, which claims that the download will resume.
+  if (download.failures > 0 && !node.downloads.running.has(path)) setProblem(node, `download ${path}`, null);
+}
+
+/**
+ * Returns the local images to reuse files from: the image being replaced, then its siblings, newest first. If the
+ * directory could not be scanned completely, the wanted image itself may already be at the path, so it is tried first.
+ */
+function reusableImagesFor(node: NodeState, path: VPath, image: ImageId): Download["reuse"] {
+  const base = parentOf(path);
+  const { committed: own } = getEntry(node.catalog, path);
+  const newest =
+    base === null ? [] : newestEntriesIn(node.catalog, base, REUSE_IMAGES_MAX, ({ committed }) => committed);
+  const others = newest.map(([name, version]) => ({
+    path: `${base}/${name}` as VPath,
+    image: version.image,
+  }));
+  const known = [
+    ...(own === null ? [] : [{ path, image: own.image }]),
+    ...others.filter((each) => each.path !== path),
+  ].slice(0, REUSE_IMAGES_MAX);
+  const isHidden = known[0]?.path !== path && node.directories.partlyRead.has(keyOf(path));
+  return isHidden ? [{ path, image }, ...known] : known;
+}
+
+/**
+ * Cancels the download into `stage` because a newer version superseded it. Its outstanding responses will be ignored.
+ */
+export function cancelDownload(node: NodeState, path: VPath, stage: string, by: VersionRank): void {
+  const download = node.downloads.running.get(path);
+  if (download === undefined || download.pending.stage !== stage) return;
+  emitDomainEvent(node, { kind: "superseded", download, by });
+  scheduleSweep(node.runtime, node.now.mono + SWEEP_INTERVAL_MS);
+}
+
+/** Runs four times per second: checks deadlines, subscribes to new neighbours, and rebalances bandwidth and memory. */
+export function sweepDownloads(node: NodeState): void {
+  for (const download of node.downloads.running.values()) {
+    refreshSubscriptions(node, download);
+    if (isMeasured(node, download)) retryNow(download, node.now.mono);
+    if (download.shortage !== null)
+      applyDownloadActions(node, checkShortage(node, download, schedulerView(node)));
+    if (isRunning(node, download)) applyDownloadActions(node, tickDownload(download, schedulerView(node)));
+  }
+  prioritiseDownloads(node.downloads, node.now);
+  trackOrphanedDownloads(node);
+  requestMeasurement(node);
+  applyDownloadActions(node, grantIndexMemory(node.downloads.running.values(), schedulerView(node)));
+}
+
+/** Handles a disk result for a download. Once the stage is prepared, space for its missing blocks is reserved. */
+export function dispatchDownloadDiskResult(
+  node: NodeState,
+  download: Download,
+  purpose: DownloadDiskPurpose,
+  result: DiskResult,
+): void {
+  recordRecyclingResult(node, download, result);
+  if (purpose.kind === "write" && !result.ok && result.code === "block_hash_mismatch")
+    noteDamagedBlock(node, download, purpose);
+  const stage = result.ok && result.value.kind === "stage" ? result.value : null;
+  if (stage === null) updateReservation(node, download, purpose, result);
+  const decision = stage === null ? "now" : reserveSpace(node, download, stage);
+  if (decision === "never")
+    return applyDownloadActions(node, [{ kind: "aborted", download, reason: NO_SPACE_RESULT.code }]);
+  const hasDeferred = stage?.hasDeferredCopies === true && awaitsStage(download);
+  if (stage !== null && (decision === "later" || hasDeferred))
+    applyDownloadActions(node, [countReusedData(download, stage)]);
+  if (decision === "now" && hasDeferred)
+    return applyDownloadActions(node, repeatStagePreparation(download, schedulerView(node)));
+  if (decision === "now") reportDiskResult(node, download, purpose, result);
+  const actions = handleDownloadDiskResult(
+    download,
+    purpose,
+    decision === "later" ? NO_SPACE_RESULT : result,
+    schedulerView(node),
+  );
+  // After a failed commit, either the old or the new image may be at the path.
+  if (isRunning(node, download))
+    setPathActivity(
+      node.catalog,
+      download.path,
+      commitStatusOf(download) === "failed" ? "unsure" : "fetching",
+    );
+  applyDownloadActions(node, actions);
+}
+
+function reportDiskResult(
+  node: NodeState,
+  download: Download,
+  purpose: DownloadDiskPurpose,
+  result: DiskResult,
+): void {
+  const { path } = download;
+  const isFatal = !result.ok && isPermanentDiskError(download, purpose, result.code);
+  if (!result.ok && result.code === "index_not_text") {
+    probePeerVersions(node);
+    if (isFatal) setProblem(node, `download ${path}`, nonUtf8NameMessage(node, path, result.detail));
+  } else if (!result.ok && !RECOVERABLE_CODES.includes(result.code)) {
+    const next = isFatal
+      ? "the download was aborted and will be retried later"
+      : "the download then resumes automatically";
+    setProblem(node, `download ${path}`, `${describeDiskError(result)}; ${next}`);
+  } else if (result.ok && purpose.kind === "commit") setProblem(node, `download ${path}`, null);
+}
+
+/** Handles a server's or client's response to a download's request. */
+export function handleSourceResponse(node: NodeState, tag: DownloadTag, message: Response): void {
+  const { purpose } = tag;
+  const download = findDownloadByStage(node.downloads, tag.path, tag.stage);
+  if (download === undefined) return finishRequest(node, purpose, payloadBytesOf(message));
+  if (purpose.kind === "sums") {
+    if (message.type !== "GetSums") return handleSourceFailure(node, tag, "refused");
+    return applyDownloadActions(
+      node,
+      handleChecksumResponse(download, purpose, message, schedulerView(node)),
+    );
+  }
+  const isNumbered = purpose.kind === "blocks" && purpose.isNumbered;
+  const wanted = purpose.kind === "index" ? "GetIndex" : isNumbered ? "GetBlocks" : "GetBlock";
+  if (message.type !== wanted || !("data" in message) || message.data === null) {
+    const isBusy = message.type === "Error" && message.text === BUSY;
+    if (!isBusy) noteRefusal(node, download, purpose, message);
+    return handleSourceFailure(node, tag, isBusy ? "lost" : "refused");
+  }
+  finishRequest(node, purpose, message.data.length);
+  if (purpose.kind === "index" && "isDifference" in message)
+    return applyDownloadActions(
+      node,
+      handleDeltaResponse(download, purpose, message.data, schedulerView(node)),
+    );
+  const given = "given" in message ? message.given : null;
+  applyDownloadActions(node, handleDataResponse(download, purpose, message.data, schedulerView(node), given));
+}
+
+export function handleSourceFailure(node: NodeState, tag: DownloadTag, cause: "refused" | "lost"): void {
+  finishRequest(node, tag.purpose, 0);
+  const download = findDownloadByStage(node.downloads, tag.path, tag.stage);
+  if (download === undefined) return;
+  applyDownloadActions(node, handleRequestFailure(download, tag.purpose, cause, schedulerView(node)));
+}
+
+/** Updates the bandwidth limiter when a request completes or fails. `receivedBytes` is the number of bytes received. */
+function finishRequest(node: NodeState, purpose: DownloadRequestPurpose, receivedBytes: number): void {
+  const requestedBytes = purpose.kind === "blocks" ? purpose.bytes : 0;
+  finishTransfer(
+    node.downloads.pacing.pace,
+    node.config.settings.downloadRate,
+    requestedBytes,
+    receivedBytes,
+    node.now.mono,
+  );
+}
+
+/** Carries out the actions that the block scheduler returned. */
+export function applyDownloadActions(node: NodeState, actions: readonly DownloadOutput[]): void {
+  for (const each of actions) {
+    switch (each.kind) {
+      case "disk": {
+        const { path, pending } = each.download;
+        const sourced = withSpareTree(node, each.download, withRetainedTree(node, path, each.request));
+        const request = withSpaceLimit(node, each.download, sourced);
+        cacheWrittenBlocks(node.downloads.recent, each.download, request);
+        requestDisk(node, { kind: "fetch", path, stage: pending.stage, purpose: each.purpose }, request);
+        if (each.purpose.kind === "commit") setPathActivity(node.catalog, path, "committing");
+        break;
+      }
+      case "ask":
+        sendSourceRequest(node, each.download, each.purpose, each.request);
+        break;
+      case "indexed":
+        announceIndex(node, each.download);
+        break;
+      case "follow":
+        subscribeToNeighbours(node, each.download);
+        applyDownloadActions(node, handleNeighboursChosen(each.download, schedulerView(node)));
+        break;
+      case "progress": {
+        const { path, pending } = each.download;
+        const mask = progressMask(each.download);
+        if (mask === each.download.announcedMask || node.downloads.running.get(path) !== each.download) break;
+        each.download.announcedMask = mask;
+        const source = hasSupplyingClient(node, each.download);
+        const watches = [
+          ...(node.receipts.paths.has(path) ? [node.config.machine] : []),
+          ...watchersOf(node.gossip.view, path).map((peer) => peer.machine),
+        ];
+        const message: GossipMessage = {
+          type: "Downloading",
+          path,
+          image: pending.image,
+          mask,
+          source,
+          watches: watches.slice(0, 16),
+        };
+        broadcastChange(node.gossip.view, path, message, node.runtime.prng, node.effects);
+        break;
+      }
+      case "stored_many":
+        announceBitmap(node, each.download);
+        break;
+      case "moved":
+        node.downloads.subscriptions.announceAt = node.now.mono;
+        countTransfer(node.gc, each.amount);
+        break;
+      case "trace":
+        node.effects.push(each);
+        break;
+      case "check_due":
+        if (isRunning(node, each.download)) queueCheckHook(node, each.download);
+        break;
+      case "done":
+        if (isRunning(node, each.download))
+          emitDomainEvent(node, { kind: "committed", download: each.download });
+        break;
+      case "aborted":
+        if (isRunning(node, each.download)) emitDomainEvent(node, { ...each, kind: "given_up" });
+        break;
+      default:
+        unreachable(each);
+    }
+  }
+}
+
+/** Returns the connection to a block source: inbound for a client, outbound for a server. */
+function connOf({ connections }: NodeState, holder: BlockSourceId): ConnId | null {
+  if (holder.startsWith("conn:")) return Number(holder.slice(5)) as ConnId;
+  return connections.dialled.get(holder as Address) ?? null;
+}
+
+function sourceSupports(node: NodeState, holder: BlockSourceId, feature: Feature): boolean {
+  const conn = connOf(node, holder);
+  return conn !== null && connSupports(node.connections, conn, feature);
+}
+
+function sendSourceRequest(
+  node: NodeState,
+  download: Download,
+  purpose: DownloadRequestPurpose,
+  request: Request,
+): void {
+  const tag: RequestTag = { kind: "fetch", path: download.path, stage: download.pending.stage, purpose };
+  const conn =
+    connOf(node, purpose.holder) ??
+    connectionTo(node.connections, purpose.holder as Address, node.now.mono, node.effects);
+  const timeoutMs = purpose.kind === "index" ? node.config.limits.indexFetchMs : node.config.limits.requestMs;
+  const deadline = (node.now.mono + timeoutMs) as MonoMs;
+  if (conn !== null && sendRpcRequest(node.connections, conn, request, deadline, tag, node.effects))
+    return reserveTransfer(node.downloads.pacing.pace, purpose.kind === "blocks" ? purpose.bytes : 0);
+  const isDeferred =
+    conn === null
+      ? mayDial(node.connections, purpose.holder as Address, node.now.mono)
+      : isAtRequestLimit(node.connections, conn);
+  const cause = isDeferred ? "unsent" : "lost";
+  applyDownloadActions(node, handleRequestFailure(download, purpose, cause, schedulerView(node)));
+}
+
+/** Returns false if the download has ended or been superseded. */
+function isRunning({ downloads }: NodeState, download: Download): boolean {
+  return downloads.running.get(download.path) === download;
+}
+
+/** Reschedules the downloads at these paths after a block source has appeared or disappeared. */
+export function notifySourcesChanged(node: NodeState, paths: Iterable<VPath>): void {
+  for (const path of paths) {
+    const download = node.downloads.running.get(path);
+    if (download !== undefined)
+      applyDownloadActions(node, handleSourcesChanged(download, schedulerView(node)));
+  }
+}

@@ -1,0 +1,55 @@
+/**
+ * Detects a download that has no usable source right now: no connected server or client has a missing block.
+ *
+ * This is one of the two conditions that mark a download as `stalled`. The other, in `stalls/stalled-downloads.ts`, covers
+ * sources that exist but deliver nothing for five minutes. In contrast, `orphaned-downloads.ts` checks whether any source
+ * exists, connected or not.
+ */
+import {
+  allStored,
+  countSlots,
+  sliceMaskOf,
+  SLICES,
+  type BlockSlots,
+} from "../../../block-scheduling/blocks/block-states.ts";
+import { mayHaveSlice, type DownloadSource } from "../../../block-scheduling/sources/source-selection.ts";
+import type { Download } from "../../../block-scheduling/download-state.ts";
+import { isSearchingShiftedBlocks } from "../../../block-scheduling/blocks/delta-transfer.ts";
+import type { Address } from "../../../core/model/ids.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { clientsServing } from "../../state/replication/receipts.ts";
+import { isConnOpen } from "../../../rpc/connections.ts";
+
+/**
+ * Time without a new block before the sources are examined, so that a healthy download can open its connections first.
+ */
+const GRACE_MS = 1_000;
+
+export function hasNoConnectedSource(node: NodeState, download: Download): boolean {
+  const { phase, slots, lastProgressAt, sources, duplicates } = download;
+  if (phase.kind !== "blocks" || slots === null || node.now.mono - lastProgressAt < GRACE_MS) return false;
+  if (node.downloads.pacing.throttledSince !== null) return false; // throttled by the bandwidth limit
+  const isDiskBusy =
+    countSlots(slots, "writing") > 0 || isSearchingShiftedBlocks(download) || duplicates.running.size > 0;
+  if (isDiskBusy || allStored(slots)) return false;
+  const clients = clientsServing(node.receipts, download.pending.image);
+  if (clients.some((conn) => sources.get(`conn:${conn}`)?.hasRefused !== true)) return false;
+  return ![...sources.values()].some((source) => isSupplyingPeer(node, download, slots, source));
+}
+
+function isSupplyingPeer(
+  node: NodeState,
+  download: Download,
+  slots: BlockSlots,
+  source: DownloadSource,
+): boolean {
+  const address = source.holder as Address;
+  const conn = node.connections.dialled.get(address);
+  if (conn === undefined || !isConnOpen(node.connections, conn) || source.hasRefused) return false;
+  const stored = sliceMaskOf(slots);
+  for (let slice = 0; slice < SLICES; slice++)
+    if ((stored & (1 << slice)) === 0 && mayHaveSlice(source, slice, download.isFromScratch)) return true;
+  // A peer that is receiving the image from a client will have the missing blocks soon.
+  const progress = node.gossip.view.listed.get(address)?.currentPeer?.inProgress.get(download.path);
+  return progress?.image === download.pending.image && progress.source;
+}

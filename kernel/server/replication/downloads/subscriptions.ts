@@ -1,0 +1,231 @@
+/**
+ * Block subscriptions: servers that download the same image notify each other of the blocks that they have.
+ *
+ *   Follow (to each neighbour) -> Have (all blocks so far) -> Have (new blocks) ... -> Have (whole)
+ *                              \-> Unfollow, when the download ends
+ *
+ * Announcements are not trusted. If a server fails to supply a block that it announced, the block counts as missing
+ * there and we back off from that server briefly.
+ */
+import { supportsFeature } from "../../../core/features/feature.ts";
+import { canaryOf } from "../../releases/canary/plans.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { takeDueAnnouncements } from "../../../block-scheduling/sources/block-announcements.ts";
+import { newNeighbour, removeNeighbour } from "../../../block-scheduling/sources/neighbours.ts";
+import type { Download } from "../../../block-scheduling/download-state.ts";
+import { selectZoneNeighbours, setCrossZoneShare } from "../../../block-scheduling/sources/zones.ts";
+import { isPeerHost, peersServing } from "../../../gossip/peer-table.ts";
+import type { Address, ConnId, ImageId } from "../../../core/model/ids.ts";
+import { CREDIT_SHARED_MAX } from "../../../rpc/flow-control.ts";
+import { connectionTo, isConnOpen, sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
+import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
+import type { BlockAvailability, Notification } from "../../../core/wire/messages/message.ts";
+import { findDownloadByStage } from "../../state/replication/downloads.ts";
+import type { NodeState } from "../../state/node-state.ts";
+
+/** Maximum number of images that one connection may subscribe to. */
+const SUBSCRIPTIONS_MAX = 64;
+/** Maximum size of the block bitmap in one message, which covers half a million blocks. */
+const BITMAP_BYTES_MAX = 64 * 1024;
+/** The announcement of a server that has the index but no blocks yet. */
+const INDEX_ONLY: BlockAvailability = { kind: "bits", from: 0, bits: new Uint8Array(0) };
+
+/** Subscribes to new neighbours. If a connection is not open yet, its `FollowSubscription` message is sent when it opens. */
+export function subscribeToNeighbours(node: NodeState, download: Download): void {
+  if (!node.config.features.includes("follow")) return;
+  const { path, pending, neighbours } = download;
+  const members = peersServing(node.gossip.view, path).filter((peer) => supportsFeature(peer, "follow"));
+  const self = { machine: node.config.machine, zone: node.config.settings.zone };
+  const { near, far, part } = selectZoneNeighbours(self, members, pending.image);
+  setCrossZoneShare(download.crossZone, part);
+  for (const peer of [...near, ...far]) {
+    const { address } = peer;
+    if (neighbours.all.has(address)) continue;
+    const conn = connectionTo(node.connections, address, node.now.mono, node.effects);
+    if (
+      conn === null ||
+      (isConnOpen(node.connections, conn) && !connSupports(node.connections, conn, "follow"))
+    )
+      continue;
+    const number = node.downloads.subscriptions.nextNumber;
+    node.downloads.subscriptions.nextNumber += 1;
+    const { image, stage } = pending;
+    node.downloads.subscriptions.outgoing.set(number, { conn, address, path, image, stage });
+    neighbours.all.set(address, newNeighbour(far.includes(peer)));
+    if (isConnOpen(node.connections, conn)) notify(node, conn, followMessageOf(node, conn, number, download));
+  }
+}
+
+/**
+ * Sends the pending subscriptions when an outbound connection opens, or drops them if the peer lacks the `follow`
+ * feature.
+ */
+export function sendPendingSubscriptions(node: NodeState, conn: ConnId): void {
+  if (!connSupports(node.connections, conn, "follow")) return dropSubscriptions(node, conn);
+  for (const [number, { conn: other, path, stage }] of node.downloads.subscriptions.outgoing) {
+    const download = other === conn ? findDownloadByStage(node.downloads, path, stage) : undefined;
+    if (download !== undefined) notify(node, conn, followMessageOf(node, conn, number, download));
+  }
+}
+
+function followMessageOf(
+  node: NodeState,
+  conn: ConnId,
+  number: number,
+  { path, pending }: Download,
+): Notification {
+  const { image, timestamp, signatures } = pending;
+  const plan = connSupports(node.connections, conn, "canary")
+    ? canaryOf(node, path, pending)?.plan
+    : undefined;
+  const canary = plan === undefined ? {} : { canary: plan };
+  return { type: "Follow", number, path, image, timestamp, signatures, ...canary };
+}
+
+/** Subscribes to neighbours that have become reachable since the download started. */
+export function refreshSubscriptions(node: NodeState, download: Download): void {
+  if (download.phase.kind === "blocks" && (download.slots?.count ?? 0) > node.config.limits.followBlocksMin)
+    subscribeToNeighbours(node, download);
+}
+
+function notify(node: NodeState, conn: ConnId, notification: Notification): void {
+  sendRpcMessage(node.connections, conn, { kind: "notification", notification }, node.effects);
+}
+
+/**
+ * Handles a peer's subscription to an image: announces the blocks stored so far, and registers the peer for updates.
+ */
+export function handleFollow(
+  node: NodeState,
+  conn: ConnId,
+  { number, path, image }: Extract<Notification, { type: "Follow" }>,
+): void {
+  const address = node.connections.conns.get(conn)?.address;
+  if (
+    address === undefined ||
+    !isPeerHost(node.gossip.view, address) ||
+    !connSupports(node.connections, conn, "follow")
+  )
+    return;
+  const { incoming } = node.downloads.subscriptions;
+  const count = [...incoming.values()].filter((each) => each.has(conn)).length;
+  if (count >= SUBSCRIPTIONS_MAX) return;
+  const isComplete =
+    getEntry(node.catalog, path).committed?.image === image &&
+    !sparseMetadataAt(node.catalog.sparse, path).isMissing;
+  if (isComplete) return notify(node, conn, { type: "Have", number, have: { kind: "whole" } });
+  const subscribers = incoming.get(image) ?? new Map<ConnId, number>();
+  subscribers.set(conn, number);
+  incoming.set(image, subscribers);
+  const download = [node.downloads.running.get(path), node.downloads.early.get(path)].find(
+    (each) => each?.pending.image === image,
+  );
+  if (download === undefined || download.index === null) return;
+  const { stored } = download;
+  if (stored.every((byte) => byte === 0))
+    return notify(node, conn, { type: "Have", number, have: INDEX_ONLY });
+  for (const have of bitmapChunksOf(stored))
+    if (have.bits.some((byte) => byte !== 0)) notify(node, conn, { type: "Have", number, have });
+}
+
+/** Sends subscribers the full block bitmap. Used when many blocks were stored at once. */
+export function announceBitmap(node: NodeState, { pending, stored }: Download): void {
+  for (const [conn, number] of node.downloads.subscriptions.incoming.get(pending.image) ?? [])
+    for (const have of bitmapChunksOf(stored)) notify(node, conn, { type: "Have", number, have });
+}
+
+function* bitmapChunksOf(stored: Uint8Array): Generator<Extract<BlockAvailability, { kind: "bits" }>> {
+  for (let at = 0; at < stored.length; at += BITMAP_BYTES_MAX)
+    yield { kind: "bits", from: at * 8, bits: stored.slice(at, at + BITMAP_BYTES_MAX) };
+}
+
+export function handleUnfollow(node: NodeState, conn: ConnId, number: number): void {
+  for (const [image, subscribers] of node.downloads.subscriptions.incoming) {
+    if (subscribers.get(conn) !== number) continue;
+    subscribers.delete(conn);
+    if (subscribers.size === 0) node.downloads.subscriptions.incoming.delete(image);
+  }
+}
+
+/** Notifies subscribers that the image's index is now available from this server. */
+export function announceIndex(node: NodeState, { pending }: Download): void {
+  notifySubscribers(node, pending.image, INDEX_ONLY);
+}
+
+/**
+ * Looks up the download and the peer address for a subscription number. Returns null if the subscription is unknown.
+ */
+export function findSubscription(
+  node: NodeState,
+  conn: ConnId,
+  number: number,
+): { readonly download: Download; readonly address: Address } | null {
+  const subscription = node.downloads.subscriptions.outgoing.get(number);
+  const download =
+    subscription === undefined
+      ? undefined
+      : findDownloadByStage(node.downloads, subscription.path, subscription.stage);
+  if (subscription === undefined || subscription.conn !== conn || download === undefined) return null;
+  return { download, address: subscription.address };
+}
+
+/** Announces newly stored blocks to subscribers, and schedules the next announcement. */
+export function announceNewBlocks(node: NodeState): void {
+  const { subscriptions } = node.downloads;
+  const { credit } = node.serving;
+  subscriptions.announceAt = null;
+  const isBusy = credit.shared >= CREDIT_SHARED_MAX || node.serving.isThrottled;
+  for (const download of node.downloads.running.values()) {
+    const subscribers = [...(subscriptions.incoming.get(download.pending.image) ?? [])];
+    const { byFollower, nextAt } = takeDueAnnouncements(download, subscribers.length, isBusy, node.now.mono);
+    for (const [at, [conn, number]] of subscribers.entries()) {
+      const blocks = byFollower[at] ?? [];
+      for (let from = 0; from < blocks.length; from += BLOCKS_PER_REQUEST_MAX) {
+        const have: BlockAvailability = {
+          kind: "blocks",
+          blocks: blocks.slice(from, from + BLOCKS_PER_REQUEST_MAX),
+        };
+        notify(node, conn, { type: "Have", number, have });
+      }
+    }
+    if (nextAt !== null && (subscriptions.announceAt === null || nextAt < subscriptions.announceAt))
+      subscriptions.announceAt = nextAt;
+  }
+}
+
+function notifySubscribers(node: NodeState, image: ImageId, have: BlockAvailability): void {
+  for (const [conn, number] of node.downloads.subscriptions.incoming.get(image) ?? [])
+    notify(node, conn, { type: "Have", number, have });
+}
+
+/**
+ * Ends all subscriptions of a finished download. If `isWhole` is set, subscribers are first notified that the image is
+ * complete.
+ */
+export function endSubscriptions(
+  node: NodeState,
+  { path, pending }: Pick<Download, "path" | "pending">,
+  isWhole: boolean,
+): void {
+  const { outgoing, incoming } = node.downloads.subscriptions;
+  if (isWhole) notifySubscribers(node, pending.image, { kind: "whole" });
+  incoming.delete(pending.image);
+  for (const [number, each] of outgoing) {
+    if (each.path !== path || each.stage !== pending.stage) continue;
+    outgoing.delete(number);
+    if (isConnOpen(node.connections, each.conn)) notify(node, each.conn, { type: "Unfollow", number });
+  }
+}
+
+export function dropSubscriptions(node: NodeState, conn: ConnId): void {
+  const { outgoing, incoming } = node.downloads.subscriptions;
+  for (const [number, { conn: other, address, path, stage }] of outgoing) {
+    if (other !== conn) continue;
+    outgoing.delete(number);
+    const download = findDownloadByStage(node.downloads, path, stage);
+    if (download !== undefined) removeNeighbour(download.neighbours, address);
+  }
+  for (const [image, subscribers] of incoming)
+    if (subscribers.delete(conn) && subscribers.size === 0) incoming.delete(image);
+}

@@ -1,0 +1,276 @@
+/**
+ * Detects and reports a download whose missing data is available neither from the uploader nor from any server.
+ *
+ * A rollback client has no files, and a `patch` client has only the changed ones. Both rely on data that the servers
+ * already hold. If that data is damaged or missing, the client would wait without explanation until the download is
+ * abandoned.
+ *
+ *   the uploader declines a block -> no data for `REPORT_AFTER_MS`: report a problem -> every peer has refused too: abort
+ *
+ * Aborting requires a refusal from every server that could have the image. While one of them is silent, the download
+ * continues until `abandonMs`. Only a definitive refusal by an authorised uploader starts this process, because a read
+ * error may be temporary.
+ */
+import { isSearchingShiftedBlocks } from "../../../block-scheduling/blocks/delta-transfer.ts";
+import type { BlockSourceId } from "../../../block-scheduling/blocks/block-states.ts";
+import { probeSource, retrySource } from "../../../block-scheduling/download.ts";
+import {
+  type DownloadRequestPurpose,
+  type DownloadDiskPurpose,
+  type Download,
+  type DownloadOutput,
+  type DownloadContext,
+  hasStored,
+  type MissingDataEvidence,
+} from "../../../block-scheduling/download-state.ts";
+import { mayServePath, peersOf, unresponsiveAddressesOf } from "../../../gossip/peer-table.ts";
+import { retainedAt } from "../../state/releases/history.ts";
+import type { Address, ConnId, MonoMs } from "../../../core/model/ids.ts";
+import { pathOf, locateBlock } from "../../../core/index/accessors.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { clearExpiringProblem, reportExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+import { isUploader, clientsServing } from "../../state/replication/receipts.ts";
+import { connSupports } from "../../../rpc/connections.ts";
+import { formatFileList } from "../../../storage/io/error-messages.ts";
+import { INDEX_NOT_FOUND, NO_SUCH_BLOCK, type Response } from "../../../core/wire/messages/message.ts";
+import { MASK_WHOLE } from "../../../core/wire/packets/packet.ts";
+import { remainingSourceOf } from "./orphaned-downloads.ts";
+
+/** How long a download may receive no data before the missing blocks are reported as a problem. */
+const REPORT_AFTER_MS = 2_000;
+/**
+ * Minimum time without new data before aborting. It covers one gossip round, in which a new source may be announced.
+ */
+const SHORTAGE_ABORT_MS = 3_000;
+/**
+ * Interval at which sources are retried regardless of their backoff, for up to `RETRY_WINDOW_MS` after the last new data.
+ */
+const RETRY_INTERVAL_MS = 500;
+const RETRY_WINDOW_MS = 60_000;
+const DECLINED_MAX = 256;
+const NAMED_SERVERS_MAX = 3;
+/** Pseudo block number that represents the image's index in `MissingDataEvidence.declined`. */
+const INDEX_BLOCK = -1;
+
+/** Records that a source responded without the requested data. Must be called before the source is penalised. */
+export function noteRefusal(
+  node: NodeState,
+  download: Download,
+  purpose: DownloadRequestPurpose,
+  response: Response,
+): void {
+  if (purpose.kind === "sums") return;
+  const { holder } = purpose;
+  const wanted = purpose.kind === "index" ? [INDEX_BLOCK] : purpose.blocks;
+  const source = download.sources.get(holder);
+  if (source === undefined) return;
+  if (source.client) {
+    const definitive = purpose.kind === "index" ? INDEX_NOT_FOUND : NO_SUCH_BLOCK;
+    if (response.type === "Error" && response.text === definitive)
+      noteDeclined(node, download, holder, wanted);
+    return;
+  }
+  // A request by block number finds retained versions, and a request by hash finds other versions. A peer that is not
+  // downloading the image receives both, in that order.
+  const conn = node.connections.dialled.get(holder as Address);
+  const supportsBlockNumbers = conn !== undefined && connSupports(node.connections, conn, "many-blocks");
+  const isFinalRequestKind =
+    purpose.kind === "index" ||
+    !supportsBlockNumbers ||
+    (source.mask === null ? source.needsSingleRequests : purpose.isNumbered);
+  if (isFinalRequestKind) noteExhausted(node, download, holder, wanted);
+}
+
+function noteDeclined(
+  node: NodeState,
+  download: Download,
+  holder: BlockSourceId,
+  wanted: readonly number[],
+): void {
+  if (!isUploader(node.receipts, Number(holder.slice("conn:".length)) as ConnId, download.pending.image))
+    return;
+  const { clients, declined } = (download.shortage ??= {
+    clients: new Set(),
+    declined: new Set(),
+    exhausted: new Set(),
+    arrivals: download.arrivals,
+    since: node.now.mono,
+    retryAt: node.now.mono,
+    isReported: false,
+    isAborting: false,
+  });
+  clients.add(holder);
+  for (const block of wanted) if (declined.size < DECLINED_MAX) declined.add(block);
+}
+
+/**
+ * Records that a source sent a block with the wrong hash. Multi-block responses are ignored, since the bad block is
+ * unknown.
+ */
+export function noteDamagedBlock(
+  node: NodeState,
+  download: Download,
+  { holder, slots }: Extract<DownloadDiskPurpose, { kind: "write" }>,
+): void {
+  if (slots.length === 1)
+    noteExhausted(
+      node,
+      download,
+      holder,
+      slots.map((slot) => download.blocks[slot] ?? 0),
+    );
+}
+
+function noteExhausted(
+  node: NodeState,
+  download: Download,
+  holder: BlockSourceId,
+  wanted: readonly number[],
+): void {
+  const { shortage } = download;
+  if (shortage === null || isPreparing(node, download, holder as Address)) return;
+  if (wanted.some((block) => shortage.declined.has(block))) shortage.exhausted.add(holder);
+}
+
+/** Returns true if the peer is still preparing its stage, in which case it may yet find the blocks on its own disk. */
+function isPreparing(node: NodeState, { path, pending, index }: Download, address: Address): boolean {
+  const progress = node.gossip.view.listed.get(address)?.currentPeer?.inProgress.get(path);
+  return index !== null && progress?.image === pending.image && progress.mask === 0;
+}
+
+/** Returns true if a connected client may have the missing data. This flag is gossiped to peers. */
+export function hasSupplyingClient(node: NodeState, { pending, shortage, sources }: Download): boolean {
+  const clients = clientsServing(node.receipts, pending.image);
+  return clients.some(
+    (conn) =>
+      shortage?.clients.has(`conn:${conn}`) !== true || sources.get(`conn:${conn}`)?.hasRefused !== true,
+  );
+}
+
+/** Returns retries of the requests for unavailable data, or aborts the download. Called on each periodic sweep. */
+export function checkShortage(
+  node: NodeState,
+  download: Download,
+  view: DownloadContext,
+): readonly DownloadOutput[] {
+  const { shortage, index } = download;
+  if (shortage === null) return [];
+  const { now } = view;
+  for (const block of shortage.declined)
+    if (block === INDEX_BLOCK ? index !== null : hasStored(download, block)) shortage.declined.delete(block);
+  if (shortage.arrivals !== download.arrivals || !isWaitingForData(node, download)) {
+    Object.assign(shortage, { arrivals: download.arrivals, since: now });
+    shortage.exhausted.clear();
+    withdrawReport(node, download, shortage);
+    return [];
+  }
+  const [missing] = shortage.declined;
+  if (
+    missing !== undefined &&
+    now - shortage.since >= REPORT_AFTER_MS &&
+    reportShortage(node, download, shortage, missing)
+  ) {
+    shortage.isAborting = true;
+    const reason = missing === INDEX_BLOCK ? "cant_fetch_index" : "cluster_abort_no_file_source";
+    return [{ kind: "aborted", download, reason }];
+  }
+  const idleMs = now - shortage.since;
+  const isRetryDue = now >= shortage.retryAt && idleMs >= RETRY_INTERVAL_MS && idleMs < RETRY_WINDOW_MS;
+  return isRetryDue ? retrySources(download, shortage, view) : [];
+}
+
+/**
+ * Updates the "no source" problem. Returns true if every source is exhausted, so that the download should be aborted.
+ */
+function reportShortage(
+  node: NodeState,
+  download: Download,
+  shortage: MissingDataEvidence,
+  missing: number,
+): boolean {
+  if (remainingSourceOf(node, download) !== null || hasSupplyingClient(node, download)) {
+    withdrawReport(node, download, shortage);
+    return false;
+  }
+  const undecided = undecidedPeers(node, download, shortage);
+  const hasUploader = clientsServing(node.receipts, download.pending.image).length > 0;
+  const subject = `download ${download.path}` as const;
+  const text = describeShortage(node, download, missing, undecided);
+  setProblem(node, subject, text);
+  reportExpiringProblem(node, subject, text); // keep it visible for a while after the abort
+  shortage.isReported = true;
+  return hasUploader && undecided.length === 0 && node.now.mono - shortage.since >= SHORTAGE_ABORT_MS;
+}
+
+/** Returns true if the download is waiting for the network, and not for the disk or the bandwidth limit. */
+function isWaitingForData({ downloads }: NodeState, download: Download): boolean {
+  const { phase } = download;
+  if (phase.kind === "asking") return true;
+  const isDiskBusy = isSearchingShiftedBlocks(download) || download.duplicates.running.size > 0;
+  return phase.kind === "blocks" && !isDiskBusy && downloads.pacing.throttledSince === null;
+}
+
+function withdrawReport(node: NodeState, { path }: Download, shortage: MissingDataEvidence): void {
+  if (shortage.isReported) clearExpiringProblem(node, `download ${path}`);
+  shortage.isReported = false;
+}
+
+/**
+ * Retries the client until it declines a missing block, and then probes each peer for that block. The scheduler would
+ * be too slow: its backoff can last half a minute, and it requests a different block from each source.
+ */
+function retrySources(
+  download: Download,
+  shortage: MissingDataEvidence,
+  view: DownloadContext,
+): readonly DownloadOutput[] {
+  shortage.retryAt = (view.now + RETRY_INTERVAL_MS) as MonoMs;
+  const [missing] = shortage.declined;
+  const actions: DownloadOutput[] = [];
+  for (const source of download.sources.values()) {
+    const isEligible = source.client === (missing === undefined);
+    if (!isEligible || source.inflight > 0 || shortage.exhausted.has(source.holder)) continue;
+    if (!source.client && source.mask === MASK_WHOLE) continue; // the scheduler is already using this source
+    if (missing !== undefined && missing !== INDEX_BLOCK)
+      actions.push(...probeSource(download, source, missing, view));
+    else if (source.hasRefused) retrySource(source, view.now);
+  }
+  return actions;
+}
+
+/** Returns the names of the servers that may still have the missing data. */
+function undecidedPeers(
+  node: NodeState,
+  download: Download,
+  { exhausted }: MissingDataEvidence,
+): readonly string[] {
+  const { view } = node.gossip;
+  return [...peersOf(view).filter(mayServePath(download.path)), ...unresponsiveAddressesOf(view)]
+    .filter(({ address }) => !exhausted.has(address) || isPreparing(node, download, address))
+    .map(({ name }) => name);
+}
+
+function describeShortage(
+  node: NodeState,
+  download: Download,
+  missing: number,
+  undecided: readonly string[],
+): string {
+  const { index, path, pending } = download;
+  const missingItem =
+    index === null
+      ? "the index"
+      : `the file ${formatFileList([pathOf(index, locateBlock(index, missing).entry)])}`;
+  const isRetained = retainedAt(node.history, path).some(({ version }) => version.image === pending.image);
+  const localStatus = isRetained
+    ? "it is damaged or missing in the version that this server has retained"
+    : "this server has no intact copy";
+  const names = `${undecided.slice(0, NAMED_SERVERS_MAX).join(", ")}${undecided.length > NAMED_SERVERS_MAX ? ", ..." : ""}`;
+  const peers =
+    undecided.length === 0
+      ? "no other server has it"
+      : `no other server has supplied it (waiting for ${names})`;
+  const remedy = "upload the complete directory with `ciruela sync`, or choose another version";
+  return `no source for ${missingItem}: ${localStatus}, the client does not have it, and ${peers}; ${remedy}`;
+}

@@ -1,0 +1,122 @@
+/** Sends receipts to clients: notifications that an image was committed or aborted, on this server or on a peer. */
+import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
+import type { Peer } from "../../../gossip/peer-table.ts";
+import { hasPendingHook, hookReportOf } from "../../releases/hooks/persistent-state.ts";
+import type { HookReport } from "../../../core/model/hook-report.ts";
+import type { ConnId, ImageId, VPath } from "../../../core/model/ids.ts";
+import {
+  recordIfUnsent,
+  clientsServing,
+  lastUploadTimestamp,
+  receiptRecipients,
+} from "../../state/replication/receipts.ts";
+import { sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { mayRevealPath } from "../../cluster/auth/read-authorisation.ts";
+import type { Notification } from "../../../core/wire/messages/message.ts";
+import type { GossipMessage } from "../../../core/wire/packets/packet.ts";
+
+type ReceiptNotification = Extract<Notification, { type: "ReceivedImage" | "AbortedImage" }>;
+
+function receiptOf(node: NodeState, path: VPath, image: ImageId) {
+  const { machine, hostname } = node.config;
+  return { image, path, machine, hostname, forwarded: false } as const;
+}
+
+function notifyClient(
+  node: NodeState,
+  conn: ConnId,
+  receipt: ReceiptNotification,
+  hooks: HookReport | null,
+): void {
+  if (!mayRevealPath(node, conn, receipt.path)) return;
+  const notification =
+    hooks !== null && connSupports(node.connections, conn, "hooks") ? { ...receipt, hooks } : receipt;
+  sendRpcMessage(node.connections, conn, { kind: "notification", notification }, node.effects);
+}
+
+/**
+ * Abort reasons for which the `download PATH` problem has details worth sending, such as the size needed or the
+ * unavailable file.
+ */
+const REASONS_WITH_DETAIL: readonly string[] = [
+  "no_space",
+  "cluster_abort_no_file_source",
+  "cant_fetch_index",
+];
+
+export function notifyAborted(node: NodeState, path: VPath, image: ImageId, reason: string): void {
+  const hooks = hookReportOf(node, path, image);
+  const problem = REASONS_WITH_DETAIL.includes(reason)
+    ? node.problems.list.get(`download ${path}`)
+    : undefined;
+  for (const conn of clientsServing(node.receipts, image)) {
+    const detail =
+      problem !== undefined && connSupports(node.connections, conn, "hooks") ? { detail: problem } : {};
+    notifyClient(
+      node,
+      conn,
+      { type: "AbortedImage", ...receiptOf(node, path, image), reason, ...detail },
+      hooks,
+    );
+  }
+}
+
+/** Sends receipts for a committed image to the waiting clients, unless its `after` hook is still pending. */
+export function sendReceipts(node: NodeState, path: VPath, image: ImageId): void {
+  if (hasPendingHook(node, path, image)) return;
+  const hooks = hookReportOf(node, path, image);
+  for (const conn of receiptRecipients(node.receipts, path, image))
+    notifyClient(node, conn, { type: "ReceivedImage", ...receiptOf(node, path, image) }, hooks);
+}
+
+/** The hook results that a peer includes in its `Complete` message. */
+export type PeerHookResults = Pick<Extract<GossipMessage, { type: "Complete" }>, "hooks" | "timestamp">;
+
+/**
+ * Forwards a peer's receipt to the waiting clients. Returns false if it is stale for one of them: the client re-signed
+ * the image after a hook failed on the peer, and the peer has not yet reported the rerun.
+ */
+export function forwardReceipt(
+  node: NodeState,
+  peer: Peer,
+  path: VPath,
+  image: ImageId,
+  { hooks, timestamp }: PeerHookResults,
+): boolean {
+  const { machine, name: hostname } = peer;
+  let isCurrentForAll = true;
+  for (const conn of receiptRecipients(node.receipts, path, image)) {
+    if (timestamp !== undefined && timestamp < lastUploadTimestamp(node.receipts, conn, path)) {
+      isCurrentForAll = false;
+      continue;
+    }
+    const isFirst = recordIfUnsent(node.receipts, conn, path, image, machine);
+    // Forward a second receipt if it adds hook results, which the peer's first message may have lacked.
+    const addsHookResults =
+      hooks !== undefined && recordIfUnsent(node.receipts, conn, path, image, `hooks of ${machine}`);
+    if (!isFirst && !(addsHookResults && connSupports(node.connections, conn, "hooks"))) continue;
+    const receipt = { image, path, machine, hostname, forwarded: true } as const;
+    notifyClient(node, conn, { type: "ReceivedImage", ...receipt }, hooks ?? null);
+  }
+  return isCurrentForAll;
+}
+
+/**
+ * Notifies clients that a peer's hook rejected an image. Ignored if the image was re-signed since, as the peer may now
+ * accept it.
+ */
+export function forwardRejection(
+  node: NodeState,
+  peer: Peer,
+  { path, image, timestamp, reason, hooks }: Extract<GossipMessage, { type: "Refused" }>,
+): void {
+  const head = headOf(getEntry(node.catalog, path));
+  if (timestamp !== null && head?.image === image && head.timestamp > timestamp) return;
+  const { machine, name: hostname } = peer;
+  for (const conn of clientsServing(node.receipts, image)) {
+    if (!recordIfUnsent(node.receipts, conn, path, image, `refused ${machine}`)) continue;
+    const receipt = { image, path, machine, hostname, forwarded: true } as const;
+    notifyClient(node, conn, { type: "AbortedImage", ...receipt, reason }, hooks);
+  }
+}

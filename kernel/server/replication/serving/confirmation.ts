@@ -1,0 +1,27 @@
+/**
+ * Decides whether a server may confirm an image to a client, either directly in `GetIndexAt` or through a relay at
+ * `/confirmation/PATH/`.
+ */
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { hasPendingHook } from "../../releases/hooks/persistent-state.ts";
+import { type ImageId, levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
+import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
+
+/** Returns false while the image's `after` hook is pending, or while its copy is being verified or repaired. */
+export function mayConfirm(node: NodeState, path: VPath, image: ImageId): boolean {
+  return !hasPendingHook(node, path, image) && !isDamagedOrRechecking(node.scrub, path);
+}
+
+export function confirmationPage(
+  node: NodeState,
+  encodedPath: string,
+): { readonly path: VPath; readonly image: ImageId | null } | null {
+  const path = parseVPath(percentDecode(encodedPath.replace(/\/$/, "")));
+  if (path === null || levelOf(path) === 0) return null;
+  const { committed } = getEntry(node.catalog, path);
+  const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
+  return { path, image: isOnDisk && mayConfirm(node, path, committed.image) ? committed.image : null };
+}

@@ -1,0 +1,268 @@
+/**
+ * Handles requests from clients and peers: checks permissions, passes uploads to admission, and queues requests for
+ * indexes, blocks and listings behind flow control and the upload bandwidth limit.
+ */
+import { canariesIn } from "../../releases/canary/plans.ts";
+import { unreachable } from "../../../core/base/assert.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { directoryAt } from "../../../boundary/config.ts";
+import { type ConnId, levelOf } from "../../../core/model/ids.ts";
+import { MTIME_BYTES } from "../../../core/index/packed.ts";
+import { isPeerHost } from "../../../gossip/peer-table.ts";
+import { cachedIndex } from "../../../core/index/cache.ts";
+import { retainedAt } from "../../state/releases/history.ts";
+import { cachedListing, partOfListing } from "../../../reconciliation/listing-cache.ts";
+import { receiveUpload } from "../admission/admission.ts";
+import type { Upload } from "../../state/replication/admission.ts";
+import { watchPath } from "../../state/replication/receipts.ts";
+import { listedNames } from "../../state/maintenance/retention.ts";
+import {
+  acquireCredit,
+  INDEX_CREDIT_BYTES_MAX,
+  resumeNextParked,
+  stuckConnections,
+} from "../../../rpc/flow-control.ts";
+import {
+  responseBytesMaxOf,
+  beginIncomingRequest,
+  proofOf,
+  sendRpcMessage,
+  connSupports,
+} from "../../../rpc/connections.ts";
+import { reserveTransfer, availableBytesAt } from "../../../rpc/rate-limiter.ts";
+import { CREDIT_UNIT_BYTES, MTIMES_PER_RESPONSE } from "../../../core/wire/limits.ts";
+import { BUSY, type Request, type Response, TOO_MANY_REQUESTS } from "../../../core/wire/messages/message.ts";
+import { digestOfKeepList } from "../../../core/wire/files/state-file.ts";
+import { sendResponse, sendErrorResponse } from "./responses.ts";
+import { serveBlocks } from "./serve-blocks.ts";
+import { trimQueuedRequest, serveIndex } from "./serve-indexes.ts";
+import { handleChecksumRequest } from "./serve-checksums.ts";
+import { serveTimes } from "./serve-mtimes.ts";
+import type { Requester, BulkRequest, QueuedRequest } from "../../state/replication/serving.ts";
+import { type NodeState, logEvent } from "../../state/node-state.ts";
+import { MAY_NOT_READ, type AuthProof } from "../../../boundary/security-mode.ts";
+import { mayRead, mayUploadTo, hasFullAccess } from "../../cluster/auth/read-authorisation.ts";
+
+export function handleRequest(node: NodeState, conn: ConnId, id: number, message: Request): void {
+  const requester: Requester = { conn, request: id, credit: 0 };
+  if (!beginIncomingRequest(node.connections, conn)) {
+    const response: Response = { type: "Error", text: TOO_MANY_REQUESTS };
+    sendRpcMessage(node.connections, conn, { kind: "response", id, response }, node.effects);
+    return;
+  }
+  if (node.runtime.phase !== "running") return sendErrorResponse(node, requester, "not_running");
+  if (!isAllowed(node, conn, message)) return rejectUnauthorised(node, requester, message);
+  switch (message.type) {
+    case "AppendDir":
+    case "ReplaceDir": {
+      if (!watchPath(node.receipts, conn, message, node.config.limits))
+        return sendErrorResponse(node, requester, "too_many_watches");
+      const { path, image, timestamp, signatures, canary } = message;
+      const upload: Upload = {
+        origin: {
+          kind: "client",
+          conn,
+          request: id,
+          oldImage: message.type === "ReplaceDir" ? message.oldImage : null,
+        },
+        path,
+        mode: message.type === "AppendDir" ? "append" : "replace",
+        version: { timestamp, image, signatures },
+        ...(canary === undefined ? {} : { canary }),
+      };
+      return receiveUpload(node, upload);
+    }
+    case "GetSums":
+      return handleChecksumRequest(node, requester, message);
+    case "GetIndex":
+    case "GetIndexAt":
+    case "GetBlock":
+    case "GetBlocks":
+    case "GetTimes":
+    case "GetBaseDir": {
+      const credit = creditFor(message, responseBytesMaxOf(node.connections, conn));
+      const requesterKind = classifyRequester(node, conn);
+      const queued: QueuedRequest = {
+        requester: { ...requester, credit },
+        request: trimQueuedRequest(node, conn, requesterKind, message),
+        at: node.now.mono,
+      };
+      const isHeld = message.type !== "GetBaseDir" && !hasUploadAllowance(node);
+      const demand = { bytes: credit, imageBytes: prioritySizeOf(node, message), isHeld };
+      const decision = acquireCredit(node.serving.credit, conn, requesterKind, queued, demand);
+      if (decision === "now") serve(node, queued);
+      if (decision === "never") sendErrorResponse(node, requester, TOO_MANY_REQUESTS);
+      return;
+    }
+    default:
+      return unreachable(message);
+  }
+}
+
+/**
+ * Returns true if the connection is authorised for the request. In a closed cluster, reads and uploads each need
+ * permission.
+ */
+function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
+  const proof = proofOf(node.connections, conn);
+  switch (message.type) {
+    case "AppendDir":
+    case "ReplaceDir":
+      return mayUploadTo(node, proof, message.path);
+    case "GetIndexAt":
+    case "GetBaseDir":
+    case "GetBlocks":
+    case "GetTimes":
+      return mayRead(node, proof, message.path);
+    case "GetBlock":
+      return message.hint === null || mayRead(node, proof, message.hint.path);
+    case "GetIndex":
+      return hasFullAccess(node, proof) || isReadable(node, proof, message);
+    case "GetSums":
+      return hasFullAccess(node, proof); // only servers request checksums
+    default:
+      return unreachable(message);
+  }
+}
+
+/**
+ * Returns true if a client may read the index: it must belong to the live or a retained version of a path that the
+ * client may read.
+ */
+function isReadable(
+  node: NodeState,
+  proof: AuthProof | null,
+  { image, hint }: Extract<Request, { type: "GetIndex" }>,
+): boolean {
+  if (hint === null || levelOf(hint) < 1 || !mayRead(node, proof, hint)) return false;
+  const isLive = getEntry(node.catalog, hint).committed?.image === image;
+  return isLive || retainedAt(node.history, hint).some(({ version }) => version.image === image);
+}
+
+/** Rejects an unauthorised request without revealing anything about the directory or its servers. */
+function rejectUnauthorised(node: NodeState, requester: Requester, message: Request): void {
+  if (message.type !== "AppendDir" && message.type !== "ReplaceDir")
+    return sendErrorResponse(node, requester, MAY_NOT_READ);
+  const { type, path, image } = message;
+  const [reason, detail] = [
+    "signature_mismatch",
+    "the client has not authenticated with a key that is allowed to deploy to this path",
+  ];
+  const client = node.connections.conns.get(requester.conn)?.address;
+  logEvent(node, "upload_refused", {
+    path,
+    image,
+    reason,
+    detail,
+    ...(client === undefined ? {} : { client }),
+  });
+  sendResponse(node, requester, { type, accepted: false, reason, hosts: new Map() });
+}
+
+/** Returns the flow-control credit, in bytes, to reserve for a response whose size is not yet known. */
+function creditFor(message: BulkRequest, blocksBytesMax: number): number {
+  if (message.type === "GetIndex" || message.type === "GetIndexAt") return INDEX_CREDIT_BYTES_MAX;
+  if (message.type === "GetTimes") return MTIMES_PER_RESPONSE * MTIME_BYTES;
+  if (message.type !== "GetBlocks") return CREDIT_UNIT_BYTES;
+  return Math.min(message.blocks.length * CREDIT_UNIT_BYTES, blocksBytesMax);
+}
+
+/**
+ * Returns the image size by which a request is prioritised. Listings and indexes count as 0, since downloads start with
+ * them.
+ */
+function prioritySizeOf(node: NodeState, message: BulkRequest): number {
+  if (message.type !== "GetBlock" && message.type !== "GetBlocks") return 0;
+  const path = message.type === "GetBlocks" ? message.path : message.hint?.path;
+  if (path === undefined || levelOf(path) < 1) return Infinity;
+  const download = node.downloads.running.get(path);
+  const image = message.type === "GetBlocks" ? message.image : (download?.pending.image ?? null);
+  const downloadIndex = download?.pending.image === image ? download?.index : null;
+  const servedImage = image ?? getEntry(node.catalog, path).committed?.image;
+  const index =
+    downloadIndex ?? (servedImage === undefined ? null : cachedIndex(node.serving.indexes, servedImage));
+  return index?.totalBytes ?? Infinity;
+}
+
+function classifyRequester(node: NodeState, conn: ConnId): "stranger" | "peer" | "follower" {
+  const address = node.connections.conns.get(conn)?.address;
+  if (address === undefined || !isPeerHost(node.gossip.view, address)) return "stranger";
+  return connSupports(node.connections, conn, "follow") ? "follower" : "peer";
+}
+
+/** Closes connections that send requests but do not read the responses. Called once per gossip round. */
+export function closeStuckConnections(node: NodeState): void {
+  for (const conn of stuckConnections(node.serving.credit, node.now.mono))
+    node.effects.push({ kind: "close", conn });
+}
+
+/** Serves queued requests as far as flow-control credit and the upload bandwidth limit allow. */
+export function serveQueuedRequests(node: NodeState): void {
+  const { serving } = node;
+  const { credit } = serving;
+  serving.isThrottled = false;
+  if (credit.waiting.size === 0) return;
+  while (hasUploadAllowance(node)) {
+    const queued = resumeNextParked(credit);
+    if (queued === null) return;
+    serve(node, queued);
+  }
+  serving.isThrottled = true;
+}
+
+function hasUploadAllowance({ serving, config, now }: NodeState): boolean {
+  return availableBytesAt(serving.pace, config.settings.uploadRate, now.mono) > 0;
+}
+
+/**
+ * Returns true if a block request has been queued behind the bandwidth limit for too long. The requester tries another
+ * server after `requestMs`, so a late response would only take bandwidth from responses that are still wanted.
+ */
+function isExpired(node: NodeState, { requester, request: { type }, at }: QueuedRequest): boolean {
+  if (node.config.settings.uploadRate === null || (type !== "GetBlock" && type !== "GetBlocks")) return false;
+  return (
+    node.now.mono - at > node.config.limits.requestMs / 2 &&
+    connSupports(node.connections, requester.conn, "follow")
+  );
+}
+
+function serve(node: NodeState, queued: QueuedRequest): void {
+  const { requester, request: message } = queued;
+  reserveTransfer(node.serving.pace, requester.credit);
+  // Check again, because the user's permission may have been revoked while the request was queued.
+  if (!isAllowed(node, requester.conn, message)) return sendErrorResponse(node, requester, MAY_NOT_READ);
+  if (isExpired(node, queued)) return sendErrorResponse(node, requester, BUSY);
+  switch (message.type) {
+    case "GetIndex":
+    case "GetIndexAt":
+      return serveIndex(node, requester, message);
+    case "GetBlock":
+    case "GetBlocks":
+      return serveBlocks(node, requester, message);
+    case "GetTimes":
+      return serveTimes(node, requester, message);
+    case "GetBaseDir": {
+      const directory = directoryAt(node.config, message.path);
+      if (directory === undefined) return sendErrorResponse(node, requester, "No such config");
+      const listing =
+        message.part === undefined
+          ? cachedListing(node.serving.listings, node.catalog, message.path)
+          : partOfListing(node.catalog, message.path, message.part);
+      const { configHash } = directory;
+      const keepListHash = digestOfKeepList(listedNames(node.retention, message.path));
+      const canaries = connSupports(node.connections, requester.conn, "canary")
+        ? canariesIn(node, message.path)
+        : null;
+      const plans = canaries === null ? {} : { canaries }; // an empty map means that all releases have finished
+      return sendResponse(node, requester, {
+        type: "GetBaseDir",
+        configHash,
+        keepListHash,
+        listing,
+        ...plans,
+      });
+    }
+    default:
+      return unreachable(message);
+  }
+}

@@ -1,0 +1,55 @@
+/**
+ * Serves the weak block checksums that peers use to find moved data. They come from a running download, or are computed
+ * from a committed file.
+ */
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { directoryAt } from "../../../boundary/config.ts";
+import { serveChecksums } from "../../../block-scheduling/blocks/delta-transfer.ts";
+import { isPeerHost } from "../../../gossip/peer-table.ts";
+import { connSupports } from "../../../rpc/connections.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+import type { Request } from "../../../core/wire/messages/message.ts";
+import { sendResponse, sendErrorResponse } from "./responses.ts";
+import { schedulerView } from "../downloads/downloads.ts";
+import type { Requester } from "../../state/replication/serving.ts";
+import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
+
+/**
+ * Responds to a `GetSums` request. Only servers may send it, because one response can require reading 256 MiB from the
+ * disk.
+ */
+export function handleChecksumRequest(
+  node: NodeState,
+  requester: Requester,
+  { image, path, block }: Extract<Request, { type: "GetSums" }>,
+): void {
+  const address = node.connections.conns.get(requester.conn)?.address;
+  const isServer = address !== undefined && isPeerHost(node.gossip.view, address);
+  if (!isServer || !connSupports(node.connections, requester.conn, "moved-blocks"))
+    return sendErrorResponse(node, requester, "not for clients");
+  const directory = directoryAt(node.config, path);
+  if (directory !== undefined && getEntry(node.catalog, path).committed?.image === image) {
+    for (const waiting of node.runtime.operations.waiting.values())
+      if (waiting.kind === "serve_sums" && waiting.image === image && waiting.block === block)
+        return void waiting.requesters.push(requester);
+    const location = { path, root: directory.root };
+    const request = { kind: "sum_blocks", place: location, image, block } as const;
+    return requestDisk(node, { kind: "serve_sums", image, block, requesters: [requester] }, request);
+  }
+  const download = node.downloads.running.get(path);
+  if (download?.pending.image !== image) return sendErrorResponse(node, requester, "image not found");
+  const sums = serveChecksums(download, block, schedulerView(node));
+  const data = typeof sums === "string" ? null : sums;
+  sendResponse(node, requester, { type: "GetSums", data, isComing: sums === "coming" });
+}
+
+export function handleChecksumsRead(
+  node: NodeState,
+  { requesters }: Extract<PendingOperation, { kind: "serve_sums" }>,
+  result: DiskResult,
+): void {
+  const data = result.ok && result.value.kind === "sums" ? result.value.sums : null;
+  for (const requester of requesters)
+    if (data === null) sendErrorResponse(node, requester, result.ok ? "unexpected" : result.code);
+    else sendResponse(node, requester, { type: "GetSums", data, isComing: false });
+}

@@ -1,0 +1,114 @@
+/**
+ * Serves an image's index in one of three forms: the full text, a delta against an index that the requester has, or
+ * only its ID.
+ */
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { type ConnId, type ImageId, levelOf } from "../../../core/model/ids.ts";
+import { requestDisk, type NodeState } from "../../state/node-state.ts";
+import { hostListFor } from "./host-list.ts";
+import { connSupports } from "../../../rpc/connections.ts";
+import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+import { sendResponse, sendErrorResponse } from "./responses.ts";
+import type { Requester, BulkRequest, IndexQuery } from "../../state/replication/serving.ts";
+import { hasPendingHook } from "../../releases/hooks/persistent-state.ts";
+import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";
+
+const FOOTER_BYTES = 65;
+
+/**
+ * Strips the section checksums from an index request before it is queued, if they must not be kept. They use memory
+ * while queued, so an unlisted host may have them in only one request per connection. A requester without the
+ * `index-differences` feature gets the full text.
+ */
+export function trimQueuedRequest(
+  node: NodeState,
+  conn: ConnId,
+  requesterKind: string,
+  request: BulkRequest,
+): BulkRequest {
+  if (request.type !== "GetIndex" && request.type !== "GetIndexAt") return request;
+  const supportsDeltas = connSupports(node.connections, conn, "index-differences");
+  if (
+    supportsDeltas &&
+    (requesterKind !== "stranger" || node.connections.conns.get(conn)?.incomingRequests === 1)
+  )
+    return request;
+  if (request.type === "GetIndex") return { type: request.type, image: request.image, hint: request.hint };
+  return {
+    type: request.type,
+    path: request.path,
+    ...(supportsDeltas && request.idOnly === true ? { idOnly: true } : {}),
+  };
+}
+
+export function serveIndex(node: NodeState, requester: Requester, query: IndexQuery): void {
+  if (query.type === "GetIndex") {
+    const { image, sums } = query;
+    const waiting = { kind: "serve_index", requester, image, query } as const;
+    const text = downloadingIndexText(node, image);
+    // Read the index as text first. `handleIndexRead` falls back to raw bytes if the requester supports them.
+    if (text === null) return readIndex(node, waiting, true);
+    if (sums === undefined) return sendResponse(node, requester, { type: "GetIndex", data: text });
+    return requestDisk(node, waiting, { kind: "cut_index", text, sums });
+  }
+  const { path } = query;
+  // Return an error while the tree is missing. An index would claim that the image is here, and null that the path is
+  // empty.
+  if (sparseMetadataAt(node.catalog.sparse, path).isMissing)
+    return sendErrorResponse(node, requester, "image not on the disk");
+  const committed = levelOf(path) > 0 ? getEntry(node.catalog, path).committed : null;
+  if (committed !== null)
+    return readIndex(node, { kind: "serve_index", requester, image: committed.image, query }, false);
+  const hosts = hostListFor(node, requester.conn, path, { withAddresses: false });
+  sendResponse(node, requester, { type: "GetIndexAt", data: null, ...hosts });
+}
+
+type IndexRead = {
+  readonly kind: "serve_index";
+  readonly requester: Requester;
+  readonly image: ImageId;
+  readonly query: IndexQuery;
+};
+
+function readIndex(node: NodeState, waiting: IndexRead, isTextOnly: boolean): void {
+  const {
+    image,
+    query: { sums },
+  } = waiting;
+  const options = {
+    ...(isTextOnly ? ({ textOnly: true } as const) : {}),
+    ...(sums === undefined ? {} : { sums }),
+  };
+  requestDisk(node, waiting, { kind: "read_index", image, ...options });
+}
+
+export function handleIndexRead(node: NodeState, waiting: IndexRead, result: DiskResult): void {
+  const { requester, image, query } = waiting;
+  if (!result.ok && result.code === "index_not_text" && peerSupportsNonUtf8(node, requester.conn))
+    return readIndex(node, waiting, false);
+  const value = result.ok ? result.value : null;
+  const data = value?.kind === "bytes" || value?.kind === "difference" ? value.bytes : null;
+  const form = value?.kind === "difference" ? ({ isDifference: true } as const) : {};
+  if (query.type === "GetIndex") {
+    if (data === null) return sendErrorResponse(node, requester, "index not found");
+    return sendResponse(node, requester, { type: "GetIndex", data, ...form });
+  }
+  const hosts = hostListFor(node, requester.conn, query.path, { withAddresses: false });
+  const isUnready = hasPendingHook(node, query.path, image) || isDamagedOrRechecking(node.scrub, query.path);
+  const unconfirmedFlag = isUnready ? ({ isOwing: true } as const) : {};
+  // The last line of an index is its ID, and a delta ends with the same line.
+  const payload = query.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };
+  sendResponse(node, requester, { type: "GetIndexAt", ...hosts, ...payload, ...unconfirmedFlag });
+}
+
+/** Returns the in-memory index text of an image that is being downloaded, since it may not be on the disk yet. */
+function downloadingIndexText(
+  { downloads: { running, early } }: NodeState,
+  image: ImageId,
+): Uint8Array | null {
+  for (const { pending, index, text } of [...running.values(), ...early.values()])
+    if (pending.image === image && index !== null && text !== null) return text;
+  return null;
+}

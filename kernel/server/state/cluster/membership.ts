@@ -1,0 +1,123 @@
+/**
+ * The state of the membership module: the results of this server's TCP probes of its peers, which complement gossip.
+ */
+import type { VersionRank } from "../../../reconciliation/version.ts";
+import type { Address, Digest, ImageId, MachineId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
+
+export type MembershipState = {
+  /** A random ID for this process, shown as "run" on the status page. It lets the server recognise its own page. */
+  readonly incarnationId: string;
+  /** The addresses in the peer list that lead to this server itself. */
+  readonly ownAddresses: Set<Address>;
+  /** The process last seen on the status page of each listed address whose machine ID we have had to verify. */
+  readonly incarnations: Map<Address, PeerIncarnation>;
+  readonly clocks: PeerClocks;
+  /** Whether each peer runs 0.6.12. Peers are probed only when an image has a file name that is not UTF-8. */
+  readonly peerVersions: Map<Address, PeerVersion>;
+  /**
+   * The digests of config lists that we do not have, by peer address. Each list is fetched from the peer's status page.
+   */
+  readonly unknownConfigs: Map<Address, { readonly digest: Digest; readonly isInFlight: boolean }>;
+  /**
+   * The number of failure detector probes in flight, followed by the address at which the next round of pings starts.
+   */
+  probesInFlight: number;
+  pingCursor: string;
+  /** Silent peers that are not reported individually, because another problem already explains their silence. */
+  readonly explainedSilences: Set<Address>;
+  /** When a status page last arrived from any other server. */
+  lastPageAt: MonoMs;
+  /** Recent downloads of 0.6.12 peers, keyed by address and path. */
+  readonly legacyDownloads: Map<string, LegacyDownload>;
+};
+
+/** The latest download that a 0.6.12 peer reported for a path. It may have ended since. */
+export type LegacyDownload = {
+  readonly address: Address;
+  readonly path: VPath;
+  image: ImageId;
+  /** When the peer last reported the download as running. */
+  seenAt: MonoMs;
+  /** Since when this server has had neither a copy nor a download of the image. Null while it has either. */
+  droppedAt: MonoMs | null;
+  /** Earliest time for the next attempt to push our version. */
+  pushAt: MonoMs;
+  /** Our newest version that needs no further push: the peer has it, has a newer one, or rejected it permanently. */
+  pushed: VersionRank | null;
+};
+
+/**
+ * Identifies a request to a 0.6.12 peer. `version` is the version being pushed, or null for the preceding listing
+ * request.
+ */
+export type LegacyPushTag = {
+  readonly kind: "legacy_push";
+  readonly key: string;
+  readonly version: VersionRank | null;
+};
+
+/**
+ * One process of a server, identified by the "run" field of its status page, and the period during which we observed
+ * it.
+ */
+export type PeerIncarnation = {
+  readonly machine: MachineId;
+  /** The random process ID. Empty for 0.6.12, which reports none. */
+  readonly id: string;
+  readonly since: MonoMs;
+  readonly until: MonoMs;
+};
+
+/** The result of probing whether a server runs this implementation or 0.6.12. */
+export type PeerVersion = {
+  /** True for this implementation, false for 0.6.12, and null until the first response. */
+  isOurs: boolean | null;
+  /** When the last probe was sent. The result can go stale, because the server at an address may be replaced. */
+  probedAt: MonoMs;
+  isInFlight: boolean;
+  /** When a connection with the server's host last opened or closed, which invalidates earlier probes. */
+  invalidatedAt: MonoMs;
+};
+
+/** Clock samples from a few peers, for detecting skew. */
+export type PeerClocks = {
+  /** For each sampled peer, the offset of its wall clock from our monotonic clock, and when the sample was taken. */
+  readonly samples: Map<MachineId, { readonly offset: number; readonly at: MonoMs }>;
+  probeAt: MonoMs;
+  /** The skew in milliseconds that was last reported as a problem, or null while there is none. */
+  reportedSkewMs: number | null;
+};
+
+/** An outstanding request for a peer's status page. `kind` is its purpose, where "dialect" means version detection. */
+export type MembershipOperation = {
+  readonly kind:
+    | "identity"
+    | "dialect"
+    /** A failure detector probe of a peer that sends no packets or does not respond over TCP. */
+    | "silent"
+    | "clock"
+    | "configs";
+  readonly address: Address;
+};
+
+const FIRST_CLOCK_PROBE_MS = 2_000;
+
+export function createMembershipState(now: Now, incarnationId: string): MembershipState {
+  return {
+    incarnationId,
+    ownAddresses: new Set(),
+    incarnations: new Map(),
+    clocks: {
+      samples: new Map(),
+      probeAt: (now.mono + FIRST_CLOCK_PROBE_MS) as MonoMs,
+      reportedSkewMs: null,
+    },
+    peerVersions: new Map(),
+    unknownConfigs: new Map(),
+    probesInFlight: 0,
+    pingCursor: "",
+    explainedSilences: new Set(),
+    lastPageAt: now.mono,
+    legacyDownloads: new Map(),
+  };
+}

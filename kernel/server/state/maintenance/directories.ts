@@ -1,0 +1,72 @@
+/** State of the directories that the server serves or is scanning in order to serve. */
+import type { DirectoryConfig } from "../../../boundary/config.ts";
+import type { Digest, MonoMs, VPath } from "../../../core/model/ids.ts";
+import type { DirectoryInventory } from "../../../storage/disk-requests.ts";
+import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
+import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
+
+export type DirectoriesState = {
+  /** Virtual paths (`/key`) of the configured directories. `digest` is their hash, which peers compare in gossip. */
+  paths: ReadonlySet<VPath>;
+  digest: Digest;
+  /** True if the names in `upload-keys` have been checked against the available keys. */
+  areKeysChecked: boolean;
+  /** True if the previous process shut down cleanly. Null until startup has read the database. */
+  wasClean: boolean | null;
+  /** The directories of a reloaded configuration, until all of them are served. Null if no reload is in progress. */
+  wanted: readonly DirectoryConfig[] | null;
+  /** The disk error that prevents each directory from being served, by directory key. */
+  readonly failures: Map<string, ScanFailure>;
+  /** Scan results of directories that are not served yet, by directory key. */
+  readonly scans: Map<string, DirectoryScan>;
+  /** Directories that could not be scanned completely. They may hold images that are missing from the catalog. */
+  readonly partlyRead: Map<string, PartlyReadDirectory>;
+  /** True while the re-check of a startup problem is in flight. */
+  isChecking: boolean;
+};
+
+export type DirectoryScan = {
+  readonly directory: DirectoryConfig;
+  readonly inventory: DirectoryInventory;
+  /** Number of scan attempts so far. */
+  readonly scans: number;
+  /** Time of the next scan attempt, or `SCAN_FINISHED` if the scan is final. */
+  readonly at: MonoMs;
+};
+/** A directory with read errors: when they began, and when to rescan it if none of its images are known. */
+export type PartlyReadDirectory = {
+  readonly since: MonoMs;
+  readonly rescanAt: MonoMs;
+  readonly unread: DirectoryInventory["unread"];
+  /**
+   * Set once a readability check succeeds. The directory is then rescanned even if some of its images are being served.
+   */
+  readonly isReadable?: true;
+};
+export const SCAN_FINISHED = Infinity as MonoMs;
+
+export type ScanFailure = { readonly code: string; readonly detail: string };
+
+export type DirectoriesOperation =
+  | { readonly kind: "recover" }
+  | { readonly kind: "check_start"; readonly check: StartCheck }
+  | { readonly kind: "adopt"; readonly directory: DirectoryConfig };
+
+export function createDirectoriesState(directories: readonly DirectoryConfig[]): DirectoriesState {
+  const paths = directoryPathsOf(directories);
+  return {
+    paths: new Set(paths),
+    digest: digestOfConfigList(paths),
+    areKeysChecked: false,
+    wasClean: null,
+    wanted: null,
+    failures: new Map(),
+    scans: new Map(),
+    partlyRead: new Map(),
+    isChecking: false,
+  };
+}
+
+export function directoryPathsOf(directories: readonly DirectoryConfig[]): readonly VPath[] {
+  return directories.map(({ key }) => `/${key}` as VPath);
+}

@@ -1,0 +1,255 @@
+/** State of garbage collection: trees and indexes awaiting deletion, disk space accounting, and transfer counters. */
+import type { VersionRank } from "../../../reconciliation/version.ts";
+import type { DirectoryConfig, Limits } from "../../../boundary/config.ts";
+import type { DiskSpace } from "../../../boundary/event.ts";
+import type { ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
+import type { PackedIndex } from "../../../core/index/packed.ts";
+import type { ImageRemoval } from "./retention.ts";
+import type { RootName } from "../../../storage/io/syscall-types.ts";
+import type {
+  FileGenerations,
+  InheritedEntries,
+  SpareTree,
+} from "../../../storage/reuse/file-generations.ts";
+import type { DiskRequest, TransferCounters } from "../../../storage/disk-requests.ts";
+
+export type GcState = {
+  readonly oldTrees: OldTree[];
+  /** Recycling state of each path with a large image (see `gc/tree-recycling.ts`), least recently updated first. */
+  readonly lineages: Map<VPath, TreeLineage>;
+  readonly successors: Map<VPath, RecyclingDownload>;
+  readonly failedCleanups: FailedCleanup[];
+  /** Image removals that failed partway, each with the time of its next retry. */
+  readonly failedRemovals: { readonly waiting: RemovalOperation; readonly at: MonoMs }[];
+  /** Root directories whose disks are full. Null stands for the database directory. */
+  fullRoots: ReadonlySet<RootName | null>;
+  readonly space: SpaceAccounting;
+  /** Last seen file-system identity of each root directory, used to detect that it was replaced. */
+  readonly identities: Map<RootName, string>;
+  /**
+   * State of index garbage collection. Null (disabled) if a state file was unreadable, since its image may use any
+   * index.
+   */
+  indexGc: IndexGcState | null;
+  /**
+   * Images whose commit failed and was not retried. Each may be on disk at its path until another version is committed.
+   */
+  readonly uncertainCommits: Map<VPath, ImageId>;
+  /**
+   * Directories removed from the configuration while they held images. Their indexes are unknown, so index collection
+   * pauses until they return.
+   */
+  readonly unservedKeys: Set<string>;
+  transfer: TransferCounters;
+  /** Transfer counters accumulated before this process started. */
+  transferAtStart: TransferCounters;
+  isTransferDirty: boolean;
+};
+
+export type OldTree = {
+  readonly path: VPath;
+  readonly directory: DirectoryConfig;
+  readonly stage: string;
+  readonly at: MonoMs;
+};
+
+/** Recycling state of a path: the live version that this process committed, and the trees that it replaced. */
+export type TreeLineage = {
+  readonly image: ImageId;
+  readonly directory: DirectoryConfig;
+  readonly generations: FileGenerations;
+  /** Replaced trees that are in their grace period or retained, keyed by stage name. */
+  readonly replaced: Map<string, SpareTree>;
+  /** Spare trees in the order in which they are reused. An unused tree is deleted at `until`. */
+  readonly spares: { spare: SpareTree; until: MonoMs | null }[];
+};
+
+/** Recycling state of a running download of a large image. */
+export type RecyclingDownload = {
+  readonly stage: string;
+  /**
+   * Files reused from the spare tree. Set by the first `prepare_stage` result, and consumed by the request that
+   * finalises the stage.
+   */
+  readonly inherited: InheritedEntries | "awaited" | null;
+  /** File generations of the finalised stage: how many versions each file has been unchanged for. */
+  readonly ready: FileGenerations | null;
+};
+
+/** A disk request that deletes a tree. */
+export type CleanupRequest = Extract<DiskRequest, { kind: "delete_old" | "abort" }>;
+/** A deletion that failed. It is retried at `at`, which is infinite while the retry is in flight. */
+export type FailedCleanup = {
+  readonly what: string;
+  readonly request: CleanupRequest;
+  readonly tries: number;
+  readonly at: MonoMs;
+  readonly failure: { readonly code: string; readonly detail: string };
+};
+
+/** State of the garbage collection of unused indexes (see `gc/index-gc.ts`). */
+export type IndexGcState = {
+  /** Index directories still to be listed, used as a stack. Null if no collection pass is running. */
+  directories: string[] | null;
+  readonly waiting: ImageId[];
+  /** Number of disk requests in flight. */
+  inFlight: number;
+  nextAt: MonoMs;
+  /** Number of images removed since the last collection pass. */
+  removedImages: number;
+  /** Size of the indexes stored since the last pass. It estimates how many bytes of indexes have become unused. */
+  storedBytes: number;
+};
+
+export type RemovalOperation = ImageRemoval & {
+  readonly kind: "remove";
+  /** Stage name under which the removed tree is hidden until it is deleted. */
+  readonly stage: string;
+  /** Number of failed attempts so far. */
+  readonly tries: number;
+};
+
+export type GcOperation =
+  | { readonly kind: "revert_records"; readonly path: VPath }
+  | RemovalOperation
+  | {
+      readonly kind: "cleanup";
+      readonly what: string;
+      readonly path: VPath;
+      readonly request: CleanupRequest;
+      /** Number of failed attempts so far. */
+      readonly tries: number;
+    }
+  | { readonly kind: "trim_spare"; readonly path: VPath; readonly stage: string }
+  | { readonly kind: "list_index_folders" }
+  | { readonly kind: "list_indexes" }
+  | { readonly kind: "drop_index"; readonly image: ImageId }
+  | { readonly kind: "save" };
+
+/** Disk space reserved for one stage, in bytes. */
+export type SpaceReservation = {
+  /** Bytes reserved for missing blocks and for directories. */
+  blockBytes: number;
+  /** Bytes reserved for hard links that the commit replaces with copies. */
+  copyBytes: number;
+  /** Bytes provisionally reserved for copies while the stage is being prepared. They are released afterwards. */
+  advanceBytes: number;
+};
+
+/** Disk space accounting for downloads (see `gc/space-reservations.ts`). */
+type SpaceAccounting = {
+  /** The latest free-space measurement of each root directory. */
+  volumes: ReadonlyMap<DiskSpace["root"], DiskSpace>;
+  measuredAt: MonoMs;
+  /** Bytes per device that are reserved for downloads or were written since the last measurement. */
+  readonly chargedBytes: Map<string, number>;
+  /** Space reservations, keyed by stage name. */
+  readonly reservations: Map<string, SpaceReservation>;
+  /** Stages that did not fit on the disk. Each waits for a free-space measurement taken after the given time. */
+  readonly awaitingMeasurement: Map<string, MonoMs>;
+  /** Versions aborted for lack of space, with the number of bytes that each needs. */
+  readonly oversized: Map<
+    VPath,
+    { readonly version: VersionRank; readonly root: RootName; readonly bytes: number; readonly at: MonoMs }
+  >;
+};
+
+const ZERO_TRANSFER: TransferCounters = {
+  fetched: { bytes: 0, blocks: 0 },
+  reused: { bytes: 0, blocks: 0 },
+  linked: { bytes: 0, blocks: 0 },
+  served: { bytes: 0, blocks: 0 },
+};
+
+export function createGcState(now: Now, { indexCollectMs, indexCollectBytes }: Limits): GcState {
+  return {
+    oldTrees: [],
+    lineages: new Map(),
+    successors: new Map(),
+    failedCleanups: [],
+    failedRemovals: [],
+    fullRoots: new Set(),
+    space: {
+      volumes: new Map(),
+      measuredAt: now.mono,
+      chargedBytes: new Map(),
+      reservations: new Map(),
+      awaitingMeasurement: new Map(),
+      oversized: new Map(),
+    },
+    identities: new Map(),
+    indexGc: {
+      directories: null,
+      waiting: [],
+      inFlight: 0,
+      nextAt: (now.mono + indexCollectMs) as MonoMs,
+      removedImages: 0,
+      // Start near the collection threshold, because the previous process may have left almost that much garbage.
+      storedBytes: indexCollectBytes - (indexCollectBytes >> 3),
+    },
+    uncertainCommits: new Map(),
+    unservedKeys: new Set(),
+    transfer: ZERO_TRANSFER,
+    transferAtStart: ZERO_TRANSFER,
+    isTransferDirty: false,
+  };
+}
+
+export function scheduleRemovalRetry(
+  { failedRemovals }: GcState,
+  waiting: RemovalOperation,
+  at: MonoMs,
+): void {
+  failedRemovals.push({ waiting, at });
+}
+
+export function takeFailedRemovals({ failedRemovals }: GcState): GcState["failedRemovals"] {
+  return failedRemovals.splice(0);
+}
+
+/** Counts a removed image towards the next index collection, since its index may now be unused. */
+export function countRemovedImage({ indexGc }: GcState): void {
+  if (indexGc !== null) indexGc.removedImages += 1;
+}
+
+/**
+ * Counts a finished download towards the next index collection: either its index or the previous version's may now be
+ * unused.
+ */
+export function countStoredIndex({ indexGc }: GcState, { textBytes }: PackedIndex): void {
+  if (indexGc !== null) indexGc.storedBytes += Math.max(FILE_BYTES_MIN, textBytes);
+}
+const FILE_BYTES_MIN = 4_096; // a file occupies at least one disk block
+
+/** Pauses index collection while a directory is not served, because we cannot tell which indexes its images use. */
+export function pauseIndexGc({ unservedKeys }: GcState, directory: DirectoryConfig): void {
+  unservedKeys.add(layoutKeyOf(directory));
+}
+
+export function resumeIndexGc({ unservedKeys }: GcState, directory: DirectoryConfig): void {
+  unservedKeys.delete(layoutKeyOf(directory));
+}
+
+/** Identifies a directory by key and depth. Its state files are only found again if it returns with the same depth. */
+function layoutKeyOf({ key, numLevels }: DirectoryConfig): string {
+  return `${key} ${numLevels}`;
+}
+
+/** Disables index collection. Called when a state file is unreadable, because its image may use any index. */
+export function disableIndexGc(gc: GcState): void {
+  gc.indexGc = null;
+}
+
+/**
+ * Records the `image` that a failed commit may have left at the path (null for none). A successful commit clears the
+ * record.
+ */
+export function recordUncertainCommit(
+  { uncertainCommits: images }: GcState,
+  path: VPath,
+  image: ImageId | null,
+  isReplaced: boolean,
+): void {
+  if (isReplaced) images.delete(path);
+  else if (image !== null) images.set(path, image);
+}

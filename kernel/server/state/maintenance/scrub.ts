@@ -1,0 +1,123 @@
+/** State of scrubbing: the position in the current pass, and the images that are suspected of damage. */
+import type { ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";
+import type { PackedIndex } from "../../../core/index/packed.ts";
+import type { ScrubCursor } from "./scrub-cursor.ts";
+import type { Recheck } from "./scrub-rechecks.ts";
+
+export type ScrubState = {
+  /** Base directories that the current scrub pass has not reached yet, used as a stack. */
+  bases: VPath[];
+  /** Images still to scrub in the current base directory, plus any priority images, used as a stack. */
+  images: VPath[];
+  /** The last base directory that this pass queued for a second scrub, after finding damage in it. */
+  repeatedBase: VPath | null;
+  current: ScrubProgress | null;
+  /** Interrupted scrubs, which resume at the cursor once the path is idle again. Null means from the beginning. */
+  readonly postponed: Map<VPath, ScrubCursor | null>;
+  /** True while a scrub read is in flight. */
+  isReadInFlight: boolean;
+  /** When the next scrub pass over all images starts. */
+  nextAt: MonoMs;
+  /** Suspect images: those that are damaged, could not be read, or await a priority scrub. */
+  readonly damaged: Map<VPath, SuspectImage>;
+  /** Paths whose tree did not match the database at startup, and has not been verified since. */
+  readonly unidentified: Set<VPath>;
+  /** True if the last image started was a suspect. Suspects alternate with the images of the regular pass. */
+  wasSuspect: boolean;
+  /**
+   * Rate limiter for verifying re-uploaded images: when the blocks read so far would have been read at the normal scrub
+   * rate.
+   */
+  inlineBusyUntil: MonoMs;
+  /**
+   * Re-uploaded images that got a priority scrub, each with the time before which another upload does not trigger a
+   * second.
+   */
+  readonly priorityCooldowns: Map<VPath, MonoMs>;
+  readonly rechecks: Recheck[];
+};
+
+/**
+ * Progress of scrubbing one image. `index` is set by the first result and kept in memory, to avoid loading it for every
+ * read.
+ */
+export type ScrubProgress = {
+  readonly path: VPath;
+  readonly image: ImageId;
+  readonly index: PackedIndex | null;
+  readonly from: number;
+  /** The position at which to resume once the index is loaded. */
+  readonly cursor?: ScrubCursor;
+};
+
+/** An image that may be damaged, or is known to be if `isDamaged` is set. It is scrubbed again at `at`. */
+type SuspectImage = { readonly at: MonoMs; readonly isDamaged: boolean };
+
+export function createScrubState(now: MonoMs, afterMs: number): ScrubState {
+  return {
+    bases: [],
+    images: [],
+    repeatedBase: null,
+    current: null,
+    postponed: new Map(),
+    isReadInFlight: false,
+    nextAt: (now + afterMs) as MonoMs,
+    damaged: new Map(),
+    unidentified: new Set(),
+    wasSuspect: false,
+    inlineBusyUntil: now,
+    priorityCooldowns: new Map(),
+    rechecks: [],
+  };
+}
+
+/** Starts the next scrub pass immediately. Used after an unclean shutdown. */
+export function startScrubNow(state: ScrubState, now: MonoMs): void {
+  state.nextAt = now;
+}
+
+/** Scrubs these paths before all others, in the given order, because their trees may not match their state files. */
+export function scrubFirst(state: ScrubState, images: readonly VPath[]): void {
+  state.images = [...state.images, ...images.toReversed()];
+}
+
+/**
+ * Schedules a scrub of trees that may not hold the image that the database records, as after restoring either from a
+ * backup.
+ */
+export function scrubUnidentified(state: ScrubState, paths: readonly VPath[]): void {
+  for (const path of paths) state.unidentified.add(path);
+  scrubFirst(state, paths);
+}
+
+/** Scrubs these base directories before the others, because their content may have changed or disappeared. */
+export function scrubBases(state: ScrubState, bases: readonly VPath[]): void {
+  const prioritised = new Set(bases);
+  state.repeatedBase = null;
+  state.bases = [...state.bases.filter((each) => !prioritised.has(each)), ...bases];
+}
+
+/** Reschedules the next scrub of a suspect image, for example because its repair had to wait. */
+export function rescheduleScrub(state: ScrubState, path: VPath, at: MonoMs): void {
+  const suspect = state.damaged.get(path);
+  if (suspect !== undefined) state.damaged.set(path, { ...suspect, at });
+}
+
+/**
+ * Returns true if the stored copy is damaged or is being verified for an uploader, so that it must not be confirmed to
+ * clients.
+ */
+export function isDamagedOrRechecking(state: ScrubState, path: VPath): boolean {
+  return isKnownDamaged(state, path) || state.rechecks.some((each) => each.path === path);
+}
+
+export function isKnownDamaged(state: ScrubState, path: VPath): boolean {
+  return state.damaged.get(path)?.isDamaged === true;
+}
+
+/** Clears a path's scrub state after its image was downloaded again or removed. */
+export function clearScrubState(state: ScrubState, path: VPath): void {
+  state.damaged.delete(path);
+  state.unidentified.delete(path);
+  state.priorityCooldowns.delete(path);
+}

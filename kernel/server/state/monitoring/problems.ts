@@ -1,0 +1,71 @@
+/** The current problems that need an operator's attention, and which of them have been logged. */
+import type { MonoMs, Now } from "../../../core/model/ids.ts";
+import { type ProblemSubject, ProblemMap } from "../../../boundary/status/problem-catalog.ts";
+import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
+
+export type ProblemsState = {
+  readonly list: ProblemMap<string>;
+  readonly log: ProblemLogState;
+  /** Expiry times of the problems that last only while they keep being observed. */
+  readonly expiring: ProblemMap<ProblemExpiry>;
+  /** The findings that make up each `start:` problem. An entry is stale if its problem has been cleared. */
+  readonly startFindings: Map<ProblemSubject, readonly StartFinding[]>;
+};
+
+/**
+ * An issue found at startup. `check` tests whether it is fixed; it has failed `failures` times and runs again at
+ * `dueAt`.
+ */
+export type StartFinding = {
+  readonly text: string;
+  readonly check: StartCheck | null;
+  readonly failures: number;
+  readonly dueAt: MonoMs;
+};
+
+/**
+ * Lifetime of an expiring problem. `messageUntil` is when its current message expires, after which another cause may
+ * replace it.
+ */
+export type ProblemExpiry = { readonly since: MonoMs; readonly until: MonoMs; readonly messageUntil: MonoMs };
+
+/** Tracks which problems have been written to the log. */
+export type ProblemLogState = {
+  /** Problems that were raised, changed or cleared since they were last logged. */
+  readonly changed: Set<ProblemSubject>;
+  readonly logged: Map<ProblemSubject, LoggedProblem>;
+  /** Logged problems that were cleared but are not yet logged as resolved, oldest first. */
+  readonly cleared: Map<ProblemSubject, MonoMs>;
+};
+
+type LoggedProblem = {
+  readonly since: Now;
+  /** Messages already logged for this problem, with their numbers masked. */
+  readonly texts: string[];
+};
+
+/** Maximum number of problems of one kind. */
+const PROBLEMS_MAX = 1_000;
+
+export function createProblemsState(): ProblemsState {
+  return {
+    list: new ProblemMap(),
+    log: { changed: new Set(), logged: new Map(), cleared: new Map() },
+    expiring: new ProblemMap(),
+    startFindings: new Map(),
+  };
+}
+
+/** Raises or updates a problem, or clears it if `message` is null. Changes are logged by `problems/logging.ts`. */
+export function setProblem(
+  { problems }: { readonly problems: ProblemsState },
+  subject: ProblemSubject,
+  message: string | null,
+): void {
+  problems.expiring.delete(subject);
+  if (message === null) {
+    if (!problems.list.delete(subject)) return;
+  } else if (problems.list.hasCapacityFor(subject, PROBLEMS_MAX)) problems.list.set(subject, message);
+  else return;
+  problems.log.changed.add(subject);
+}

@@ -1,0 +1,76 @@
+/** State of the retained versions: replaced versions that stay on the disk, so that a rollback needs no download. */
+import type { Version } from "../../../reconciliation/version.ts";
+import type { DirectoryConfig } from "../../../boundary/config.ts";
+import type { ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
+
+export type HistoryState = {
+  /** Retained versions of each path, newest first. Paths without retained versions have no entry. */
+  readonly retained: Map<VPath, readonly RetainedVersion[]>;
+  /** Number of paths that retain each image. Index garbage collection must keep these images' indexes. */
+  readonly uses: Map<ImageId, number>;
+  /** A lowered `keep-versions` takes effect only after this time, since the settings file may be missing briefly. */
+  enforceLimitsFrom: MonoMs;
+  /** Estimates of reclaimable space, keyed by the stage of the download that needs it (see `history/eviction.ts`). */
+  readonly estimates: Map<string, ReclaimEstimate>;
+};
+
+/** Estimate of the disk space that deleting the retained versions in `stages` would free. */
+type ReclaimEstimate = {
+  readonly stages: ReadonlySet<string>;
+  /** Reclaimable bytes. Null while the disk request is in flight, and infinite if it failed. */
+  bytes: number | null;
+};
+
+const LIMIT_DECREASE_DELAY_MS = 60_000;
+
+export function delayVersionLimits({ history }: { readonly history: HistoryState }, now: Now): void {
+  history.enforceLimitsFrom = (now.mono + LIMIT_DECREASE_DELAY_MS) as MonoMs;
+}
+
+export type RetainedVersion = {
+  readonly version: Version;
+  readonly directory: DirectoryConfig;
+  /** The stage name under which the retained tree is stored. */
+  readonly stage: string;
+  /**
+   * True if a user or a failed canary release rolled this version back. It is not a rollback target until it is
+   * uploaded again.
+   */
+  readonly isTakenBack: boolean;
+  /** Set if this server's `after` hook failed for the version. */
+  readonly hasFailed?: true;
+};
+
+export type HistoryOperation =
+  | { readonly kind: "keep_version"; readonly path: VPath; readonly stage: string }
+  | { readonly kind: "count_reclaimable"; readonly estimate: ReclaimEstimate }
+  | { readonly kind: "forget_version" };
+
+export function createHistoryState(): HistoryState {
+  return { retained: new Map(), uses: new Map(), enforceLimitsFrom: 0 as MonoMs, estimates: new Map() };
+}
+
+export function retainedAt({ retained }: HistoryState, path: VPath): readonly RetainedVersion[] {
+  return retained.get(path) ?? [];
+}
+
+export function isRetainedStage(state: HistoryState, path: VPath, stage: string): boolean {
+  return retainedAt(state, path).some((each) => each.stage === stage);
+}
+
+export function setRetainedVersions(
+  state: HistoryState,
+  path: VPath,
+  versions: readonly RetainedVersion[],
+): void {
+  for (const { version } of retainedAt(state, path)) adjustUseCount(state, version.image, -1);
+  for (const { version } of versions) adjustUseCount(state, version.image, 1);
+  if (versions.length === 0) state.retained.delete(path);
+  else state.retained.set(path, versions);
+}
+
+function adjustUseCount({ uses }: HistoryState, image: ImageId, delta: number): void {
+  const remaining = (uses.get(image) ?? 0) + delta;
+  if (remaining === 0) uses.delete(image);
+  else uses.set(image, remaining);
+}

@@ -1,0 +1,88 @@
+/** State of admission: the uploads that a server has received but not yet accepted or rejected. */
+import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
+import type { PendingUpload } from "../../../reconciliation/catalog.ts";
+import type { Version, UploadMode } from "../../../reconciliation/version.ts";
+import type { DirectoryConfig } from "../../../boundary/config.ts";
+import type { Address, ConnId, ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";
+import type { PublicKey } from "../../../signatures/public-key.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+
+/** The origin of an upload: a client's request, which needs a response, or an entry in a peer's listing. */
+export type UploadOrigin =
+  | {
+      readonly kind: "client";
+      readonly conn: ConnId;
+      readonly request: number;
+      readonly oldImage: ImageId | null;
+    }
+  | { readonly kind: "peer"; readonly address: Address; readonly listing: string };
+
+export type Upload = {
+  readonly origin: UploadOrigin;
+  readonly path: VPath;
+  readonly mode: UploadMode;
+  readonly version: Version;
+  /** The canary plan, if the version is to be released to some servers first. */
+  readonly canary?: CanaryPlan;
+};
+
+/** Identifies an upload during admission, so that verification and disk results can be matched to it. */
+export type UploadTicket = number;
+
+export type IncomingUpload = Upload & {
+  readonly ticket: UploadTicket;
+  readonly directory: DirectoryConfig;
+  /** Candidate signing keys, which are tried in batches. The first `tried` have been submitted for verification. */
+  readonly keys: readonly PublicKey[];
+  tried: number;
+  /** The batch of keys that is currently being verified. */
+  currentKeys: readonly PublicKey[];
+  /** The upload's valid signatures, each with the keys that verify it. */
+  readonly verified: { readonly signature: Uint8Array; readonly by: readonly PublicKey[] }[];
+};
+
+/** The change that is persisted when an upload is accepted. */
+export type AcceptedChange =
+  /** A new upload record. Its download replaces the download of `superseded`, if any. */
+  | { readonly kind: "promised"; readonly promised: PendingUpload; readonly superseded: PendingUpload | null }
+  /** The image is already committed or downloading, so at most its signatures change. */
+  | { readonly kind: "signatures"; readonly version: Version; readonly at: "committed" | "pending" };
+
+export type DiskFailure = Extract<DiskResult, { readonly ok: false }>;
+
+/** A path whose database files may differ from the catalog after a failed write (see `admission/revert-failed-writes.ts`). */
+export type PendingRevert = {
+  /** Stages of rejected uploads whose upload records may have reached the disk. */
+  readonly refusedStages: string[];
+  /** Images for which a rejected signature may have reached the disk. */
+  readonly resignedImages: ImageId[];
+  /** The latest disk error at this path. Null if the write succeeded but the upload was rejected afterwards. */
+  failure: DiskFailure | null;
+  attempts: number;
+  retryAt: MonoMs;
+  isRunning: boolean;
+  /** True if another write has failed since the running revert was issued, so that it must be repeated. */
+  isOutdated: boolean;
+};
+
+export type AdmissionState = {
+  readonly uploads: Map<UploadTicket, IncomingUpload>;
+  /** Queue of verified uploads for each path. Only the upload at the head is evaluated and stored. */
+  readonly queues: Map<VPath, UploadTicket[]>;
+  readonly storing: Map<UploadTicket, AcceptedChange>;
+  readonly reverts: Map<VPath, PendingRevert>;
+  /** Keys that recently signed uploads, most recent first. */
+  signers: readonly PublicKey[];
+  nextTicket: UploadTicket;
+};
+
+export function createAdmissionState(): AdmissionState {
+  return {
+    uploads: new Map(),
+    queues: new Map(),
+    storing: new Map(),
+    reverts: new Map(),
+    signers: [],
+    nextTicket: 1,
+  };
+}

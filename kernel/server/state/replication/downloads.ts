@@ -1,0 +1,106 @@
+/** State of a server's downloads, including block subscriptions, retry backoffs and the bandwidth limiter. */
+import { throttleLargeDownloads } from "../../../block-scheduling/download-priority.ts";
+import type { RecentBlockCache } from "../../../block-scheduling/blocks/block-cache.ts";
+import type {
+  DownloadRequestPurpose,
+  DownloadDiskPurpose,
+  Download,
+} from "../../../block-scheduling/download-state.ts";
+import type { Address, ConnId, ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
+import { createRateLimiter, type RateLimiter } from "../../../rpc/rate-limiter.ts";
+
+export type DownloadsState = {
+  readonly running: Map<VPath, Download>;
+  /** Downloads that started early, while their upload records are still being written. */
+  readonly early: Map<VPath, Download>;
+  /** Indexes pushed by clients, buffered while the signatures of their uploads are verified. */
+  readonly pushedIndexes: Map<ConnId, { readonly image: ImageId; readonly text: Uint8Array }>;
+  readonly subscriptions: BlockSubscriptions;
+  readonly recent: RecentBlockCache;
+  /** Recently aborted images, which are not downloaded again until their backoff expires. */
+  readonly backoffs: Map<string, RetryBackoff>;
+  readonly pacing: DownloadPacing;
+};
+
+type RetryBackoff = { readonly path: VPath; readonly timestamp: number; readonly until: MonoMs };
+
+/** State of the download bandwidth limiter. */
+type DownloadPacing = {
+  readonly pace: RateLimiter;
+  /** True if a download may be waiting to request blocks. */
+  isDue: boolean;
+  /** When the bandwidth limit started to throttle downloads. Null while they are not throttled. */
+  throttledSince: MonoMs | null;
+  /** Number of scheduling passes so far, used to give the largest download priority periodically. */
+  passes: number;
+};
+
+/** Block subscriptions between this server and peers that download the same images. */
+export type BlockSubscriptions = {
+  /** Our subscriptions to peers, keyed by the subscription number in the `FollowSubscription` message. */
+  readonly outgoing: Map<
+    number,
+    {
+      readonly conn: ConnId;
+      readonly address: Address;
+      readonly path: VPath;
+      readonly image: ImageId;
+      readonly stage: string;
+    }
+  >;
+  nextNumber: number;
+  /** Peers' subscriptions to our images: the subscription number of each connection, per image. */
+  readonly incoming: Map<ImageId, Map<ConnId, number>>;
+  /** When to announce new blocks to subscribers next. Null if there is nothing to announce. */
+  announceAt: MonoMs | null;
+};
+
+/** Identifies the download that an outstanding network request belongs to. */
+export type DownloadTag = {
+  readonly kind: "fetch";
+  readonly path: VPath;
+  readonly stage: string;
+  readonly purpose: DownloadRequestPurpose;
+};
+export type DownloadOperation = {
+  readonly kind: "fetch";
+  readonly path: VPath;
+  readonly stage: string;
+  readonly purpose: DownloadDiskPurpose;
+};
+
+export function createDownloadsState(): DownloadsState {
+  return {
+    running: new Map(),
+    early: new Map(),
+    pushedIndexes: new Map(),
+    subscriptions: { outgoing: new Map(), nextNumber: 1, incoming: new Map(), announceAt: null },
+    recent: new Map(),
+    backoffs: new Map(),
+    pacing: { pace: createRateLimiter(), isDue: false, throttledSince: null, passes: 0 },
+  };
+}
+
+/** Returns the download that writes to `stage`, or undefined if it has ended and the caller's response is stale. */
+export function findDownloadByStage(
+  { running, early }: DownloadsState,
+  path: VPath,
+  stage: string | undefined,
+): Download | undefined {
+  return [running.get(path), early.get(path)].find((each) => each?.pending.stage === stage);
+}
+
+export function endDownload({ running }: DownloadsState, { path }: Download): void {
+  running.delete(path);
+}
+
+/** Discards a client's buffered index once its upload is accepted or rejected, or its connection closes. */
+export function discardPushedIndex({ pushedIndexes }: DownloadsState, conn: ConnId): void {
+  pushedIndexes.delete(conn);
+}
+
+/** Prioritises bandwidth among the downloads: large images are throttled in favour of small ones. */
+export function prioritiseDownloads({ running, early }: DownloadsState, now: Now): void {
+  if (running.size + early.size > 0)
+    throttleLargeDownloads([...running.values(), ...early.values()], now.mono);
+}

@@ -1,0 +1,306 @@
+/**
+ * Commit: turns a stage into the visible image at its path, and its upload record into the state file.
+ *
+ *   finalise   set modes and times (`file-times.ts`), create empty files, then symbolic links
+ *   sync       sync the new files and every directory
+ *   verify     re-read data that may have been lost; this follows the sync, so that it sees what the disk has
+ *   switch     rename the stage, or atomically exchange it with the current tree; then sync the parent
+ *   record     raise the floor, rename the upload record to the state file, and sync their directory
+ *
+ * The first three steps skip entries that were moved from a spare tree (`reuse/recycle-tree.ts`), because an earlier commit covered
+ * them.
+ *
+ * A power failure at any point leaves either the complete old image or the complete new one. After the exchange, the
+ * replaced tree has the stage's name. A failed sync clears the dirty flags of the affected pages, so such a stage must
+ * never be reused. `docs/dev/architecture.md` explains the design.
+ */
+import { type ImageId, nameOf } from "../../core/model/ids.ts";
+import type { PackedIndex } from "../../core/index/packed.ts";
+import { versionOf, type UploadMode } from "../../reconciliation/version.ts";
+import type { VersionRef } from "../../core/wire/files/floor-file.ts";
+import type { SignedState } from "../../core/wire/signed-state.ts";
+import { decodeState } from "../../core/wire/files/state-file.ts";
+import { usingBase } from "../io/base-directory.ts";
+import { discardTree, readBoundedFile } from "../io/atomic-file.ts";
+import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
+import {
+  apart,
+  close,
+  openDirectory,
+  orElse,
+  rename,
+  root,
+  stat,
+  statName,
+  sync,
+  unless,
+  using,
+  usingPath,
+} from "../io/syscalls.ts";
+import { hiddenTreesOf } from "../reuse/restore-retained.ts";
+import type { FileGenerations } from "../reuse/file-generations.ts";
+import { type FileTimes, openPreviousDirectory, computeFileTimes } from "./file-times.ts";
+import { raiseFloor, readFloor } from "../database/replay-protection.ts";
+import { writeHookState } from "../database/hook-state.ts";
+import { loadIndex } from "../database/index-file.ts";
+import { STATE_BYTES_MAX, readUploadRecord } from "../database/state-files.ts";
+import {
+  foreignName,
+  imageName,
+  uploadRecordFile,
+  stageName,
+  stateFile,
+  statePathOf,
+} from "../io/on-disk-names.ts";
+import { finaliseStage } from "./finalise-stage.ts";
+import { StorageRefusal, refuse } from "../io/storage-error.ts";
+import type { DiskRequest, DiskValue } from "../disk-requests.ts";
+import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
+
+export type CommitRequest = DiskRequest<"commit">;
+type FinaliseRequest = DiskRequest<"ready_stage">;
+type UploadRecordRequest = DiskRequest<"put_promise">;
+
+export function* commitStage(
+  db: RootName,
+  request: CommitRequest,
+  largeBytes = SYNCFS_BYTES_MIN,
+): StorageRoutine<DiskValue> {
+  const { place, image } = request;
+  const index = yield* loadIndex(db, image);
+  if (request.mark !== undefined) yield* writeHookState(db, place.path, request.mark);
+  const descent = yield* usingPath(yield* root(db), statePathOf(place.path), (states) =>
+    commitPendingUpload(states, index, request, largeBytes),
+  );
+  return descent === null ? { kind: "done" } : { kind: "committed", descent };
+}
+
+/**
+ * Completes an interrupted first commit before a newer upload record overwrites its own. The earlier image may be at
+ * its path without a state file, and would then be mistaken for a foreign tree and preserved for an owner that does not
+ * exist.
+ */
+export function* finishInterruptedCommit(
+  db: RootName,
+  { place, mode }: UploadRecordRequest,
+): StorageRoutine<void> {
+  if (mode === "append") return; // An append never replaces the first image, so a missing state file does no harm.
+  const name = nameOf(place.path);
+  const finishIn = function* (states: Handle): StorageRoutine<void> {
+    if ((yield* unless("missing", statName(states, uploadRecordFile(name)))) === null) return;
+    if ((yield* unless("missing", statName(states, stateFile(name)))) !== null) return;
+    const earlier = yield* readUploadRecord(states, name);
+    if (earlier === null) return;
+    yield* usingBase(place, function* (base) {
+      if ((yield* unless("missing", statName(base, imageName(name)))) === null) return;
+      const index = yield* loadIndex(db, earlier.state.image);
+      if (yield* isDurableImage(base, imageName(name), index))
+        yield* recordCommit(base, states, name, earlier.state);
+    });
+  };
+  try {
+    yield* usingPath(yield* root(db), statePathOf(place.path), finishIn);
+  } catch (failure) {
+    // This step is best-effort: the newer upload is accepted even if it fails.
+    if (!(failure instanceof FsFailure || failure instanceof StorageRefusal)) throw failure;
+  }
+}
+
+type FinaliseResult = Omit<Extract<DiskValue, { kind: "ready" }>, "kind">;
+
+/** Finalises, syncs and verifies a stage without making it visible. */
+export function* finaliseWithoutCommit(
+  db: RootName,
+  request: FinaliseRequest,
+  largeBytes = SYNCFS_BYTES_MIN,
+): StorageRoutine<FinaliseResult> {
+  const { place, image, stage } = request;
+  const index = yield* loadIndex(db, image);
+  return yield* usingPath(yield* root(db), statePathOf(place.path), (states) =>
+    finaliseInStateDirectory(states),
+  );
+
+  function* finaliseInStateDirectory(states: Handle): StorageRoutine<FinaliseResult> {
+    const name = nameOf(place.path);
+    const pending = yield* readUploadRecord(states, name);
+    if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
+    const timesAfter = yield* loadFileTimesFactory(states, name, pending.state, request);
+    return yield* usingBase(place, function* (base) {
+      const finalised = yield* finaliseNamedStage(base, name, request, index, timesAfter, largeBytes);
+      if (finalised === null) return { isThere: true };
+      // Setting the stage directory's mtime was the last change, so its ctime is the time when the tree was complete.
+      return { isThere: false, at: (yield* statName(base, stageName(name, stage))).changedMs, ...finalised };
+    });
+  }
+}
+
+/**
+ * Use `syncfs` for stages of at least this size. Smaller ones are quick to re-read, and `syncfs` also waits for other
+ * processes' writes.
+ */
+const SYNCFS_BYTES_MIN = 8 * 1024 * 1024;
+
+function* commitPendingUpload(
+  states: Handle,
+  index: PackedIndex,
+  request: CommitRequest,
+  largeBytes: number,
+): StorageRoutine<FileGenerations | null> {
+  const { place, image } = request;
+  const name = nameOf(place.path);
+  const pending = yield* readUploadRecord(states, name);
+  // An earlier attempt has already renamed the upload record to the state file.
+  const isDone = pending === null && (yield* hasState(states, name, image));
+  if (isDone) {
+    yield* sync(states); // That attempt may have failed at this final sync.
+    return null;
+  }
+  if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
+  return yield* usingBase(place, (base) => commitIn(base, states, index, request, pending.state, largeBytes));
+}
+
+/** Computes the modification times for the stage's files, given the time of the tree that it replaces. */
+type FileTimesFactory = (before: number) => FileTimes;
+
+function* loadFileTimesFactory(
+  states: Handle,
+  name: string,
+  state: SignedState,
+  { wall }: Pick<CommitRequest, "wall">,
+): StorageRoutine<FileTimesFactory> {
+  const signed = versionOf(state)?.timestamp ?? wall;
+  const { treeTime } = yield* readFloor(states, name);
+  return (before) => computeFileTimes(signed, wall, Math.max(treeTime ?? 0, before));
+}
+
+function* commitIn(
+  base: Handle,
+  states: Handle,
+  index: PackedIndex,
+  request: CommitRequest,
+  state: SignedState,
+  largeBytes: number,
+): StorageRoutine<FileGenerations | null> {
+  const { place, stage, mode, again, isReady } = request;
+  const name = nameOf(place.path);
+  const hasStateFile = (yield* unless("missing", statName(states, stateFile(name)))) !== null;
+  const isInPlace = again && (yield* isDurableImage(base, imageName(name), index));
+  const timesAfter = yield* loadFileTimesFactory(states, name, state, request);
+  const finalise = finaliseNamedStage(base, name, request, index, timesAfter, largeBytes);
+  const finalised: FinalisedStage | null = isInPlace ? null : isReady === true ? {} : yield* finalise;
+  if (finalised !== null) yield* switchIntoPlace(base, name, stage, mode, hasStateFile, index);
+  // An earlier attempt may have stopped just after the exchange.
+  else if (!hasStateFile) yield* preserveForeignTree(base, name, stage);
+  yield* recordCommit(base, states, name, state);
+  return finalised?.descent ?? null;
+}
+
+/**
+ * Records the commit of an image that is at its path, and returns the new high-water mark. Recovery also uses this. The
+ * floor is raised first, so that a state file is never visible before the floor that identifies its tree.
+ */
+export function* recordCommit(
+  base: Handle,
+  states: Handle,
+  name: string,
+  state: SignedState,
+): StorageRoutine<VersionRef | null> {
+  yield* sync(base);
+  const version = versionOf(state);
+  const { modified } = yield* statName(base, imageName(name));
+  const floor = version === null ? null : yield* raiseFloor(states, name, version, modified);
+  yield* rename(states, uploadRecordFile(name), states, stateFile(name), "replace");
+  yield* sync(states);
+  return floor;
+}
+
+function* hasState(states: Handle, name: string, image: ImageId): StorageRoutine<boolean> {
+  const file = yield* readBoundedFile(states, stateFile(name), STATE_BYTES_MAX);
+  const state = file.kind === "bytes" ? decodeState(file.bytes) : null;
+  return state !== null && state.ok && state.value.image === image;
+}
+
+type FinalisedStage = { readonly descent?: FileGenerations };
+
+/**
+ * Finalises, syncs and verifies the stage. Returns null if an earlier attempt has already switched the image into
+ * place.
+ */
+function* finaliseNamedStage(
+  base: Handle,
+  name: string,
+  request: Pick<CommitRequest, "stage" | "comeback" | "inherited" | "copyBytesMax">,
+  index: PackedIndex,
+  timesAfter: (before: number) => FileTimes,
+  largeBytes: number,
+): StorageRoutine<FinalisedStage | null> {
+  const { stage, comeback, inherited = null, copyBytesMax = Infinity } = request;
+  const stageDirectory = stageName(name, stage);
+  const before = yield* openPreviousDirectory(base, imageName(name));
+  const hidden = comeback === undefined ? null : hiddenTreesOf(base, name, comeback);
+  try {
+    const times = timesAfter(before === null ? 0 : (yield* stat(before)).modified);
+    const descent = yield* using(openDirectory(base, stageDirectory), (dir) =>
+      apart(finaliseStage(dir, index, { times, before, largeBytes, hidden, inherited, copyBytesMax })),
+    );
+    return descent === null ? {} : { descent };
+  } catch (failure) {
+    const isIncomplete =
+      (failure instanceof StorageRefusal && failure.code === "stage_incomplete") ||
+      (failure instanceof FsFailure && (failure.code === "missing" || failure.code === "not_a_directory"));
+    if (isIncomplete) {
+      if (yield* isDurableImage(base, imageName(name), index)) return null;
+      if (failure instanceof FsFailure) refuse("stage_incomplete", failure.message);
+    }
+    if (failure instanceof FsFailure && isWriteLoss(failure)) {
+      const left = yield* orElse("left", discardTree(base, stageDirectory, name, stage));
+      if (left === "left") refuse("stage_unsynced", failure.message);
+    }
+    throw failure;
+  } finally {
+    if (before !== null) yield* close(before);
+  }
+}
+
+/**
+ * Makes the stage visible in one atomic step, even over a foreign tree, so that readers never find the path missing.
+ */
+function* switchIntoPlace(
+  base: Handle,
+  name: string,
+  stage: string,
+  mode: UploadMode,
+  hasStateFile: boolean,
+  index: PackedIndex,
+): StorageRoutine<void> {
+  const [stageDirectory, to] = [stageName(name, stage), imageName(name)];
+  if ((yield* unless("missing", statName(base, to))) === null) {
+    yield* rename(base, stageDirectory, base, to, "keep");
+    return;
+  }
+  if (!hasStateFile) {
+    // An earlier attempt switched the image into place but did not write the state file, so leave the image where it
+    // is.
+    if (yield* isDurableImage(base, to, index)) return;
+    if (mode === "append") refuse("already_exists", `${name} exists without an upload record`);
+  }
+  const swapped = yield* unless("unsupported", rename(base, stageDirectory, base, to, "exchange"));
+  if (swapped === null) refuse("exchange_unsupported", name);
+  if (hasStateFile) return;
+  try {
+    yield* preserveForeignTree(base, name, stage);
+  } catch (failure) {
+    // Undo the exchange. Under the stage's name, the foreign tree would be deleted as soon as a newer upload replaces
+    // this one.
+    yield* orElse(undefined, rename(base, stageDirectory, base, to, "exchange"));
+    throw failure;
+  }
+}
+
+/**
+ * Renames a replaced tree that had no state file from the stage's name to a foreign name, so that its owner can recover
+ * it. The rename becomes durable before the state file does; until then, recovery repeats it.
+ */
+export function* preserveForeignTree(base: Handle, name: string, stage: string): StorageRoutine<void> {
+  yield* unless("missing", rename(base, stageName(name, stage), base, foreignName(name, stage), "keep"));
+}

@@ -1,0 +1,123 @@
+/**
+ * Removes an image, writing its tombstone first.
+ *
+ *   recheck     the state file still has the version chosen for removal, and no upload is pending
+ *   tombstone   record the removal in the floor; from here on it is decided, even across a power failure
+ *   hide        rename the tree to a temporary name, and sync its parent
+ *   forget      delete the state file and sync its directory; then mark the tombstone as complete
+ *
+ * Like a replaced tree, the hidden tree is deleted later, because an application may still be reading it.
+ */
+import { type VPath, type ImageId, nameOf } from "../../core/model/ids.ts";
+import { versionOf } from "../../reconciliation/version.ts";
+import type { VersionRef, FloorFile } from "../../core/wire/files/floor-file.ts";
+import { decodeState } from "../../core/wire/files/state-file.ts";
+import { usingBase } from "../io/base-directory.ts";
+import { readBoundedFile } from "../io/atomic-file.ts";
+import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
+import { orElse, rename, root, statName, sync, unless, unlink, usingPath } from "../io/syscalls.ts";
+import { putFloor, writeTombstone, readFloor } from "../database/replay-protection.ts";
+import { STATE_BYTES_MAX, readUploadRecord } from "../database/state-files.ts";
+import { imageName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
+import { rejectIfContainsImages } from "../database/num-levels-conflicts.ts";
+import { refuse } from "../io/storage-error.ts";
+import type { DiskRequest } from "../disk-requests.ts";
+
+/**
+ * Removes the image at a path, and leaves its tree under the name of `stage`.
+ *
+ * Fails with `state_changed`, `images_of_other_levels` or `removal_begun`. Also fails with `missing` if the base
+ * directory does not exist, because its disk may not be mounted.
+ */
+export function* removeImage(
+  db: RootName,
+  { place, floor, stage }: DiskRequest<"remove">,
+): StorageRoutine<void> {
+  const { path } = place;
+  yield* usingPath(yield* root(db), statePathOf(path), (states) =>
+    usingBase(place, (base) => removeFrom(base, states, path, floor, stage)),
+  );
+}
+
+function* removeFrom(
+  base: Handle,
+  states: Handle,
+  path: VPath,
+  floor: VersionRef,
+  stage: string,
+): StorageRoutine<void> {
+  yield* recheckRemoval(states, path, floor);
+  const before = yield* readFloor(states, nameOf(path));
+  try {
+    yield* writeTombstone(states, nameOf(path), { ...floor, removing: true });
+    yield* finishRemoval(base, states, nameOf(path), floor, stage);
+  } catch (failure) {
+    if (!(failure instanceof FsFailure)) throw failure;
+    // Check whether the tree is still visible. If even this stat fails, the image may be gone, so the removal is
+    // retried.
+    if ((yield* orElse(null, statName(base, imageName(nameOf(path))))) !== null) {
+      // The image is untouched, so withdraw the tombstone: a keep list may name the image before the next attempt. If
+      // this write fails too, the next startup completes the removal.
+      yield* orElse(undefined, putFloor(states, nameOf(path), floorToRestore(before, floor)));
+      throw failure;
+    }
+    refuse("removal_begun", `${failure.code} (${failure.message})`);
+  }
+}
+
+/**
+ * Returns the floor to restore after a failed removal. An image from 0.6.12 has no floor, and an empty one cannot be
+ * written, so we record the image as published.
+ */
+function floorToRestore(before: FloorFile, { timestamp, image }: VersionRef): FloorFile {
+  if (before.removed !== null || before.published !== null) return before;
+  return { ...before, published: { timestamp, image } };
+}
+
+function* recheckRemoval(
+  states: Handle,
+  path: VPath,
+  { timestamp, image }: VersionRef,
+): StorageRoutine<void> {
+  const name = nameOf(path);
+  const contents = yield* readBoundedFile(states, stateFile(name), STATE_BYTES_MAX);
+  // An earlier attempt deleted the state file, and then failed at a later step.
+  if (contents.kind === "missing" && (yield* hasTombstone(states, name, timestamp, image))) return;
+  const state = contents.kind === "bytes" ? decodeState(contents.bytes) : null;
+  const version = state !== null && state.ok ? versionOf(state.value) : null;
+  if (version?.image !== image || version.timestamp !== timestamp)
+    refuse("state_changed", `${path} is no longer the version that was to be removed`);
+  yield* rejectIfContainsImages(states, path);
+  if ((yield* readUploadRecord(states, name)) !== null)
+    refuse("state_changed", `${path} is about to be replaced`);
+}
+
+function* hasTombstone(
+  states: Handle,
+  name: string,
+  timestamp: number,
+  image: ImageId,
+): StorageRoutine<boolean> {
+  const { removed } = yield* readFloor(states, name);
+  if (removed === null || (yield* readUploadRecord(states, name)) !== null) return false;
+  return removed.timestamp === timestamp && removed.image === image;
+}
+
+/**
+ * Hides the tree and deletes the state file. Recovery also calls this when it finds both a tombstone and the state
+ * file.
+ */
+export function* finishRemoval(
+  base: Handle,
+  states: Handle,
+  name: string,
+  floor: VersionRef,
+  stage: string,
+): StorageRoutine<void> {
+  if ((yield* unless("missing", statName(base, imageName(name)))) !== null)
+    yield* rename(base, imageName(name), base, stageName(name, stage), "keep");
+  yield* sync(base);
+  yield* unless("missing", unlink(states, stateFile(name)));
+  yield* sync(states);
+  yield* writeTombstone(states, name, { ...floor, removing: false });
+}

@@ -1,0 +1,35 @@
+/**
+ * The clean-shutdown marker: the file `clean` in the database shows that the previous process shut down in an orderly
+ * way. Startup must remove it before changing anything else.
+ */
+import { replaceFile } from "../io/atomic-file.ts";
+import {
+  type FileName,
+  FsFailure,
+  type Handle,
+  type RootName,
+  type StorageRoutine,
+} from "../io/syscall-types.ts";
+import { root, sync, unlink } from "../io/syscalls.ts";
+
+const FILE = "clean" as FileName;
+const TAG = "end";
+
+/**
+ * Durably removes the clean-shutdown marker, and returns true if it existed. Until it is written again, this process
+ * counts as having crashed.
+ */
+export function* takeCleanShutdownMarker(db: Handle): StorageRoutine<boolean> {
+  try {
+    yield* unlink(db, FILE);
+  } catch (failure) {
+    if (failure instanceof FsFailure && failure.code === "missing") return false;
+    throw failure;
+  }
+  yield* sync(db);
+  return true;
+}
+
+export function* writeCleanShutdownMarker(db: RootName): StorageRoutine<void> {
+  yield* replaceFile(yield* root(db), FILE, new Uint8Array(0), TAG);
+}

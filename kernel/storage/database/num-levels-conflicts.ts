@@ -1,0 +1,118 @@
+/**
+ * Protects images that were stored under a different `num-levels` setting.
+ *
+ * After that setting changes, an old image may occupy the path of a new parent directory, or an old parent directory
+ * the path of a new image. This module finds such images by their state files and upload records. The image that was
+ * recorded first is left untouched, and the conflicting request fails.
+ */
+import { type VPath, joinVPath, keyOf, nameOf, suffixOf } from "../../core/model/ids.ts";
+import { type ByteString, textOfByteString } from "../../core/base/text.ts";
+import type { FileName, Handle, StorageRoutine } from "../io/syscall-types.ts";
+import { checkpoint, list, openDirectory, statName, unless, using, usingMadePath } from "../io/syscalls.ts";
+import { imageName, uploadRecordFile, keyPathOf, stateFile } from "../io/on-disk-names.ts";
+import { refuse } from "../io/storage-error.ts";
+
+export type StateFileRole = { readonly name: ByteString; readonly of: "state" | "promised" | "floor" };
+
+const SUFFIXES = [
+  [".new.state", "promised"],
+  [".state", "state"],
+  [".floor", "floor"],
+] as const;
+
+export function stateFileRoleOf(file: FileName): StateFileRole | null {
+  if (file.startsWith(".")) return null;
+  for (const [suffix, of] of SUFFIXES) {
+    if (!file.endsWith(suffix)) continue;
+    const name = file.slice(0, -suffix.length);
+    return name === "" ? null : { name: name as ByteString, of };
+  }
+  return null;
+}
+
+/** Appends an on-disk name to a virtual path. Returns null if the result is not a valid path. */
+export function childPathOf(path: VPath, name: ByteString): VPath | null {
+  const text = textOfByteString(name);
+  return text === null ? null : joinVPath(path, text);
+}
+
+/** Returns the path of the image that this state file or upload record belongs to, or null for any other file. */
+export function recordedImageOf(path: VPath, file: FileName): VPath | null {
+  const role = stateFileRoleOf(file);
+  return role === null || role.of === "floor" ? null : childPathOf(path, role.name);
+}
+
+/**
+ * Returns the first image with a state file or upload record anywhere below `path`, whose state directory is `name`.
+ * Returns null if there is none.
+ */
+export function* findRecordedImageBelow(
+  dir: Handle,
+  name: FileName,
+  path: VPath,
+): StorageRoutine<VPath | null> {
+  const status = yield* unless("missing", statName(dir, name));
+  if (status?.kind !== "directory") return null;
+  return yield* using(openDirectory(dir, name), (handle) => findFirstRecordedImage(handle, path));
+}
+
+function* findFirstRecordedImage(dir: Handle, path: VPath): StorageRoutine<VPath | null> {
+  for (const name of yield* list(dir)) {
+    yield* checkpoint();
+    const { kind } = yield* statName(dir, name);
+    const inner = childPathOf(path, name);
+    let found: VPath | null = null;
+    if (kind === "file") found = recordedImageOf(path, name);
+    if (kind === "directory" && inner !== null)
+      found = yield* using(openDirectory(dir, name), (handle) => findFirstRecordedImage(handle, inner));
+    if (found !== null) return found;
+  }
+  return null;
+}
+
+/**
+ * Fails if the tree at this path contains images from another `num-levels`, which replacing or removing it would
+ * delete.
+ */
+export function* rejectIfContainsImages(states: Handle, path: VPath): StorageRoutine<void> {
+  const nested = yield* findRecordedImageBelow(states, imageName(nameOf(path)), path);
+  if (nested !== null) rejectLevelConflict(nested);
+}
+
+/**
+ * Runs `use` on an image's state directory, creating it and its ancestors if necessary. Fails if an ancestor is itself
+ * an image, because the new image would be written inside that image's tree.
+ */
+export function* usingStateDirectory<T>(
+  db: Handle,
+  path: VPath,
+  use: (states: Handle) => StorageRoutine<T>,
+): StorageRoutine<T> {
+  const ancestors = suffixOf(path).slice(0, -1);
+  return yield* usingMadePath(db, keyPathOf(path), (dir) =>
+    usingAncestors(dir, `/${keyOf(path)}`, ancestors, use),
+  );
+}
+
+function* usingAncestors<T>(
+  dir: Handle,
+  base: string,
+  [name, ...rest]: readonly string[],
+  use: (states: Handle) => StorageRoutine<T>,
+): StorageRoutine<T> {
+  if (name === undefined) return yield* use(dir);
+  const path = `${base}/${name}`;
+  // An old directory's name may be too long for the state file suffixes, in which case it cannot be an image.
+  if (yield* unless("name_too_long", hasStateOrUploadRecord(dir, name))) rejectLevelConflict(path);
+  return yield* usingMadePath(dir, [imageName(name)], (inner) => usingAncestors(inner, path, rest, use));
+}
+
+function* hasStateOrUploadRecord(dir: Handle, name: string): StorageRoutine<boolean> {
+  for (const file of [stateFile(name), uploadRecordFile(name)])
+    if ((yield* unless("missing", statName(dir, file)))?.kind === "file") return true;
+  return false;
+}
+
+function rejectLevelConflict(path: string): never {
+  refuse("images_of_other_levels", `${path} was stored before num-levels was changed`);
+}

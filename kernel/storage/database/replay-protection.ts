@@ -1,0 +1,70 @@
+/**
+ * Replay protection: reads and writes `NAME.floor`, which outlives the image and its state file.
+ *
+ * An old signature stays valid, so anyone who has seen it could resubmit it. To prevent that, the floor records two
+ * independent limits, which `reconciliation/conflict-resolution.ts` enforces:
+ *
+ * - The tombstone (`removed`) rejects the removed version and all older ones. The removed version itself may return if
+ *   the keep list names its path.
+ * - The high-water mark (`published`) rejects older versions of other images. `raiseFloor` never lowers it.
+ *
+ * Callers must hold the path's lock. `putFloor` is durable when it returns; `raiseFloor` is durable only after the
+ * caller syncs the directory.
+ */
+import { compareVersions } from "../../reconciliation/version.ts";
+import {
+  decodeFloor,
+  encodeFloor,
+  type VersionRef,
+  type FloorFile,
+  type Tombstone,
+} from "../../core/wire/files/floor-file.ts";
+import { putFile, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
+import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
+import { floorFile } from "../io/on-disk-names.ts";
+
+const FLOOR_BYTES_MAX = 4_096; // Two versions and a checksum take fewer than 250 bytes.
+const TAG = "floor";
+const EMPTY_FLOOR: FloorFile = { removed: null, published: null, treeTime: null };
+
+/** Reads the floor file of a path. A missing or corrupt file is treated as empty. */
+export function* readFloor(states: Handle, name: string): StorageRoutine<FloorFile> {
+  const file = yield* readBoundedFile(states, floorFile(name), FLOOR_BYTES_MAX);
+  const floor = file.kind === "bytes" ? decodeFloor(file.bytes) : null;
+  return floor?.ok === true ? floor.value : EMPTY_FLOOR;
+}
+
+/** Durably writes the tombstone and preserves the high-water mark. */
+export function* writeTombstone(states: Handle, name: string, removed: Tombstone): StorageRoutine<void> {
+  yield* putFloor(states, name, { ...(yield* readFloor(states, name)), removed });
+}
+
+/** Durably replaces the floor file of a path. */
+export function* putFloor(states: Handle, name: string, floor: FloorFile): StorageRoutine<void> {
+  yield* replaceFile(states, floorFile(name), encodeFloor(floor), TAG);
+}
+
+/**
+ * Raises the high-water mark to a version that is about to be recorded in the state file. It never lowers the mark,
+ * because a restored backup or another process may supply an older version.
+ *
+ * The write becomes durable when the caller syncs the directory for the state file. Until then, the upload record holds
+ * the same version.
+ *
+ * @param treeTime  modification time of the tree now at the path; null if the tree has not changed
+ * @returns the resulting high-water mark
+ */
+export function* raiseFloor(
+  states: Handle,
+  name: string,
+  version: VersionRef,
+  treeTime: number | null,
+): StorageRoutine<VersionRef> {
+  const before = yield* readFloor(states, name);
+  const isRaised = before.published === null || compareVersions(version, before.published) > 0;
+  const published = isRaised ? { timestamp: version.timestamp, image: version.image } : before.published;
+  const floor = { ...before, published, treeTime: treeTime ?? before.treeTime };
+  if (isRaised || floor.treeTime !== before.treeTime)
+    yield* putFile(states, floorFile(name), encodeFloor(floor), TAG);
+  return published;
+}

@@ -1,0 +1,145 @@
+/**
+ * Records of retained versions, which stay on disk after they are replaced.
+ *
+ * A commit leaves the replaced tree under its stage's name. A record in `history/KEY/` in the database marks that tree
+ * as retained, and holds its signatures.
+ *
+ *   retain   the tree already exists, then the record is written
+ *   drop     the record is deleted immediately, and the tree once applications have stopped reading it (`state-files.ts`)
+ *
+ * A power failure in between leaves a tree without a record or a record without a tree, and startup deletes either.
+ * Older releases ignore the records, and delete retained trees at startup.
+ */
+import { compareVPath, keyOf, nameOf, type VPath } from "../../core/model/ids.ts";
+import { decodeStateFile, encodeState } from "../../core/wire/files/state-file.ts";
+import { usingBase, usingBaseIfPresent } from "../io/base-directory.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import {
+  checkpoint,
+  list,
+  root,
+  statName,
+  unless,
+  sync,
+  unlink,
+  usingMadePath,
+  usingPath,
+} from "../io/syscalls.ts";
+import { removeEach, type UndeletedEntry } from "../recovery/leftover-cleanup.ts";
+import {
+  imageName,
+  parseTag,
+  retainedRecordFile,
+  retainedRecordsPathOf,
+  stageName,
+} from "../io/on-disk-names.ts";
+import { readBoundedFile, replaceFile } from "../io/atomic-file.ts";
+import { refuse } from "../io/storage-error.ts";
+import type { DiskRequest, RetainedTree, ImageLocation } from "../disk-requests.ts";
+
+/**
+ * Tag for the temporary file used to write a record. A fixed tag is safe because the path's lock excludes other
+ * writers.
+ */
+const TAG = "kept";
+/**
+ * Markers stored in the `mode` field of a retained version's record: it was rolled back, or its `after` hook failed.
+ * Older releases ignore them.
+ */
+const [ROLLED_BACK, AFTER_FAILED] = ["taken_back", "after_failed"] as const;
+const RECORD_BYTES_MAX = 64 * 1024; // Sixteen signatures and the longest path take less than 8 KiB.
+const FILES_PER_CHECKPOINT = 64;
+
+/**
+ * Durably records a replaced tree as a retained version. Fails with `stage_incomplete` if no tree has the stage's name.
+ */
+export function* retainVersion(db: RootName, request: DiskRequest<"keep_version">): StorageRoutine<void> {
+  const { place, state, stage, isTakenBack, hasFailed } = request;
+  const { path } = place;
+  if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
+    refuse("stage_incomplete", `${path} has no replaced version with the stage ID ${stage}`);
+  // A tree that was rolled back before its commit has never had its directory entry synced.
+  if (isTakenBack) yield* usingBase(place, sync);
+  const mode = isTakenBack ? ROLLED_BACK : hasFailed === true ? AFTER_FAILED : "replace";
+  const bytes = encodeState(path, state, { stage, mode });
+  yield* usingMadePath(yield* root(db), retainedRecordsPathOf(keyOf(path)), (records) =>
+    replaceFile(records, retainedRecordFile(path, stage), bytes, TAG),
+  );
+}
+
+/**
+ * Durably deletes the record of a retained version. The tree may remain for a while, and without the sync a restart
+ * could treat it as still retained.
+ */
+export function* deleteRetainedRecord(db: RootName, path: VPath, stage: string): StorageRoutine<void> {
+  yield* unless(
+    "missing",
+    usingPath(yield* root(db), retainedRecordsPathOf(keyOf(path)), function* (records) {
+      yield* unlink(records, retainedRecordFile(path, stage));
+      yield* sync(records);
+    }),
+  );
+}
+
+/**
+ * Reads the records of a configured directory's retained versions, sorted by path. Invalid files are deleted, or added
+ * to `undeleted` if that fails.
+ */
+export function* readRetainedRecords(
+  db: Handle,
+  key: string,
+  undeleted: UndeletedEntry[],
+): StorageRoutine<readonly RetainedTree[]> {
+  const found = yield* unless(
+    "missing",
+    usingPath(db, retainedRecordsPathOf(key), (records) => readAll(records, undeleted)),
+  );
+  return (found ?? []).toSorted((a, b) => compareVPath(a.path, b.path));
+}
+
+function* readAll(records: Handle, undeleted: UndeletedEntry[]): StorageRoutine<readonly RetainedTree[]> {
+  const found: RetainedTree[] = [];
+  for (const [at, file] of (yield* list(records)).entries()) {
+    if (at % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
+    const contents = yield* readBoundedFile(records, file, RECORD_BYTES_MAX);
+    const record = contents.kind === "bytes" ? decodeRecord(contents.bytes) : null;
+    if (record !== null && retainedRecordFile(record.path, record.stage) === file) found.push(record);
+    else undeleted.push(...(yield* removeEach(records, [file])));
+  }
+  return found;
+}
+
+function decodeRecord(bytes: Uint8Array): RetainedTree | null {
+  const file = decodeStateFile(bytes);
+  if (!file.ok) return null;
+  const { path, state, pending } = file.value;
+  const stage = parseTag(pending?.stage);
+  if (path === null || stage === null) return null;
+  const record = { path, state, stage, isTakenBack: pending?.mode === ROLLED_BACK };
+  return pending?.mode === AFTER_FAILED ? { ...record, hasFailed: true } : record;
+}
+
+/**
+ * Returns the records whose trees exist. A record without a tree is deleted, unless the path's current image is missing
+ * too, because then the file system may not be mounted.
+ */
+export function* filterRecordsWithTrees(
+  db: RootName,
+  images: RootName,
+  records: readonly RetainedTree[],
+): StorageRoutine<readonly RetainedTree[]> {
+  const found: RetainedTree[] = [];
+  for (const record of records) {
+    const { path, stage } = record;
+    const place: ImageLocation = { path, root: images };
+    if (yield* hasTree(place, stageName(nameOf(path), stage))) found.push(record);
+    else if (yield* hasTree(place, imageName(nameOf(path)))) yield* deleteRetainedRecord(db, path, stage);
+    yield* checkpoint();
+  }
+  return found;
+}
+
+function* hasTree(place: ImageLocation, name: FileName): StorageRoutine<boolean> {
+  const status = yield* usingBaseIfPresent(place, (base) => statName(base, name));
+  return status?.kind === "directory";
+}

@@ -1,0 +1,65 @@
+/**
+ * The file `time` in the database, which holds a recent wall-clock reading so that startup can detect a clock change.
+ *
+ * It is a CBOR map with the time in milliseconds since 1970 and a checksum of it. A corrupt file is ignored. The file
+ * also lists the directories whose keep list has ever been non-empty. An empty keep list is not trusted there, because
+ * its writer may have been interrupted.
+ */
+import { blake2b } from "@noble/hashes/blake2.js";
+import type { UnixMs } from "../../core/model/ids.ts";
+import { equalBytes } from "../../core/base/text.ts";
+import { type Cbor, decodeCbor, encodeCbor } from "../../core/wire/cbor/codec.ts";
+import { readBytes, readCborFields, readText, readUnsigned } from "../../core/wire/cbor/decoders.ts";
+import { readBoundedFile, replaceFile, moveToBackup } from "../io/atomic-file.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import { root } from "../io/syscalls.ts";
+import type { DiskRequest, PreviousRunState } from "../disk-requests.ts";
+
+export const TIME_FILE = "time" as FileName;
+const BYTES_MAX = 256 * 1024; // The time and checksum take under 50 bytes, and each directory name at most 255.
+const LISTED_MAX = 1_000; // Maximum number of directories with keep lists that the file records.
+const TAG = "clock";
+const CHECKSUM_BYTES = 16; // The checksum detects corruption, not tampering.
+
+export function* saveTime(db: RootName, { time, listed }: DiskRequest<"save_time">): StorageRoutine<void> {
+  const fields = new Map<string, Cbor>([
+    ["time", time],
+    ["check", checksumOf(time)],
+    ...(listed.length === 0 ? [] : ([["listed", listed.slice(0, LISTED_MAX)]] as const)),
+  ]);
+  yield* replaceFile(yield* root(db), TIME_FILE, encodeCbor(fields), TAG);
+}
+
+/**
+ * Reads the saved clock. A corrupt file is moved to a backup name, and null is returned. A missing file means that no
+ * server has run here.
+ */
+export function* loadTime(
+  db: Handle,
+  tag: string,
+  report: (what: string, backup: FileName) => void,
+): StorageRoutine<Pick<PreviousRunState, "ranUntil" | "listed"> | null> {
+  const contents = yield* readBoundedFile(db, TIME_FILE, BYTES_MAX);
+  if (contents.kind === "missing") return { ranUntil: null, listed: [] };
+  const read = contents.kind === "bytes" ? decodeTime(contents.bytes) : null;
+  if (read !== null) return read;
+  const backup = yield* moveToBackup(db, TIME_FILE, tag);
+  // The text before the colon becomes the problem's `about` field, which scripts may match, so keep it stable.
+  report(`when this server last ran is unreadable: kept as ${backup}`, backup);
+  return null;
+}
+
+function decodeTime(bytes: Uint8Array): Pick<PreviousRunState, "ranUntil" | "listed"> | null {
+  const decoded = decodeCbor(bytes, "refuse");
+  const fields = decoded.ok ? readCborFields(decoded.value) : null;
+  const time = readUnsigned(fields?.get("time"));
+  const checksum = readBytes(fields?.get("check"), CHECKSUM_BYTES);
+  if (time === null || checksum === null || !equalBytes(checksum, checksumOf(time))) return null;
+  const listed = fields?.get("listed");
+  const keys = Array.isArray(listed) ? (listed as readonly unknown[]).map(readText) : [];
+  return { ranUntil: time as UnixMs, listed: keys.filter((key) => key !== null) };
+}
+
+function checksumOf(time: number): Uint8Array {
+  return blake2b(encodeCbor(time), { dkLen: CHECKSUM_BYTES });
+}

@@ -1,0 +1,245 @@
+/**
+ * Reads and writes an image's state files: `NAME.state` for the committed version, and the upload record
+ * `NAME.new.state` for a pending upload.
+ *
+ * An upload record also stores its stage ID and upload mode. 0.6.12 ignores these two fields and does not write them.
+ */
+import { type VPath, nameOf } from "../../core/model/ids.ts";
+import { compareVersions, versionOf, type UploadMode } from "../../reconciliation/version.ts";
+import type { SignedState } from "../../core/wire/signed-state.ts";
+import {
+  decodeState,
+  decodeStateFile,
+  encodeState,
+  type StateFile,
+} from "../../core/wire/files/state-file.ts";
+import { type BoundedFileRead, discardTree, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import { raiseFloor } from "./replay-protection.ts";
+import {
+  link,
+  openFile,
+  orElse,
+  rename,
+  root,
+  statName,
+  sync,
+  unless,
+  unlink,
+  using,
+  usingMadePath,
+  usingPath,
+} from "../io/syscalls.ts";
+import {
+  imageName,
+  uploadRecordFile,
+  parseTag,
+  stageName,
+  stateFile,
+  statePathOf,
+  temporaryName,
+} from "../io/on-disk-names.ts";
+import { deleteRetainedRecord } from "./retained-versions.ts";
+import { rejectIfContainsImages, usingStateDirectory } from "./num-levels-conflicts.ts";
+import { refuse } from "../io/storage-error.ts";
+import type { CanaryPlan } from "../../core/model/canary-plan.ts";
+import { usingBaseIfPresent } from "../io/base-directory.ts";
+import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
+
+/**
+ * Size limit for a state file. It is generous because 0.6.12 appends about 80 bytes per upload and never trims the
+ * list.
+ */
+export const STATE_BYTES_MAX = 4 * 1024 * 1024;
+/**
+ * Tag for the temporary file used to replace a state file. A fixed tag is safe because the path's lock excludes other
+ * writers.
+ */
+const STATE_TAG = "state";
+/** Tag for the backup link to an upload record while it is being replaced. */
+const BACKUP_TAG = "before";
+
+export type StoredUploadRecord = {
+  readonly state: SignedState;
+  /** The ID of the stage for this upload, or null in a record written by 0.6.12. */
+  readonly stage: string | null;
+  readonly mode: UploadMode;
+  readonly canary?: CanaryPlan;
+};
+
+export function encodeUploadRecord(
+  path: VPath,
+  state: SignedState,
+  stage: string,
+  mode: UploadMode,
+  canary?: CanaryPlan,
+): Uint8Array {
+  return encodeState(path, state, { stage, mode }, canary);
+}
+
+export function decodeUploadRecord(bytes: Uint8Array): StoredUploadRecord | null {
+  const file = decodeStateFile(bytes);
+  return file.ok ? uploadRecordOf(file.value) : null;
+}
+
+export function uploadRecordOf({ state, pending, canary }: StateFile): StoredUploadRecord {
+  const stage = parseTag(pending?.stage);
+  const mode = stage !== null && pending?.mode === "append" ? "append" : "replace";
+  return { state, stage, mode, ...(canary === null ? {} : { canary }) };
+}
+
+/**
+ * Durably writes the upload record of an accepted upload.
+ *
+ * The catalog may be incomplete if startup could not read every state file, so the disk is checked as well:
+ * - A tree at the destination without a state file is foreign, and makes an append fail.
+ * - An older version never replaces an image on the disk. A state file whose image is missing does not block the
+ *   upload.
+ * - Images stored under another `num-levels` are never overwritten.
+ */
+export function* writeUploadRecord(db: RootName, request: UploadRecordRequest): StorageRoutine<void> {
+  yield* usingStateDirectory(yield* root(db), request.place.path, (dir) => writeUploadRecordIn(dir, request));
+}
+type UploadRecordRequest = DiskRequest<"put_promise">;
+
+function* writeUploadRecordIn(
+  dir: Handle,
+  { place, state, stage, mode, canary }: UploadRecordRequest,
+): StorageRoutine<void> {
+  const name = nameOf(place.path);
+  yield* rejectIfContainsImages(dir, place.path);
+  if (yield* imageExists(place)) yield* rejectConflictingTree(dir, place.path, state, mode);
+  const bytes = encodeUploadRecord(place.path, state, stage, mode, canary);
+  yield* restoreOnFailure(
+    dir,
+    uploadRecordFile(name),
+    replaceFile(dir, uploadRecordFile(name), bytes, stage),
+  );
+}
+
+/**
+ * Runs a routine that replaces `file`, and restores the old file if it fails, because the previously accepted upload is
+ * still in progress. Restoring is a rename, so it needs no write that could fail too.
+ */
+function* restoreOnFailure(dir: Handle, file: FileName, routine: StorageRoutine<void>): StorageRoutine<void> {
+  const backup = temporaryName(file, BACKUP_TAG);
+  const hasBackup = yield* orElse(false, linkBackup(dir, file, backup));
+  try {
+    yield* routine;
+  } catch (failure) {
+    if (hasBackup) yield* orElse(undefined, rename(dir, backup, dir, file, "replace"));
+    throw failure;
+  } finally {
+    // Renaming one hard link of a file over another leaves both names, so always remove the backup.
+    if (hasBackup) yield* orElse(undefined, unlink(dir, backup));
+  }
+}
+
+/**
+ * Creates a backup hard link to a file, replacing any backup left by a killed process. Returns false if the file does
+ * not exist.
+ */
+function* linkBackup(dir: Handle, file: FileName, name: FileName): StorageRoutine<boolean> {
+  if ((yield* unless("missing", statName(dir, file))) === null) return false;
+  yield* unless("missing", unlink(dir, name));
+  yield* using(openFile(dir, file), (handle) => link(handle, dir, name));
+  return true;
+}
+
+/** Rejects the upload if the existing tree at its path is newer, or is foreign and the upload is an append. */
+function* rejectConflictingTree(
+  dir: Handle,
+  path: VPath,
+  state: SignedState,
+  mode: UploadMode,
+): StorageRoutine<void> {
+  const name = nameOf(path);
+  if (mode === "append" && (yield* unless("missing", statName(dir, stateFile(name)))) === null)
+    refuse("already_exists", `${path} exists without an upload record`);
+  yield* rejectOlderVersion(dir, name, state);
+}
+
+function* rejectOlderVersion(dir: Handle, name: string, offered: SignedState): StorageRoutine<void> {
+  const contents = yield* readBoundedFile(dir, stateFile(name), STATE_BYTES_MAX);
+  const state = contents.kind === "bytes" ? decodeState(contents.bytes) : null;
+  const [stored, incoming] = [state?.ok === true ? versionOf(state.value) : null, versionOf(offered)];
+  if (stored !== null && incoming !== null && compareVersions(incoming, stored) < 0)
+    refuse("older_than_present", `the stored version has the timestamp ${stored.timestamp}`);
+}
+
+function* imageExists(place: ImageLocation): StorageRoutine<boolean> {
+  const status = yield* usingBaseIfPresent(place, (dir) => statName(dir, imageName(nameOf(place.path))));
+  return status !== null;
+}
+
+/**
+ * Writes the state file, and only then deletes the upload record that it supersedes, so that one of the two is on disk
+ * at all times.
+ */
+export function* putState(db: RootName, request: DiskRequest<"put_state">): StorageRoutine<void> {
+  const { path } = request.place;
+  yield* usingMadePath(yield* root(db), statePathOf(path), (dir) => replaceState(dir, path, request));
+}
+
+function* replaceState(
+  dir: Handle,
+  path: VPath,
+  { state, supersedes, canary }: DiskRequest<"put_state">,
+): StorageRoutine<void> {
+  const name = nameOf(path);
+  const version = versionOf(state);
+  if (version !== null) yield* raiseFloor(dir, name, version, null);
+  yield* replaceFile(dir, stateFile(name), encodeState(path, state, null, canary), STATE_TAG);
+  if (supersedes !== null) yield* deleteUploadRecord(dir, name, supersedes);
+}
+
+/** Reads the upload record of a path. Returns null if it is missing or corrupt. */
+export function* readUploadRecord(dir: Handle, name: string): StorageRoutine<StoredUploadRecord | null> {
+  const contents: BoundedFileRead = yield* readBoundedFile(dir, uploadRecordFile(name), STATE_BYTES_MAX);
+  return contents.kind === "bytes" ? decodeUploadRecord(contents.bytes) : null;
+}
+
+/**
+ * Aborts an upload: deletes its upload record, if that still names this stage, and then the stage. After a crash in
+ * between, startup deletes the orphaned stage.
+ */
+export function* abortUpload(db: RootName, { place, stage, isKept }: AbortRequest): StorageRoutine<void> {
+  const name = nameOf(place.path);
+  yield* unless(
+    "missing",
+    usingPath(yield* root(db), statePathOf(place.path), (dir) => deleteUploadRecord(dir, name, stage)),
+  );
+  if (isKept !== true) yield* discardStage(place, stage);
+}
+type AbortRequest = Omit<DiskRequest<"abort">, "kind">;
+
+/** Durably deletes the upload record, unless it now belongs to another stage. */
+function* deleteUploadRecord(dir: Handle, name: string, stage: string): StorageRoutine<void> {
+  const record = yield* readUploadRecord(dir, name);
+  if (record === null || (record.stage !== null && record.stage !== stage)) return;
+  yield* unlink(dir, uploadRecordFile(name));
+  yield* sync(dir);
+}
+
+/**
+ * Deletes a replaced tree and its retained-version record, if any. Fails if an upload record still refers to that
+ * stage.
+ */
+export function* deleteReplacedTree(
+  db: RootName,
+  { place, stage }: DiskRequest<"delete_old">,
+): StorageRoutine<void> {
+  const record = yield* unless(
+    "missing",
+    usingPath(yield* root(db), statePathOf(place.path), (dir) => readUploadRecord(dir, nameOf(place.path))),
+  );
+  if (record?.stage === stage) refuse("stage_incomplete", `${stage} is not committed`);
+  yield* deleteRetainedRecord(db, place.path, stage);
+  yield* discardStage(place, stage);
+}
+
+function* discardStage(place: ImageLocation, stage: string): StorageRoutine<void> {
+  const name = nameOf(place.path);
+  const discarded = usingBaseIfPresent(place, (dir) => discardTree(dir, stageName(name, stage), name, stage));
+  yield* unless("name_too_long", discarded); // If the derived names are too long, the stage was never created.
+}

@@ -1,0 +1,67 @@
+/**
+ * Persists the transfer counters across restarts, as a CBOR map of [bytes, blocks] pairs. They are only statistics, so
+ * lost counters restart at zero.
+ */
+import { type Cbor, decodeCbor, encodeCbor } from "../../core/wire/cbor/codec.ts";
+import { type CborFields, readCborFields, readUnsigned } from "../../core/wire/cbor/decoders.ts";
+import { readBoundedFile, replaceFile, moveToBackup } from "../io/atomic-file.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import { root } from "../io/syscalls.ts";
+import type { DataAmount, DiskRequest, TransferCounters } from "../disk-requests.ts";
+
+export const TRANSFER_FILE = "transfer" as FileName;
+const BYTES_MAX = 4096;
+const TAG = "counters";
+const ZERO_AMOUNT: DataAmount = { bytes: 0, blocks: 0 };
+export const NO_TRANSFER: TransferCounters = {
+  fetched: ZERO_AMOUNT,
+  reused: ZERO_AMOUNT,
+  linked: ZERO_AMOUNT,
+  served: ZERO_AMOUNT,
+};
+
+export function* saveTransfer(
+  db: RootName,
+  { transfer }: DiskRequest<"save_transfer">,
+): StorageRoutine<void> {
+  const { fetched, reused, linked, served } = transfer;
+  const cbor = new Map<string, Cbor>(
+    Object.entries({ fetched, reused, linked, served }).map(([name, { bytes, blocks }]) => [
+      name,
+      [bytes, blocks],
+    ]),
+  );
+  yield* replaceFile(yield* root(db), TRANSFER_FILE, encodeCbor(cbor), TAG);
+}
+
+export function* loadTransfer(
+  db: Handle,
+  tag: string,
+  report: (what: string, backup: FileName) => void,
+): StorageRoutine<TransferCounters> {
+  const contents = yield* readBoundedFile(db, TRANSFER_FILE, BYTES_MAX);
+  if (contents.kind === "missing") return NO_TRANSFER;
+  const transfer = contents.kind === "bytes" ? decodeTransfer(contents.bytes) : null;
+  if (transfer !== null) return transfer;
+  const backup = yield* moveToBackup(db, TRANSFER_FILE, tag);
+  // This text becomes the problem's `about` field, which scripts may match, so keep it stable.
+  report(`transfer counters unreadable, start at 0; kept as ${backup}`, backup);
+  return NO_TRANSFER;
+}
+
+function decodeTransfer(bytes: Uint8Array): TransferCounters | null {
+  const decoded = decodeCbor(bytes, "refuse");
+  const fields = decoded.ok ? readCborFields(decoded.value) : null;
+  if (fields === null) return null;
+  const [fetched, reused, linked, served] = ["fetched", "reused", "linked", "served"].map((name) =>
+    readAmount(fields, name),
+  );
+  return fetched && reused && linked && served ? { fetched, reused, linked, served } : null;
+}
+
+function readAmount(fields: CborFields, name: string): DataAmount | null {
+  const value = fields.get(name);
+  if (!Array.isArray(value) || value.length !== 2) return null;
+  const [bytes, blocks] = value.map(readUnsigned);
+  return typeof bytes === "number" && typeof blocks === "number" ? { bytes, blocks } : null;
+}

@@ -1,0 +1,577 @@
+/**
+ * The requests that the kernel sends to storage, and their results. Requests name images and stages, never file
+ * descriptors. Each request runs as one storage routine and produces one `DiskResult`.
+ *
+ * Request kinds and field names are frozen, so some use older terms:
+ *
+ *   place      location of an image            promise    upload record of a pending upload
+ *   kept       retained version                comeback   restore of a retained version
+ *   mark       hook state                      shelf      a client's scan cache
+ *   sums       weak or section checksums       stamps     stat fingerprints
+ *   descent    file ages of a tree             heritage   trees that a new stage can be built from
+ */
+import type { UploadMode } from "../reconciliation/version.ts";
+import type { BlockHash, ImageId, UnixMs, VPath } from "../core/model/ids.ts";
+import type { IndexBody } from "../core/index/builder.ts";
+import type { PackedIndex } from "../core/index/packed.ts";
+import type { ParsedIndexText } from "../core/index/format/incremental-parse.ts";
+import type { FileRange, HashedFileRanges } from "../core/index/blocks/file-ranges.ts";
+import type { ReusableIndexText } from "../core/index/format/print.ts";
+import type { ByteString } from "../core/base/text.ts";
+import type { VersionRef, Tombstone } from "../core/wire/files/floor-file.ts";
+import type { CanaryPlan } from "../core/model/canary-plan.ts";
+import type { PersistedHookState, PathHookState } from "../core/wire/files/hook-file.ts";
+import type { SignedState } from "../core/wire/signed-state.ts";
+import type { FsCode, RootName } from "./io/syscall-types.ts";
+import type {
+  FileGenerations,
+  RecyclingInput,
+  InheritedEntries,
+  CurrentVersionAges,
+  SpareTree,
+} from "./reuse/file-generations.ts";
+import type { DigestCacheLookup, ScanCacheLocation } from "./source/digest-cache.ts";
+import type { Observations } from "./source/stat-fingerprints.ts";
+import type { CheckedProblem, StartCheck } from "./recovery/startup-checks.ts";
+
+/** The location of an image: its virtual path, and the configured directory that contains it. */
+export type ImageLocation = { readonly path: VPath; readonly root: RootName };
+
+/** Describes a restore: the stage ID of the retained tree, and the stage IDs of all hidden trees of the same path. */
+export type RestoreSource = { readonly kept: string; readonly hidden: readonly string[] };
+
+export type DiskRequestKind = keyof DiskRequestFields;
+export type DiskRequest<Kind extends DiskRequestKind = DiskRequestKind> = {
+  [Each in Kind]: { readonly kind: Each } & Readonly<DiskRequestFields[Each]>;
+}[Kind];
+
+/** The fields of each kind of disk request. The table in `request-table.ts` defines how each kind runs. */
+type DiskRequestFields = {
+  /** Locks and reads the database at startup, before any other request. `keys` lists the configured directories. */
+  recover: { keys: readonly string[]; tag: string };
+  /**
+   * Recovers a configured directory and lists its images before it is served. No other request for its key may run at
+   * the same time.
+   */
+  adopt: {
+    key: string;
+    root: RootName;
+    numLevels: number;
+    /** A unique tag, used to name backups of corrupt files and the stage of an upload record written by 0.6.12. */
+    tag: string;
+    /**
+     * Leftover trees with at least this many entries are reported instead of deleted, because deleting them may take
+     * minutes.
+     */
+    leftEntriesMin?: number;
+  };
+  /** Succeeds if the cause of a startup problem is gone. `tag` is a unique tag for temporary names. */
+  check_start: { check: StartCheck; tag: string };
+  /**
+   * Writes the upload record, which makes an accepted upload durable. `stage` is the ID of the stage that will be
+   * created.
+   */
+  put_promise: {
+    place: ImageLocation;
+    state: SignedState;
+    stage: string;
+    mode: UploadMode;
+    /** The canary plan, which is stored with the version until another state file replaces it. */
+    canary?: CanaryPlan;
+  };
+  /**
+   * Stores new signatures for the committed image. `supersedes` is the stage ID of a pending upload that they make
+   * obsolete.
+   */
+  put_state: {
+    place: ImageLocation;
+    state: SignedState;
+    supersedes: string | null;
+    /** The canary plan of this version, while its canary release is in progress. */
+    canary?: CanaryPlan;
+  };
+  /**
+   * Undoes failed `put_promise` and `put_state` requests, restoring the catalog's values of `committed`, `pending` and
+   * `published`.
+   */
+  revert_records: {
+    place: ImageLocation;
+    committed: { readonly state: SignedState; readonly canary?: CanaryPlan } | null;
+    pending: Readonly<Omit<DiskRequestFields["put_promise"], "place">> | null;
+    published: VersionRef | null;
+    /** The stage IDs of refused uploads, whose upload records are deleted. */
+    refusedStages: readonly string[];
+    /** Images whose signatures are reset if they are later than those in the catalog. */
+    resignedImages: readonly ImageId[];
+  };
+  /**
+   * Verifies an index against its image ID, parses it and stores it durably. `like` names a similar stored index for
+   * incremental parsing.
+   */
+  store_index: { image: ImageId; text: Uint8Array; like?: ImageId };
+  /**
+   * Loads an index. If it is missing and `orSumsOf` names another index of at least `bytesMin` bytes, returns that
+   * index's section checksums instead.
+   */
+  load_index: { image: ImageId; orSumsOf?: { readonly like: ImageId; readonly bytesMin: number } };
+  /**
+   * Reads the text of an index for a peer. `textOnly` rejects an image with a non-UTF-8 path, as in `prepare_stage`.
+   * Given the peer's section checksums in `sums`, it returns a delta if that is shorter.
+   */
+  read_index: { image: ImageId; textOnly?: true; sums?: Uint8Array };
+  /** Computes the delta of an in-memory index text against the receiver's section checksums. */
+  cut_index: { text: Uint8Array; sums: Uint8Array };
+  /** Computes the section checksums of an index text. */
+  sum_index: { text: Uint8Array };
+  /** Applies a delta to a stored index or to an index text. The result is not verified. */
+  join_index: { like: ImageId | Uint8Array; difference: Uint8Array };
+  /** Lists the index subdirectories that exist, from `00` to `ff`. */
+  list_index_folders: object;
+  /** Lists the indexes in one index subdirectory (`00` to `ff`). */
+  list_indexes: { folder: string };
+  /** Deletes an index that is no longer referenced. */
+  drop_index: { image: ImageId };
+  /** Creates or resumes a stage, links reusable files into it, and returns which blocks it contains. */
+  prepare_stage: StagedImage & {
+    /** Committed images in the same base directory whose files may be linked, best match first. */
+    sources: readonly { readonly path: VPath; readonly image: ImageId }[];
+    /**
+     * If true, the existing stage is discarded, because its sync failed and its blocks can no longer be verified as
+     * durable.
+     */
+    afresh: boolean;
+    /** The stage ID of a retained version of this same image, whose files are linked into the new stage. */
+    kept?: string;
+    /** Set if the retained version is large, in which case its files are linked without being verified. */
+    isKeptTrusted?: true;
+    /** When restoring a retained version: the stage IDs of all hidden trees of this path. */
+    hidden?: RestoreSource["hidden"];
+    /** The current wall-clock time, used to predict which hard links the commit will have to copy. */
+    wall?: UnixMs;
+    /**
+     * For a large image: the version being replaced, and a spare tree whose unchanged parts are moved into the new
+     * stage.
+     */
+    heritage?: RecyclingInput;
+    /**
+     * Files missing at least this many bytes are returned as candidates for `find_moved`, if an older version of them
+     * exists locally.
+     */
+    movedBytesMin?: number;
+    /**
+     * Reserved disk space. Blocks are copied from other trees only if everything that the stage still needs fits into
+     * it.
+     */
+    copyBytesMax?: number;
+    /**
+     * Rejects an image with a non-UTF-8 path. Set if the cluster may contain a server that would crash on such a path.
+     */
+    textOnly?: true;
+  };
+  /** Verifies a received block against its hash, and writes it to its position in the stage. */
+  write_block: BlockData & StagedImage;
+  /** Verifies and writes a batch of blocks. If any block is wrong, none is written. */
+  write_blocks: BlockRanges & {
+    place: ImageLocation;
+    stage: string;
+    /** The expected hash of each block, 32 bytes each. */
+    hashes: Uint8Array;
+    /** The contents of the blocks, concatenated. */
+    bytes: Uint8Array;
+  };
+  /**
+   * Copies blocks to the positions of their duplicates within a stage. `counts` gives the number of destinations in
+   * `to` for each block.
+   */
+  repeat_blocks: BlockRanges & {
+    place: ImageLocation;
+    stage: string;
+    /** The expected hash of each block, 32 bytes each. */
+    hashes: Uint8Array;
+    counts: readonly number[];
+    to: Omit<BlockRanges, "lengths">;
+  };
+  /** Searches an older version of a file for wanted blocks at any offset, and copies them into the stage. */
+  find_moved: StagedImage & {
+    /** The number of the file's first block in the index. */
+    block: number;
+    older: OlderFile;
+    /**
+     * The weak checksum of each block of the file (`SUM_BYTES` each). `wanted` is a bitmap of the blocks to search for.
+     */
+    sums: Uint8Array;
+    wanted: Uint8Array;
+    /** After this many bytes of the older file without a match, only samples of it are searched. */
+    sampledAfterBytes: number;
+  };
+  /** Computes the weak checksums of up to `CHECKSUMS_PER_RESPONSE` blocks of a committed file, starting at `block`. */
+  sum_blocks: { place: ImageLocation; image: ImageId; block: number };
+  /** Computes the weak checksums of a range of a file in a client's source directory. */
+  sum_source: FileRange & { root: RootName };
+  /**
+   * Returns the modification times of up to `MTIMES_PER_RESPONSE` entries of a committed image, starting at `from`, as
+   * `MTIME_BYTES` bytes each.
+   */
+  list_times: { place: ImageLocation; image: ImageId; from: number };
+  /**
+   * Finalises, syncs and verifies a stage without making it visible, so that a check hook can inspect it before
+   * `commit`.
+   */
+  ready_stage: StagedImage & {
+    wall: UnixMs;
+    comeback?: RestoreSource;
+    inherited?: InheritedEntries;
+    copyBytesMax?: number;
+  };
+  /** Finalises, syncs and verifies a stage, switches it into place, and renames the upload record to the state file. */
+  commit: StagedImage & {
+    mode: UploadMode;
+    /** True for a retry. The image may already be at its path, with the replaced tree under the stage's name. */
+    again: boolean;
+    /** The current wall-clock time. Files are never dated far ahead of it. */
+    wall: UnixMs;
+    comeback?: RestoreSource;
+    /**
+     * For a large image: the value that `prepare_stage` returned, or empty lists. If set, the result includes the file
+     * ages (`descent`).
+     */
+    inherited?: InheritedEntries;
+    /** Disk space in bytes that is reserved for replacing hard links with copies. */
+    copyBytesMax?: number;
+    /** Set if `ready_stage` has finalised the stage and nothing has modified it since. */
+    isReady?: true;
+    /** The hook state to persist before the image becomes visible. */
+    mark?: PersistedHookState;
+  };
+  /**
+   * Finds the files that a hook has modified in a tree since a file system timestamp. `stage` is null for the visible
+   * image.
+   */
+  find_written: { place: ImageLocation; image: ImageId; stage: string | null; since: number };
+  put_mark: { place: ImageLocation; mark: PersistedHookState };
+  /** Reads the hook state of every path under one configured directory. */
+  read_marks: { key: string };
+  /**
+   * Lists changed files for a hook, one per line: `added`, `changed` or `removed`, then the escaped path. `before` is
+   * null if there is no previous image.
+   */
+  list_changes: { image: ImageId; before: ImageId | null };
+  /** Durably retains the tree that a commit replaced. `state` holds the signatures of that version. */
+  keep_version: {
+    place: ImageLocation;
+    state: SignedState;
+    stage: string;
+    isTakenBack: boolean;
+    hasFailed?: true;
+  };
+  /** Deletes the record of a retained version, so that a restart no longer finds it. `delete_old` deletes its tree. */
+  forget_version: { place: ImageLocation; stage: string };
+  /** Estimates the space that deleting all of these hidden trees would free. */
+  count_reclaimable: { root: RootName; trees: readonly { readonly path: VPath; readonly stage: string }[] };
+  /** Deletes the tree that a commit replaced, and its retained-version record if it has one. */
+  delete_old: { place: ImageLocation; stage: string };
+  /**
+   * Turns a large replaced tree into a spare tree, by deleting everything that it does not share with the current
+   * version, and its retained-version record.
+   */
+  trim_spare: { place: ImageLocation; spare: SpareTree; present: CurrentVersionAges };
+  /** Removes an expired image and writes its tombstone. Its tree stays under the name of `stage` until `delete_old`. */
+  remove: { place: ImageLocation; floor: VersionRef; stage: string };
+  /** Aborts an upload: deletes its upload record, and then its stage unless that is retained (`isKept`). */
+  abort: { place: ImageLocation; stage: string; isKept?: true };
+  read_block: FileRange & {
+    place: ImageLocation;
+    /** The ID of the stage to read from, or null for the committed tree. */
+    stage: string | null;
+  };
+  /** Reads and concatenates several blocks of one tree, stopping at the first block that cannot be read. */
+  read_blocks: BlockRanges & { place: ImageLocation; stage: string | null };
+  /**
+   * Compares the names, types, sizes, modes and symbolic links of a visible image with its index. The result includes
+   * the index.
+   */
+  scrub_shape: { place: ImageLocation; image: ImageId };
+  /** Verifies a batch of blocks of a visible image against their hashes. */
+  scrub_blocks: HashedFileRanges & { place: ImageLocation };
+  /** Persists the transfer counters, so that they survive a restart. */
+  save_transfer: { transfer: TransferCounters };
+  /** Persists a trusted wall-clock reading, so that the next startup can detect a clock change. */
+  save_time: { time: UnixMs; listed: PreviousRunState["listed"] };
+  /** Writes the clean-shutdown marker. Sent at shutdown, once no other write is in progress. */
+  mark_clean: object;
+  /**
+   * Lists an uploader's source directory without hashing any files. Hashes are filled in only from the scan cache
+   * (`shelf`).
+   */
+  walk: { root: RootName; shelf?: ScanCacheLocation };
+  /** Saves a fully hashed tree and its index text to the scan cache, for the next walk. */
+  keep_digests: { known: DigestCacheLookup; tree: IndexBody; text: Uint8Array };
+  /**
+   * Hashes the blocks of the entries [`from`, `to`) of a walked tree, skipping entries that are set to 1 in `found`.
+   */
+  digest_files: {
+    root: RootName;
+    tree: IndexBody;
+    from: number;
+    to: number;
+    found?: Uint8Array;
+    /** The stat fingerprints from the walk. A file whose inode or mtime differs is rejected. */
+    stamps?: Uint32Array;
+  };
+  /** Fails with `source_changed` unless the source directory still matches this hashed tree. */
+  verify_source: {
+    root: RootName;
+    tree: IndexBody;
+    observed: Observations;
+    skipped: readonly ByteString[];
+    /** If true, entries that matched the digest cache are not checked again. */
+    skipsCached: boolean;
+  };
+  /** Parses an index received from a client or server, and verifies it against the image ID in its own footer. */
+  check_index: { text: Uint8Array; like?: ImageId | ParsedIndexText };
+  /** Serialises the index of a fully hashed tree, and computes its image ID. */
+  seal_index: { tree: IndexBody; older?: ReusableIndexText };
+  /** Reads a block from a client's source directory. Fails if it no longer matches its hash. */
+  read_source: FileRange & { root: RootName; hash: BlockHash };
+  /**
+   * Reads and concatenates several source blocks, stopping at the first that is missing or changed. `hashes` has 32
+   * bytes per block.
+   */
+  read_sources: BlockRanges & {
+    root: RootName;
+    hashes: Uint8Array;
+    /** If true, the blocks are not verified here, because the caller checks their hashes. */
+    unchecked: boolean;
+  };
+  /** The three requests for a client's local copy of an image: write a block, finish the copy, or discard it. */
+  copy_block: BlockData & LocalCopyTarget;
+  finish_copy: LocalCopyTarget & { index: PackedIndex };
+  drop_copy: LocalCopyTarget;
+};
+
+/** Identifies an image and the stage in which it is assembled. */
+type StagedImage = { readonly place: ImageLocation; readonly image: ImageId; readonly stage: string };
+
+/** A received block, with its hash and its position in the tree. */
+export type BlockData = {
+  readonly file: ByteString;
+  readonly offset: number;
+  readonly hash: BlockHash;
+  readonly bytes: Uint8Array;
+};
+
+/**
+ * The positions of several blocks, as parallel arrays. Blocks of one file, and files of one directory, must be
+ * adjacent.
+ */
+export type BlockRanges = {
+  readonly files: readonly ByteString[];
+  readonly offsets: readonly number[];
+  readonly lengths: readonly number[];
+};
+
+/**
+ * The destination of a client's local copy: `name` in the directory `root`. It is assembled next to that name, in the
+ * stage `stage`.
+ */
+export type LocalCopyTarget = { readonly root: RootName; readonly name: string; readonly stage: string };
+
+/** Cumulative transfer counters since the database was created. They count only block payload. */
+export type TransferCounters = {
+  readonly fetched: DataAmount;
+  readonly reused: DataAmount;
+  readonly linked: DataAmount;
+  readonly served: DataAmount;
+};
+export type DataAmount = { readonly bytes: number; readonly blocks: number };
+
+export type DiskValue =
+  | ({ readonly kind: "recovered" } & PreviousRunState)
+  | ({ readonly kind: "adopted" } & DirectoryInventory)
+  /** The names of the index subdirectories, sorted. */
+  | { readonly kind: "folders"; readonly folders: readonly string[] }
+  | { readonly kind: "images"; readonly images: readonly ImageId[] }
+  | {
+      readonly kind: "tree";
+      readonly tree: IndexBody;
+      readonly skipped: readonly ByteString[];
+      readonly closed: readonly ByteString[];
+      readonly privileged?: readonly ByteString[];
+      readonly observed: Observations;
+      readonly known?: DigestCacheLookup;
+    }
+  | { readonly kind: "digests"; readonly hashes: Uint8Array }
+  | { readonly kind: "sealed"; readonly index: PackedIndex; readonly text: Uint8Array }
+  | { readonly kind: "done" }
+  /**
+   * The result of finalising a stage. `isThere` is true if an earlier attempt already made the image visible. Otherwise
+   * `at` is the file system time, in milliseconds, at which the tree was complete.
+   */
+  | {
+      readonly kind: "ready";
+      readonly isThere: boolean;
+      readonly at?: number;
+      readonly descent?: FileGenerations;
+    }
+  | { readonly kind: "committed"; readonly descent: FileGenerations }
+  | { readonly kind: "reclaimable"; readonly bytes: number }
+  | { readonly kind: "trimmed"; readonly stamps: Float64Array }
+  | ({ readonly kind: "written" } & ModifiedPaths)
+  | { readonly kind: "marks"; readonly marks: readonly PathHookState[] }
+  | { readonly kind: "index"; readonly index: PackedIndex }
+  | { readonly kind: "bytes"; readonly bytes: Uint8Array }
+  | { readonly kind: "difference"; readonly bytes: Uint8Array }
+  /** The result of a scrub step. `wrong` describes the first mismatch with the index, or is null if there is none. */
+  | { readonly kind: "shape"; readonly wrong: string | null; readonly index: PackedIndex }
+  | { readonly kind: "scrubbed"; readonly wrong: string | null }
+  /** Weak checksums (`SUM_BYTES` per block), or the section checksums of an index. */
+  | { readonly kind: "sums"; readonly sums: Uint8Array }
+  /** Bitmap of the file's blocks that the search found and copied into the stage. */
+  | { readonly kind: "found"; readonly found: Uint8Array }
+  /**
+   * A prepared stage. `stored` is a bitmap, least significant bit first, of the blocks that are present and verified.
+   */
+  | {
+      readonly kind: "stage";
+      readonly stored: Uint8Array;
+      /** The circular lists of identical blocks, from `duplicateBlockRings`. If absent, all blocks are treated as distinct. */
+      readonly rings?: Uint32Array;
+      /** The files worth searching for shifted blocks, if the request set `movedBytesMin`. */
+      readonly movable?: readonly DeltaCandidate[];
+      readonly linkedBlocks: number;
+      readonly linkedBytes: number;
+      readonly reusedBlocks: number;
+      readonly reusedBytes: number;
+      /** The size of the image currently at this path, if it was among the sources. */
+      readonly replacedBytes?: number;
+      /**
+       * The ages and recycled entries to pass to the commit. Set only for a new stage that was prepared with a
+       * `heritage`.
+       */
+      readonly inherited?: InheritedEntries;
+      /**
+       * Hard links that the commit will replace with copies. They are counted in neither `linkedBytes` nor
+       * `reusedBytes`.
+       */
+      readonly pendingCopies?: DataAmount & { readonly diskBytes: number };
+      /** Disk space needed for the directories that the stage did not have before this preparation. */
+      readonly directoryBytes?: number;
+      /** Other trees may have some of the missing blocks, but `copyBytesMax` was too low to copy them. */
+      readonly hasDeferredCopies?: true;
+    };
+
+/**
+ * Examples of what a hook modified: `files` that no longer match the index, and `others` that are not in the index at
+ * all.
+ */
+export type ModifiedPaths = { readonly files: readonly ByteString[]; readonly others: readonly ByteString[] };
+
+/** A file to search for shifted blocks, identified by its first block, and the location of its older version. */
+export type DeltaCandidate = { readonly block: number; readonly older: OlderFile };
+/** The location of a file in a committed image of the same base directory. */
+export type OlderFile = { readonly path: VPath; readonly image: ImageId; readonly file: ByteString };
+
+/** The state that the previous server process left in the database. */
+export type PreviousRunState = {
+  readonly transfer: TransferCounters;
+  /** True if the previous process shut down cleanly. */
+  readonly wasClean: boolean;
+  /**
+   * The previous process's last saved clock reading. Null if no server has run here, and "unknown" if the file is
+   * unreadable.
+   */
+  readonly ranUntil: UnixMs | "unknown" | null;
+  /** The directories whose keep list has ever been non-empty. */
+  readonly listed: readonly string[];
+} & Pick<DirectoryInventory, "problems" | "complete" | "checks">;
+
+/** A retained version, whose tree is stored under the name of this stage. */
+export type RetainedTree = {
+  readonly path: VPath;
+  readonly state: SignedState;
+  readonly stage: string;
+  readonly isTakenBack: boolean;
+  /** Set if the `after` hook failed for this version. */
+  readonly hasFailed?: true;
+};
+
+export type LeftoverTree = { readonly path: VPath; readonly stage: string };
+
+/** The images, retained versions and problems that recovery found in one configured directory. */
+export type DirectoryInventory = {
+  readonly found: readonly FoundImage[];
+  readonly kept: readonly RetainedTree[];
+  /** Large leftover trees that still have to be deleted. */
+  readonly left?: readonly LeftoverTree[];
+  readonly problems: readonly string[];
+  /**
+   * Descriptions of the parts that a possibly transient error made unreadable. If there are any, the directory's
+   * inventory is incomplete.
+   */
+  readonly unread: readonly { readonly key: string; readonly what: string }[];
+  /** For the entries of `problems` and `unread`, the checks that detect when their cause is gone. */
+  readonly checks?: readonly CheckedProblem[];
+  /**
+   * True if recovery has accounted for every state file, apart from `unread`, so that unreferenced indexes are safe to
+   * delete.
+   */
+  readonly complete: boolean;
+};
+
+export type FoundImage = {
+  readonly path: VPath;
+  readonly committed: SignedState | null;
+  /** True if the state file names a committed image but its tree is missing, so that it must be fetched again. */
+  readonly missing: boolean;
+  /**
+   * True if the tree is not the one last committed, for example after a backup was restored, so that it may hold
+   * another image.
+   */
+  readonly isOther: boolean;
+  readonly promised: {
+    readonly state: SignedState;
+    readonly stage: string;
+    readonly mode: UploadMode;
+    readonly canary?: CanaryPlan;
+  } | null;
+  /** The canary plan of the committed version, if its release had not finished. */
+  readonly canary?: CanaryPlan;
+  /**
+   * The tombstone of the last version removed here. If `removing` is set, recovery could not finish removing the
+   * committed image.
+   */
+  readonly floor: Tombstone | null;
+  /** The high-water mark: the newest version ever committed here, or null if no floor file records one. */
+  readonly published: VersionRef | null;
+};
+
+/**
+ * The result of a disk request. On failure, `code` is an operating system error (`FsCode`) or a storage error
+ * (`StorageCode`).
+ */
+export type DiskResult =
+  | { readonly ok: true; readonly value: DiskValue }
+  | { readonly ok: false; readonly code: FsCode | StorageCode; readonly detail: string };
+
+export type StorageCode =
+  | "already_exists" // A foreign tree occupies the destination of an append.
+  | "block_hash_mismatch"
+  | "clock_behind" // The previous version's files are dated ahead of the clock, so the commit must wait.
+  | "copy_unreserved" // A hard link must be replaced with a copy, but no space is reserved for it.
+  | "images_of_other_levels" // The request would modify or delete images stored under another `num-levels`.
+  | "index_conflict" // Two names in the image collide on the destination file system.
+  | "index_invalid" // The index failed to parse or verify; the detail has the parser's error code.
+  | "index_missing"
+  | "index_too_large" // The uploader's tree has more blocks than an index can list.
+  | "index_not_text" // The image has a non-UTF-8 path, which not every server supports.
+  | "index_name_too_long" // A name in the image is too long for the destination file system.
+  | "older_than_present" // The disk has a newer version, whose state file startup could not read.
+  | "state_changed" // The image to be removed has been signed again, or is about to be replaced.
+  | "removal_begun" // The removal hid the tree, but a later step failed.
+  | "stage_incomplete" // Verification before the atomic switch found a mismatch with the index.
+  | "stage_linked" // Another process has created a hard link to an incomplete file.
+  | "stage_unsynced" // The stage could be neither synced nor deleted; a second sync would falsely report success.
+  | "source_changed" // A source file has changed since it was listed or hashed.
+  | "exchange_unsupported" // The file system of a configured directory cannot swap two names atomically.
+  | "queue_full"
+  | "locked"; // Another server process holds the lock on this database.

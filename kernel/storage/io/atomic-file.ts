@@ -1,0 +1,116 @@
+/**
+ * Helpers for the server's own files: atomic replacement, defensive reads, moving corrupt files aside, and discarding
+ * trees.
+ */
+import { assert } from "../../core/base/assert.ts";
+import { type FileName, FsFailure, type Handle, type StorageRoutine } from "./syscall-types.ts";
+import {
+  close,
+  durableReplace,
+  openFile,
+  orElse,
+  read,
+  rename,
+  stat,
+  sync,
+  unless,
+  unlink,
+  wholeReplace,
+} from "./syscalls.ts";
+import { backupName, temporaryName, trashName } from "./on-disk-names.ts";
+import { removeTree } from "./remove-tree.ts";
+
+const BACKUPS_MAX = 1000; // Limit on the backups of one file with one tag. No file is corrupted that often.
+
+/** Replaces a file atomically and durably. */
+export function* replaceFile(
+  dir: Handle,
+  name: FileName,
+  bytes: Uint8Array,
+  tag: string,
+): StorageRoutine<void> {
+  yield* retryOverStaleTemporary(dir, temporaryName(name, tag), () => durableReplace(dir, name, bytes, tag));
+}
+
+/** Replaces a file atomically. The replacement becomes durable when the caller syncs the directory. */
+export function* putFile(dir: Handle, name: FileName, bytes: Uint8Array, tag: string): StorageRoutine<void> {
+  yield* retryOverStaleTemporary(dir, temporaryName(name, tag), () => wholeReplace(dir, name, bytes, tag));
+}
+
+/**
+ * Runs `put`, and retries once after deleting a stale temporary file. Writers of a file exclude each other, so only a
+ * killed process can have left it.
+ */
+function* retryOverStaleTemporary(
+  dir: Handle,
+  temporary: FileName,
+  put: () => StorageRoutine<void>,
+): StorageRoutine<void> {
+  const first = yield* unless("exists", put());
+  if (first !== null) return;
+  yield* unlink(dir, temporary);
+  yield* put();
+}
+
+/** Renames a corrupt file to a backup name without overwriting an earlier backup. Returns the new name. */
+export function* moveToBackup(dir: Handle, name: FileName, tag: string): StorageRoutine<FileName> {
+  for (let count = 0; count < BACKUPS_MAX; count++) {
+    const backup = backupName(name, count === 0 ? tag : `${tag}.${count}`);
+    const moved = yield* unless("exists", rename(dir, name, dir, backup, "keep"));
+    if (moved === null) continue;
+    yield* sync(dir);
+    return backup;
+  }
+  throw new FsFailure("exists", "rename", `${BACKUPS_MAX} backups of one file`);
+}
+
+export type BoundedFileRead =
+  | { readonly kind: "bytes"; readonly bytes: Uint8Array }
+  | { readonly kind: "missing" }
+  /** The name is a symbolic link, a directory, a device, or a file larger than any that we write. */
+  | { readonly kind: "strange" };
+
+/** Reads one of the server's own files, tolerating a missing name, a wrong file type or an excessive size. */
+export function* readBoundedFile(
+  dir: Handle,
+  name: FileName,
+  bytesMax: number,
+): StorageRoutine<BoundedFileRead> {
+  let file: Handle;
+  try {
+    file = yield* openFile(dir, name);
+  } catch (failure) {
+    if (!(failure instanceof FsFailure)) throw failure;
+    if (failure.code === "missing") return { kind: "missing" };
+    if (["is_a_link", "is_a_directory", "is_special"].includes(failure.code)) return { kind: "strange" };
+    throw failure;
+  }
+  try {
+    const { kind, size } = yield* stat(file);
+    if (kind !== "file" || size > bytesMax) return { kind: "strange" };
+    return { kind: "bytes", bytes: yield* read(file, 0, size) };
+  } finally {
+    yield* close(file);
+  }
+}
+
+/**
+ * Renames a tree to its trash name in one step, then deletes it. A missing tree is not an error. If the trash of an earlier attempt
+ * cannot be deleted, or the tree is a mount point and cannot be renamed, the tree is deleted in place as far as possible.
+ */
+export function* discardTree(dir: Handle, tree: FileName, name: string, tag: string): StorageRoutine<void> {
+  assert(tree !== name, "a visible image is never discarded");
+  const trash = trashName(name, tag);
+  try {
+    yield* removeTree(dir, trash);
+  } catch (failure) {
+    if (failure instanceof FsFailure) yield* orElse(undefined, removeTree(dir, tree));
+    throw failure;
+  }
+  const moved = yield* unless("busy", renameIfExists(dir, tree, trash));
+  if (moved !== false) yield* removeTree(dir, moved === null ? tree : trash);
+}
+
+function* renameIfExists(dir: Handle, from: FileName, to: FileName): StorageRoutine<boolean> {
+  return (yield* unless("missing", rename(dir, from, dir, to, "keep"))) !== null;
+}

@@ -1,0 +1,22 @@
+/** Storage-level errors. A routine throws one, and the request's top-level routine converts it into a failed result. */
+import type { FsCode } from "./syscall-types.ts";
+import type { StorageCode } from "../disk-requests.ts";
+
+/**
+ * A storage failure with a stable code. Like `FsFailure`, it does not extend `Error`, because most failures are
+ * expected and need no stack trace.
+ */
+export class StorageRefusal {
+  readonly code: StorageCode | FsCode;
+  readonly message: string;
+
+  constructor(code: StorageCode | FsCode, detail: string) {
+    this.code = code;
+    this.message = detail;
+  }
+}
+
+/** Fails the current storage routine with a storage error code. */
+export function refuse(code: StorageCode, detail: string): never {
+  throw new StorageRefusal(code, detail);
+}

@@ -1,0 +1,330 @@
+/** Typed wrappers for the file-system calls, and the combinators from which all other storage routines are built. */
+import { assert } from "../../core/base/assert.ts";
+import type { HashName } from "../../core/index/packed.ts";
+import type { ByteString } from "../../core/base/text.ts";
+import {
+  type FileName,
+  type FileStat,
+  type FsCall,
+  type FsCode,
+  FsFailure,
+  type FsValue,
+  type Handle,
+  isMountPoint,
+  type MountPolicy,
+  type RootName,
+  type ChecksumMatch,
+  type StorageRoutine,
+} from "./syscall-types.ts";
+import { temporaryName } from "./on-disk-names.ts";
+
+function isHandle(value: FsValue): value is Handle {
+  return typeof value === "number";
+}
+function isBytes(value: FsValue): value is Uint8Array {
+  return value instanceof Uint8Array;
+}
+function isText(value: FsValue): value is ByteString {
+  return typeof value === "string";
+}
+function isNames(value: FsValue): value is readonly FileName[] {
+  return Array.isArray(value);
+}
+function isStat(value: FsValue): value is FileStat {
+  return typeof value === "object" && "identity" in value;
+}
+
+function* handleOf(call: FsCall): StorageRoutine<Handle> {
+  const value = yield call;
+  assert(isHandle(value), `${call.call} returns a handle`);
+  return value;
+}
+
+function* bytesOfCall(call: FsCall): StorageRoutine<Uint8Array> {
+  const value = yield call;
+  assert(isBytes(value), `${call.call} returns bytes`);
+  return value;
+}
+
+function* statOf(call: FsCall): StorageRoutine<FileStat> {
+  const value = yield call;
+  assert(isStat(value), `${call.call} returns a stat result`);
+  return value;
+}
+
+/**
+ * Opens a database or a client's source directory. The handle is pinned, so it stays the same directory even if that is
+ * renamed.
+ */
+export function root(name: RootName): StorageRoutine<Handle> {
+  return handleOf({ call: "root", root: name, isPinned: true });
+}
+/** Resolves the root's path again and pins the result, so that `root` returns that directory from now on. */
+export function repinRoot(name: RootName): StorageRoutine<Handle> {
+  return handleOf({ call: "root", root: name, isPinned: true, repins: true });
+}
+/**
+ * Opens a configured image directory. The path is resolved on every call, because the directory may have been moved,
+ * recreated or mounted over.
+ */
+export function imagesRoot(name: RootName): StorageRoutine<Handle> {
+  return handleOf({ call: "root", root: name, isPinned: false });
+}
+export function openDirectory(dir: Handle, name: FileName, mounts?: MountPolicy): StorageRoutine<Handle> {
+  return handleOf(
+    mounts === undefined
+      ? { call: "open_directory", dir, name }
+      : { call: "open_directory", dir, name, mounts },
+  );
+}
+export function openFile(dir: Handle, name: FileName): StorageRoutine<Handle> {
+  return handleOf({ call: "open_file", dir, name });
+}
+export function createFile(dir: Handle, name: FileName): StorageRoutine<Handle> {
+  return handleOf({ call: "create_file", dir, name });
+}
+export function openForWrite(dir: Handle, name: FileName): StorageRoutine<Handle> {
+  return handleOf({ call: "open_for_write", dir, name });
+}
+export function* close(handle: Handle): StorageRoutine<void> {
+  yield { call: "close", handle };
+}
+export function stat(handle: Handle): StorageRoutine<FileStat> {
+  return statOf({ call: "stat", handle });
+}
+export function statName(dir: Handle, name: FileName): StorageRoutine<FileStat> {
+  return statOf({ call: "stat_name", dir, name });
+}
+export function* list(dir: Handle): StorageRoutine<readonly FileName[]> {
+  const value = yield { call: "list", dir };
+  assert(isNames(value), "list returns names");
+  return value;
+}
+export function* listMounts(dir: Handle): StorageRoutine<readonly ByteString[]> {
+  const value = yield { call: "list_mounts", dir };
+  assert(isNames(value), "list_mounts returns paths");
+  return value;
+}
+export function read(handle: Handle, offset: number, length: number): StorageRoutine<Uint8Array> {
+  return bytesOfCall({ call: "read", handle, offset, length });
+}
+export function* write(handle: Handle, offset: number, bytes: Uint8Array): StorageRoutine<void> {
+  yield { call: "write", handle, offset, bytes };
+}
+export function* truncate(handle: Handle, size: number): StorageRoutine<void> {
+  yield { call: "truncate", handle, size };
+}
+export function* setMode(handle: Handle, mode: number): StorageRoutine<void> {
+  yield { call: "set_mode", handle, mode };
+}
+/**
+ * Sets the modification and access times of an open file.
+ * @param ms  milliseconds since 1970
+ */
+export function* setTimes(handle: Handle, ms: number): StorageRoutine<void> {
+  yield { call: "set_times", handle, ms };
+}
+export function* sync(handle: Handle): StorageRoutine<void> {
+  yield { call: "sync", handle };
+}
+export function* syncFileSystem(dir: Handle): StorageRoutine<void> {
+  yield { call: "sync_file_system", dir };
+}
+export function* watch(dir: Handle): StorageRoutine<void> {
+  yield { call: "watch", dir };
+}
+export function* takeWatch(dir: Handle): StorageRoutine<Handle | null> {
+  const value = yield { call: "take_watch", dir };
+  return isHandle(value) ? value : null;
+}
+export function* checkWritten(handle: Handle): StorageRoutine<void> {
+  yield { call: "check_written", handle };
+}
+export function* makeDirectory(dir: Handle, name: FileName): StorageRoutine<void> {
+  yield { call: "make_directory", dir, name };
+}
+export function* link(handle: Handle, dir: Handle, name: FileName): StorageRoutine<void> {
+  yield { call: "link", handle, dir, name };
+}
+export function* makeLink(dir: Handle, name: FileName, target: ByteString): StorageRoutine<void> {
+  yield { call: "make_link", dir, name, target };
+}
+export function* readLink(dir: Handle, name: FileName): StorageRoutine<ByteString> {
+  const value = yield { call: "read_link", dir, name };
+  assert(isText(value), "read_link returns a link target");
+  return value;
+}
+export function* rename(
+  fromDir: Handle,
+  from: FileName,
+  toDir: Handle,
+  to: FileName,
+  mode: "replace" | "keep" | "exchange",
+): StorageRoutine<void> {
+  yield { call: "rename", fromDir, from, toDir, to, mode };
+}
+export function* unlink(dir: Handle, name: FileName): StorageRoutine<void> {
+  yield { call: "unlink", dir, name };
+}
+export function* removeDirectory(dir: Handle, name: FileName): StorageRoutine<void> {
+  yield { call: "remove_directory", dir, name };
+}
+export function* lock(handle: Handle): StorageRoutine<void> {
+  yield { call: "lock", handle };
+}
+export function digest(algorithm: HashName, bytes: Uint8Array): StorageRoutine<Uint8Array> {
+  return bytesOfCall({ call: "digest", algorithm, bytes });
+}
+/** Hashes each block in a range of a file, and returns 32 bytes per block. */
+export function digestBlocks(
+  handle: Handle,
+  offset: number,
+  length: number,
+  blockBytes: number,
+): StorageRoutine<Uint8Array> {
+  return bytesOfCall({ call: "digest_blocks", handle, offset, length, blockBytes });
+}
+export function sumBlocks(
+  handle: Handle,
+  offset: number,
+  length: number,
+  blockBytes: number,
+): StorageRoutine<Uint8Array> {
+  return bytesOfCall({ call: "sum_blocks", handle, offset, length, blockBytes });
+}
+export function* findBlock(
+  call: Omit<Extract<FsCall, { call: "find_block" }>, "call">,
+): StorageRoutine<ChecksumMatch | null> {
+  const value = yield { call: "find_block", ...call };
+  return typeof value === "object" && "block" in value ? value : null;
+}
+export function* checkpoint(): StorageRoutine<void> {
+  yield { call: "checkpoint" };
+}
+
+/**
+ * Runs a routine directly in the interpreter instead of through `yield*`. This is faster when a deeply nested routine
+ * makes many calls.
+ */
+export function* apart<T>(routine: StorageRoutine<T>): StorageRoutine<T> {
+  return (yield { call: "apart", program: routine }) as T;
+}
+
+/** Returns the routine's result, or null if it fails with the given error code. Other failures propagate. */
+export function* unless<T>(code: FsCode, routine: StorageRoutine<T>): StorageRoutine<T | null> {
+  try {
+    return yield* routine;
+  } catch (failure) {
+    if (failure instanceof FsFailure && failure.code === code) return null;
+    throw failure;
+  }
+}
+
+/** Returns the routine's result, or null if it stops at a mount point. */
+export function* unlessMounted<T>(routine: StorageRoutine<T>): StorageRoutine<T | null> {
+  try {
+    return yield* routine;
+  } catch (failure) {
+    if (isMountPoint(failure)) return null;
+    throw failure;
+  }
+}
+
+/**
+ * Opens a handle, runs `use` on it, and always closes it.
+ *
+ * In hot paths, `use` should call a named generator function. An inline one is recreated on every use, which costs the
+ * engine as much as ten calls.
+ */
+export function* using<T>(
+  open: StorageRoutine<Handle>,
+  use: (handle: Handle) => StorageRoutine<T>,
+): StorageRoutine<T> {
+  const handle = yield* open;
+  try {
+    return yield* use(handle);
+  } finally {
+    yield* close(handle);
+  }
+}
+
+/** Runs `use` on the directory reached from `dir` through `names`, without following symbolic links. */
+export function* usingPath<T>(
+  dir: Handle,
+  names: readonly FileName[],
+  use: (dir: Handle) => StorageRoutine<T>,
+  mounts?: MountPolicy,
+): StorageRoutine<T> {
+  const [first, ...rest] = names;
+  if (first === undefined) return yield* use(dir);
+  return yield* using(openDirectory(dir, first, mounts), (inner) =>
+    rest.length === 0 ? apart(use(inner)) : usingPath(inner, rest, use, mounts),
+  );
+}
+
+/**
+ * Like `usingPath`, but creates missing directories. Each parent is synced even if the directory already existed,
+ * because the process that created it may have died before its own sync.
+ */
+export function* usingMadePath<T>(
+  dir: Handle,
+  names: readonly FileName[],
+  use: (dir: Handle) => StorageRoutine<T>,
+  mounts?: MountPolicy,
+): StorageRoutine<T> {
+  const [first, ...rest] = names;
+  if (first === undefined) return yield* use(dir);
+  yield* unless("exists", makeDirectory(dir, first));
+  yield* sync(dir);
+  return yield* using(openDirectory(dir, first, mounts), (inner) =>
+    rest.length === 0 ? apart(use(inner)) : usingMadePath(inner, rest, use, mounts),
+  );
+}
+
+/**
+ * Replaces a file atomically and durably: writes and syncs a temporary file, renames it over `name`, and syncs the
+ * directory. A power failure leaves either the complete old contents or the complete new ones.
+ */
+export function* durableReplace(
+  dir: Handle,
+  name: FileName,
+  bytes: Uint8Array,
+  tag: string,
+): StorageRoutine<void> {
+  yield* wholeReplace(dir, name, bytes, tag);
+  yield* sync(dir);
+}
+
+/** Like `durableReplace`, but leaves syncing the directory to the caller, who can combine it with other changes. */
+export function* wholeReplace(
+  dir: Handle,
+  name: FileName,
+  bytes: Uint8Array,
+  tag: string,
+): StorageRoutine<void> {
+  const temporary = temporaryName(name, tag);
+  // Create the file outside the `try`, so that an existing temporary file of another writer is not deleted.
+  const file = yield* createFile(dir, temporary);
+  try {
+    try {
+      yield* write(file, 0, bytes);
+      yield* sync(file);
+    } finally {
+      yield* close(file);
+    }
+    yield* rename(dir, temporary, dir, name, "replace");
+  } catch (failure) {
+    yield* unless("missing", unlink(dir, temporary));
+    throw failure;
+  }
+}
+
+/** Runs a best-effort routine, and returns `otherwise` if any file-system call fails. */
+export function* orElse<T, E>(otherwise: E, routine: StorageRoutine<T>): StorageRoutine<T | E> {
+  try {
+    return yield* routine;
+  } catch (failure) {
+    if (failure instanceof FsFailure) return otherwise;
+    throw failure;
+  }
+}

@@ -1,0 +1,96 @@
+/**
+ * Scrubbing: compares a visible image with its index, to detect bit rot and files that another process has changed.
+ *
+ * The metadata (names, types, sizes, modes and symbolic links) is checked first, and then the blocks in batches. The
+ * image is never modified, but a corrupt index file is moved to a backup name, as on any load.
+ *
+ * Volumes mounted inside the image do not count as corruption, and are skipped. If the image itself is a mount point,
+ * the scrub fails.
+ */
+import { nameOf } from "../../core/model/ids.ts";
+import type { PackedIndex } from "../../core/index/packed.ts";
+import { usingBase } from "../io/base-directory.ts";
+import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
+import { openDirectory, openFile, unlessMounted, using, usingPath } from "../io/syscalls.ts";
+import { digestRange, sameHash } from "../io/hash-blocks.ts";
+import { loadIndex } from "../database/index-file.ts";
+import { compareOutsideMounts } from "../io/mount-points.ts";
+import { imageName, partsOfPath } from "../io/on-disk-names.ts";
+import { transferableIndex } from "../database/parsed-index-cache.ts";
+import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
+import { metadataDifference } from "./verify-tree.ts";
+
+/** A description of the first mismatch with the index, or null if none was found. */
+type ScrubMismatch = string | null;
+type ScrubBlocksRequest = DiskRequest<"scrub_blocks">;
+
+/** Errors which show that the tree differs from the image, as opposed to a failing disk. */
+const MISMATCH_CODES: readonly string[] = [
+  "missing",
+  "not_a_directory",
+  "is_a_link",
+  "is_a_directory",
+  "is_special",
+];
+
+export function* scrubMetadata(
+  db: RootName,
+  { place, image }: DiskRequest<"scrub_shape">,
+): StorageRoutine<{ readonly wrong: ScrubMismatch; readonly index: PackedIndex }> {
+  const index = yield* loadIndex(db, image);
+  const wrong = yield* inImage(place, (tree) =>
+    compareOutsideMounts(tree, (mounts) => metadataDifference(tree, index, mounts)),
+  );
+  return { wrong, index: transferableIndex(index) };
+}
+
+export function scrubBlocks(request: ScrubBlocksRequest): StorageRoutine<ScrubMismatch> {
+  return inImage(request.place, (tree) => differenceOfBlocks(tree, request));
+}
+
+function* inImage(
+  place: ImageLocation,
+  compare: (tree: Handle) => StorageRoutine<ScrubMismatch>,
+): StorageRoutine<ScrubMismatch> {
+  return yield* usingBase(place, (base) =>
+    catchCorruption(using(openDirectory(base, imageName(nameOf(place.path))), compare)),
+  );
+}
+
+/**
+ * Converts errors that indicate corruption into a mismatch. Unreadable data (EIO) is treated like data with the wrong
+ * content.
+ */
+function* catchCorruption(routine: StorageRoutine<ScrubMismatch>): StorageRoutine<ScrubMismatch> {
+  try {
+    return yield* routine;
+  } catch (failure) {
+    if (failure instanceof FsFailure && (MISMATCH_CODES.includes(failure.code) || failure.code === "io"))
+      return failure.message;
+    throw failure;
+  }
+}
+
+function* differenceOfBlocks(
+  tree: Handle,
+  { pieces, hashes, blockBytes, hashName }: ScrubBlocksRequest,
+): StorageRoutine<ScrubMismatch> {
+  let expected = 0;
+  for (const { file, offset, length } of pieces) {
+    const parts = partsOfPath(file);
+    const name = parts.at(-1);
+    if (name === undefined) return `${file} has no name`;
+    const digests = yield* unlessMounted(
+      usingPath(tree, parts.slice(0, -1), (dir) =>
+        using(openFile(dir, name), (opened) => digestRange(opened, offset, length, blockBytes, hashName)),
+      ),
+    );
+    if (digests === null) {
+      expected += Math.ceil(length / blockBytes);
+      continue;
+    }
+    for (let block = 0; block < digests.length / 32; block++, expected++)
+      if (!sameHash(digests, block, hashes, expected)) return `${file} has different content`;
+  }
+  return null;
+}

@@ -1,0 +1,38 @@
+/**
+ * Recovery attaches a check to each problem that it reports. The server repeats the check with backoff
+ * (`directories/startup-problems.ts`), and resolves the problem when the check succeeds (`run-startup-check.ts`).
+ */
+import type { VPath } from "../../core/model/ids.ts";
+import type { FileName, RootName } from "../io/syscall-types.ts";
+import { describeDiskError } from "../io/error-messages.ts";
+
+/** The path of a directory below the configured image directory `root`, or below the database if `root` is null. */
+export type DirectoryPath = { readonly root: RootName | null; readonly names: readonly FileName[] };
+
+/** A configured directory. `base` is its virtual path, `/KEY`. */
+export type ConfiguredDirectoryRef = {
+  readonly base: VPath;
+  readonly root: RootName;
+  readonly numLevels: number;
+};
+
+export type StartCheck =
+  /** Retries the deletion of a leftover file or tree. */
+  | { readonly kind: "leftover"; readonly directory: DirectoryPath; readonly name: FileName }
+  /** Checks that the operator has removed a file that the server cannot use. */
+  | { readonly kind: "removed"; readonly directory: DirectoryPath; readonly name: FileName }
+  /** Checks that directories can be created and exchanged atomically. */
+  | { readonly kind: "writable"; readonly root: RootName }
+  /** Checks that all records and base directories of a configured directory can be read. */
+  | ({ readonly kind: "readable" } & ConfiguredDirectoryRef)
+  /** Checks that a configured directory has no state files from another `num-levels`. */
+  | ({ readonly kind: "levels" } & ConfiguredDirectoryRef)
+  /** Checks that the server's own files in the database can be read. */
+  | { readonly kind: "database" };
+
+/** Pairs the message of a startup problem (`what`) with the check that detects when it is resolved. */
+export type CheckedProblem = { readonly what: string; readonly check: StartCheck };
+
+export function describeLeftover(failure: { readonly code: string; readonly detail: string }): string {
+  return `cannot delete a leftover file or directory: ${describeDiskError(failure)}; the server keeps trying to delete it`;
+}

@@ -1,0 +1,228 @@
+/**
+ * Compares a directory tree with an index, byte for byte. The comparison is read-only, and skips the mount points that
+ * it is given.
+ */
+import { KIND_LINK, type PackedIndex } from "../../core/index/packed.ts";
+import { entryOf, hashesOf, kindOf, sizeOf } from "../../core/index/accessors.ts";
+import { equalBytes } from "../../core/base/text.ts";
+import { type FileName, FsFailure, type Handle, type StorageRoutine } from "../io/syscall-types.ts";
+import {
+  checkWritten,
+  checkpoint,
+  list,
+  openDirectory,
+  openFile,
+  readLink,
+  stat,
+  statName,
+  using,
+  usingPath,
+} from "../io/syscalls.ts";
+import { digestFile } from "../io/hash-blocks.ts";
+import {
+  entryName,
+  entryNames,
+  type IndexDirectory,
+  subdirectoriesIn,
+  isRecycled,
+  modeOf,
+  rootDirectoryOf,
+} from "../io/index-directories.ts";
+import {
+  isMounted,
+  leadsToMount,
+  type MountPoints,
+  NO_MOUNTS,
+  compareOutsideMounts,
+} from "../io/mount-points.ts";
+
+const FILES_PER_CHECKPOINT = 64;
+
+/**
+ * Returns true if the name is a directory that contains exactly the image, apart from mounted volumes. Fails if the
+ * name itself is a mount point, because the tree underneath cannot be examined.
+ */
+export function* treeMatchesImage(
+  dir: Handle,
+  name: FileName,
+  index: PackedIndex,
+  compare = firstDifference,
+): StorageRoutine<boolean> {
+  try {
+    return (
+      (yield* using(openDirectory(dir, name), (tree) =>
+        compareOutsideMounts(tree, (mounts) => compare(tree, index, mounts)),
+      )) === null
+    );
+  } catch (failure) {
+    const codes = ["missing", "not_a_directory", "is_a_link", "is_a_directory", "is_special"];
+    if (failure instanceof FsFailure && codes.includes(failure.code)) return false;
+    throw failure;
+  }
+}
+
+/** Returns a description of the first mismatch between a tree and its index, or null if they match. */
+export function firstDifference(
+  tree: Handle,
+  index: PackedIndex,
+  mounts = NO_MOUNTS,
+): StorageRoutine<string | null> {
+  return differenceIn(tree, index, rootDirectoryOf(index), entryDiffersFromIndex, mounts);
+}
+
+/**
+ * Like `firstDifference`, for a tree that has just been synced. Also fails, in the call `check_written`, if a write to
+ * any file was lost.
+ */
+export function differenceAfterSync(
+  tree: Handle,
+  index: PackedIndex,
+  mounts = NO_MOUNTS,
+): StorageRoutine<string | null> {
+  return differenceIn(tree, index, rootDirectoryOf(index), differsOnDisk, mounts);
+}
+
+/**
+ * Like `differenceAfterSync`, after a sync that proved that no write was lost. A file is not read if it still has the
+ * mtime that it was given after its last write.
+ * @param written  that mtime for each entry, or 0 if the file must be read
+ * @param settled  recycled entries, which are only checked for existence
+ */
+export function differenceSinceWrite(
+  tree: Handle,
+  index: PackedIndex,
+  written: Uint32Array,
+  settled: Uint8Array | null,
+): StorageRoutine<string | null> {
+  const entryDiffers: EntryComparison = (dir, name, _index, at) =>
+    differsSince(dir, name, index, at, written[at] ?? 0);
+  return differenceIn(tree, index, rootDirectoryOf(index), entryDiffers, NO_MOUNTS, settled);
+}
+
+/**
+ * Like `firstDifference`, but compares only names, types, sizes, modes and symbolic links, without reading any file.
+ */
+export function metadataDifference(
+  tree: Handle,
+  index: PackedIndex,
+  mounts = NO_MOUNTS,
+): StorageRoutine<string | null> {
+  return differenceIn(tree, index, rootDirectoryOf(index), metadataDiffers, mounts);
+}
+
+type EntryComparison = (
+  dir: Handle,
+  name: FileName,
+  index: PackedIndex,
+  at: number,
+) => StorageRoutine<boolean>;
+
+function* differenceIn(
+  dir: Handle,
+  index: PackedIndex,
+  directory: IndexDirectory,
+  entryDiffers: EntryComparison,
+  mounts: MountPoints,
+  settled: Uint8Array | null = null,
+): StorageRoutine<string | null> {
+  const directories = subdirectoriesIn(directory);
+  const names = new Set(entryNames(directory));
+  for (const { name } of directories) names.add(name);
+  const listed = yield* list(dir);
+  const present =
+    mounts.length === 0
+      ? listed
+      : listed.filter((name) => names.has(name) || !leadsToMount(mounts, directory, name));
+  const extra = present.find((name) => !names.has(name));
+  if (extra !== undefined) return `${directory.prefix}${extra} is not in the index`;
+  if (present.length !== names.size) return `${directory.prefix} is missing an entry`;
+  for (let at = directory.first; at < directory.end; at++) {
+    if (isRecycled(settled, at) || (mounts.length > 0 && isMounted(mounts, directory, entryName(index, at))))
+      continue;
+    if ((at - directory.first) % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
+    const different = yield* entryDiffers(dir, entryName(index, at), index, at);
+    if (different) return `${directory.prefix}${entryName(index, at)} differs`;
+  }
+  for (const inner of directories) {
+    if (isRecycled(settled, inner.first - 1) || isMounted(mounts, directory, inner.name)) continue;
+    const found = yield* usingPath(dir, [inner.name], (handle) =>
+      differenceIn(handle, index, inner, entryDiffers, mounts, settled),
+    );
+    if (found !== null) return found;
+  }
+  yield* checkpoint();
+  return null;
+}
+
+function* metadataDiffers(
+  dir: Handle,
+  name: FileName,
+  index: PackedIndex,
+  at: number,
+): StorageRoutine<boolean> {
+  if (kindOf(index, at) === KIND_LINK) return yield* symlinkDiffers(dir, name, index, at);
+  const { kind, size, mode } = yield* statName(dir, name);
+  return kind !== "file" || size !== sizeOf(index, at) || mode !== modeOf(index, at);
+}
+
+function* symlinkDiffers(
+  dir: Handle,
+  name: FileName,
+  index: PackedIndex,
+  at: number,
+): StorageRoutine<boolean> {
+  const entry = entryOf(index, at);
+  if ((yield* statName(dir, name)).kind !== "link" || entry.kind !== "link") return true;
+  return (yield* readLink(dir, name)) !== entry.target;
+}
+
+export function* entryDiffersFromIndex(
+  dir: Handle,
+  name: FileName,
+  index: PackedIndex,
+  at: number,
+): StorageRoutine<boolean> {
+  if (kindOf(index, at) === KIND_LINK) return yield* symlinkDiffers(dir, name, index, at);
+  return yield* using(openFile(dir, name), (file) => fileDiffers(file, index, at));
+}
+
+function* differsOnDisk(
+  dir: Handle,
+  name: FileName,
+  index: PackedIndex,
+  at: number,
+): StorageRoutine<boolean> {
+  if (kindOf(index, at) === KIND_LINK) return yield* symlinkDiffers(dir, name, index, at);
+  return yield* using(openFile(dir, name), (file) => syncedFileDiffers(file, index, at));
+}
+
+function* differsSince(
+  dir: Handle,
+  name: FileName,
+  index: PackedIndex,
+  at: number,
+  written: number,
+): StorageRoutine<boolean> {
+  if (written !== 0) {
+    const { kind, size, mode, modified, hasHoles } = yield* statName(dir, name);
+    const isSame = kind === "file" && size === sizeOf(index, at) && mode === modeOf(index, at);
+    if (isSame && modified === written && !hasHoles) return false;
+  }
+  return yield* differsOnDisk(dir, name, index, at);
+}
+
+/**
+ * Checks for a write-back error before reading the file. An open file keeps its error, and if the error was evicted
+ * with the data, the read detects the loss.
+ */
+function* syncedFileDiffers(file: Handle, index: PackedIndex, at: number): StorageRoutine<boolean> {
+  yield* checkWritten(file);
+  return yield* fileDiffers(file, index, at);
+}
+
+function* fileDiffers(file: Handle, index: PackedIndex, at: number): StorageRoutine<boolean> {
+  const { kind, size, mode } = yield* stat(file);
+  if (kind !== "file" || size !== sizeOf(index, at) || mode !== modeOf(index, at)) return true;
+  const digests = yield* digestFile(file, size, index.blockBytes, index.hashName);
+  return !equalBytes(digests, hashesOf(index, at));
+}

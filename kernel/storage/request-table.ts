@@ -1,0 +1,298 @@
+/**
+ * The table of disk requests. For each kind it gives the lock, the type of disk work, the storage routine, and how the
+ * result is built.
+ *
+ * The scheduler, the storage threads and the frozen-disk detector all read this table. To add a kind, declare its
+ * fields in `disk-requests.ts` and add a row here.
+ */
+import { assert } from "../core/base/assert.ts";
+import type { ImageId } from "../core/model/ids.ts";
+import type { PackedIndex } from "../core/index/packed.ts";
+import { sectionChecksumsOf } from "../core/index/format/delta.ts";
+import { readBlock, writeBlock, writeBlocks } from "./staging/block-io.ts";
+import { FsFailure, type RootName, type StorageRoutine } from "./io/syscall-types.ts";
+import { listChanges } from "./commit/changed-files.ts";
+import { writeCleanShutdownMarker } from "./database/clean-shutdown.ts";
+import { commitStage, finishInterruptedCommit, finaliseWithoutCommit } from "./commit/commit.ts";
+import { copyBlock, dropCopy, finishCopy } from "./source/local-copy.ts";
+import { writeHookState, readHookStates } from "./database/hook-state.ts";
+import { encodeIndexDelta, reconstructIndex, loadIndexOrChecksums } from "./database/index-delta.ts";
+import {
+  checkIndex,
+  dropIndex,
+  listIndexDirectories,
+  listIndexes,
+  readIndexText,
+  sealIndex,
+  storeIndex,
+} from "./database/index-file.ts";
+import { deleteRetainedRecord, retainVersion } from "./database/retained-versions.ts";
+import { saveDigestCache } from "./source/digest-cache.ts";
+import { listTimes } from "./commit/list-file-times.ts";
+import { readBlocks, readSources } from "./staging/batch-read.ts";
+import {
+  findShiftedBlocks,
+  checksumCommittedFile,
+  checksumSourceFile,
+} from "./reuse/shifted-block-search.ts";
+import { parseTag } from "./io/on-disk-names.ts";
+import { transferableIndex } from "./database/parsed-index-cache.ts";
+import { abortUpload, deleteReplacedTree, writeUploadRecord, putState } from "./database/state-files.ts";
+import { countReclaimable } from "./commit/reclaimable-space.ts";
+import { recoverDirectory, recoverDatabase } from "./recovery/startup-recovery.ts";
+import { StorageRefusal } from "./io/storage-error.ts";
+import { removeImage } from "./commit/remove-image.ts";
+import { revertRecords } from "./database/revert-failed-writes.ts";
+import { copyDuplicateBlocks } from "./staging/copy-duplicate-blocks.ts";
+import type {
+  LocalCopyTarget,
+  DiskRequest,
+  DiskResult,
+  DiskValue,
+  ImageLocation,
+  DiskRequestKind,
+} from "./disk-requests.ts";
+import { runStartCheck } from "./recovery/run-startup-check.ts";
+import { scrubBlocks, scrubMetadata } from "./recovery/scrub.ts";
+import { digestFiles, readSource, walkSource } from "./source/source-walk.ts";
+import { trimSpare } from "./reuse/recycle-tree.ts";
+import { prepareStage } from "./staging/prepare-stage.ts";
+import { saveTime } from "./database/saved-clock.ts";
+import { saveTransfer } from "./database/transfer-counters.ts";
+import { verifySource } from "./source/verify-source.ts";
+import { findModifiedPaths } from "./recovery/detect-hook-writes.ts";
+
+/** Configuration shared by all storage routines. A client has no database, and does not use `db`. */
+export type StorageContext = {
+  readonly db: RootName;
+  /**
+   * Overrides the amount of new data above which a commit syncs the whole file system (`commit/sync-tree.ts`). The default is
+   * a few megabytes.
+   */
+  readonly largeBytes?: number;
+};
+
+/** Returns the routine that executes a disk request. Disk errors become failed results; only bugs are thrown. */
+export function* routineFor(
+  request: DiskRequest,
+  { db, largeBytes }: StorageContext,
+): StorageRoutine<DiskResult> {
+  const tag = "stage" in request ? request.stage : "tag" in request ? request.tag : null;
+  assert(tag === null || parseTag(tag) !== null, "a stage ID or tag has 1 to 16 characters from [0-9a-z]");
+  const { routine, toValue } = requestSpecOf(request);
+  try {
+    return {
+      ok: true,
+      value: toValue(routine === null ? null : yield* routine(db, request, largeBytes), request),
+    };
+  } catch (failure) {
+    if (!(failure instanceof StorageRefusal || failure instanceof FsFailure)) throw failure;
+    return { ok: false, code: failure.code, detail: failure.message };
+  }
+}
+
+export function requestSpecOf({ kind }: DiskRequest): RequestSpec<DiskRequest> {
+  return REQUESTS[kind] as RequestSpec<DiskRequest>;
+}
+
+type RequestSpec<Request, Result = unknown> = {
+  /** The lock that the request takes, or null if it may run concurrently with any other request. */
+  readonly lock: Lock<Request> | null;
+  readonly work: WorkClass;
+  /** The storage routine, or null if the result is computed from the request alone. */
+  readonly routine: ((db: RootName, request: Request, largeBytes?: number) => StorageRoutine<Result>) | null;
+  readonly toValue: (result: Result, request: Request) => DiskValue;
+  /**
+   * Returns the stored indexes that the request reads, most important last. Any that are already parsed are lent to the
+   * storage thread.
+   */
+  readonly indexes?: (request: Request) => readonly (ImageId | object | null | undefined)[];
+};
+
+/** Requests with the same lock `name` exclude each other, unless both locks are shared. */
+type Lock<Request> = { readonly name: (request: Request) => string; readonly isShared: boolean };
+
+const PATH: Lock<{ readonly place: ImageLocation }> = {
+  name: ({ place }) => `path ${place.path}`,
+  isShared: false,
+};
+const SHARED_PATH = { ...PATH, isShared: true };
+const INDEX: Lock<{ readonly image: ImageId }> = { name: ({ image }) => `index ${image}`, isShared: false };
+const COPY: Lock<LocalCopyTarget> = { name: ({ root, name }) => `copy ${root} ${name}`, isShared: false };
+const SHARED_COPY = { ...COPY, isShared: true };
+/**
+ * One lock for the server's own database files. Each file has a fixed temporary name, and the clean-shutdown marker
+ * must be written last.
+ */
+const OWN_FILES: Lock<unknown> = { name: () => "own", isShared: false };
+/**
+ * The database check removes the clean-shutdown marker, so it takes the same lock as `mark_clean` and cannot overtake
+ * it.
+ */
+const START_CHECK: Lock<DiskRequest<"check_start">> = {
+  name: ({ check }) => (check.kind === "database" ? "own" : "start check"),
+  isShared: false,
+};
+
+type WorkClass = {
+  /**
+   * True if the request writes. The frozen-disk detector tracks writes separately, because a frozen file system still
+   * serves reads.
+   */
+  readonly isWrite: boolean;
+  /** True if the request goes ahead of the rest of the queue, because another machine is waiting for it. */
+  readonly isUrgent: boolean;
+  /** True if the request touches only a few blocks, and neither syncs nor lists a directory. */
+  readonly isQuick: boolean;
+  /** True if the request operates on the database, even though it names an image path. */
+  readonly isInDatabase: boolean;
+};
+
+const READS: WorkClass = { isWrite: false, isUrgent: false, isQuick: false, isInDatabase: false };
+const SERVES: WorkClass = { ...READS, isUrgent: true };
+const SERVES_BLOCKS: WorkClass = { ...SERVES, isQuick: true };
+const WRITES: WorkClass = { ...READS, isWrite: true };
+const WRITES_BLOCKS: WorkClass = { ...WRITES, isQuick: true };
+const WRITES_RECORD: WorkClass = { ...WRITES, isInDatabase: true };
+
+const DONE: DiskValue = { kind: "done" };
+const done = (): DiskValue => DONE;
+const identity = (value: DiskValue): DiskValue => value;
+const bytes = (bytes: Uint8Array): DiskValue => ({ kind: "bytes", bytes });
+const sums = (sums: Uint8Array): DiskValue => ({ kind: "sums", sums });
+const index = (parsed: PackedIndex): DiskValue => ({ kind: "index", index: transferableIndex(parsed) });
+/** Returns a result builder that tags the fields of the routine's return value with `kind`. */
+function tagged<Kind extends DiskValue["kind"]>(kind: Kind) {
+  return <Result extends object>(result: Result) => ({ kind, ...result });
+}
+
+const ownImageOnly = ({ image }: { readonly image: ImageId }) => [image];
+
+const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Kind>> } = {
+  // Startup. No other request for the same directory runs at this time, so recovery needs no lock.
+  recover: row(null, WRITES, recoverDatabase, tagged("recovered")),
+  adopt: row(null, WRITES, recoverDirectory, tagged("adopted")),
+  check_start: row(START_CHECK, WRITES, runStartCheck, done),
+  // Upload records, state files and hook state of a path.
+  put_promise: row(PATH, WRITES_RECORD, finishEarlierAndWriteRecord, done),
+  put_state: row(PATH, WRITES_RECORD, putState, done),
+  revert_records: row(PATH, WRITES_RECORD, revertRecords, done),
+  put_mark: row(PATH, WRITES_RECORD, (db, { place, mark }) => writeHookState(db, place.path, mark), done),
+  read_marks: row(null, READS, readHookStates, (marks) => ({ kind: "marks", marks })),
+  // Storing, loading and transferring indexes.
+  store_index: row(INDEX, WRITES, storeIndex, index, ({ like, image }) => [like, image]),
+  check_index: row(null, READS, checkIndex, index, ({ like }) => [like]),
+  load_index: row(INDEX, SERVES, loadIndexOrChecksums, identity, ownImageOnly),
+  read_index: row(
+    INDEX,
+    SERVES,
+    readIndexText,
+    (text, { sums }) => encodeIndexDelta(text, sums),
+    ownImageOnly,
+  ),
+  cut_index: row(null, SERVES, null, (_, { text, sums }) => encodeIndexDelta(text, sums)),
+  sum_index: row(null, SERVES, null, (_, { text }) => sums(sectionChecksumsOf(text))),
+  join_index: row(null, READS, reconstructIndex, bytes),
+  list_changes: row(null, READS, listChanges, bytes, ({ before, image }) => [before, image]),
+  list_index_folders: row(null, READS, listIndexDirectories, (folders) => ({ kind: "folders", folders })),
+  list_indexes: row(null, READS, listIndexes, (images) => ({ kind: "images", images })),
+  drop_index: row(INDEX, WRITES, dropIndex, done),
+  // The steps of a download, from preparing the stage to the commit.
+  prepare_stage: row(PATH, WRITES, prepareStage, tagged("stage"), ({ sources, image }) => [
+    ...sources.map((source) => source.image),
+    image,
+  ]),
+  write_block: row(SHARED_PATH, WRITES_BLOCKS, (_, request) => writeBlock(request), done),
+  write_blocks: row(SHARED_PATH, WRITES_BLOCKS, (_, request) => writeBlocks(request), done),
+  repeat_blocks: row(SHARED_PATH, WRITES, (_, request) => copyDuplicateBlocks(request), done),
+  find_moved: row(
+    SHARED_PATH,
+    WRITES,
+    findShiftedBlocks,
+    (found) => ({ kind: "found", found }),
+    ({ older, image }) => [older.image, image],
+  ),
+  ready_stage: row(PATH, WRITES, finaliseWithoutCommit, tagged("ready"), ownImageOnly),
+  find_written: row(SHARED_PATH, READS, findModifiedPaths, tagged("written"), ownImageOnly),
+  commit: row(PATH, WRITES, commitStage, identity, ownImageOnly),
+  abort: row(PATH, WRITES, abortUpload, done),
+  // Retaining and deleting replaced or expired versions.
+  keep_version: row(PATH, WRITES, retainVersion, done),
+  forget_version: row(
+    PATH,
+    WRITES_RECORD,
+    (db, { place, stage }) => deleteRetainedRecord(db, place.path, stage),
+    done,
+  ),
+  count_reclaimable: row(
+    null,
+    READS,
+    (_, request) => countReclaimable(request),
+    (bytes) => ({ kind: "reclaimable", bytes }),
+  ),
+  delete_old: row(PATH, WRITES, deleteReplacedTree, done),
+  trim_spare: row(
+    PATH,
+    WRITES,
+    trimSpare,
+    (stamps) => ({ kind: "trimmed", stamps }),
+    ({ present }) => [present.image],
+  ),
+  remove: row(PATH, WRITES, removeImage, done),
+  // Reading and scrubbing local images.
+  read_block: row(SHARED_PATH, SERVES_BLOCKS, (_, read) => readBlock(read.place, read.stage, read), bytes),
+  read_blocks: row(SHARED_PATH, SERVES_BLOCKS, (_, request) => readBlocks(request), bytes),
+  sum_blocks: row(SHARED_PATH, READS, checksumCommittedFile, sums, ownImageOnly),
+  list_times: row(SHARED_PATH, READS, listTimes, bytes, ownImageOnly),
+  scrub_shape: row(SHARED_PATH, READS, scrubMetadata, tagged("shape"), ownImageOnly),
+  scrub_blocks: row(
+    SHARED_PATH,
+    READS,
+    (_, request) => scrubBlocks(request),
+    (wrong) => ({ kind: "scrubbed", wrong }),
+  ),
+  // The server's own database files.
+  save_transfer: row(OWN_FILES, WRITES, saveTransfer, done),
+  save_time: row(OWN_FILES, WRITES, saveTime, done),
+  mark_clean: row(OWN_FILES, WRITES, writeCleanShutdownMarker, done),
+  // Scanning and reading a client's source directory.
+  walk: row(null, READS, (_, { root, shelf }) => walkSource(root, shelf), tagged("tree")),
+  digest_files: row(
+    null,
+    READS,
+    (_, request) => digestFiles(request),
+    (hashes) => ({ kind: "digests", hashes }),
+  ),
+  verify_source: row(null, READS, (_, request) => verifySource(request), done),
+  keep_digests: row(null, WRITES, (_, { known, tree, text }) => saveDigestCache(known, tree, text), done),
+  seal_index: row(null, READS, (_, { tree, older }) => sealIndex(tree, older), tagged("sealed")),
+  read_source: row(null, SERVES_BLOCKS, (_, request) => readSource(request), bytes),
+  read_sources: row(null, SERVES_BLOCKS, (_, request) => readSources(request), bytes),
+  sum_source: row(null, READS, (_, request) => checksumSourceFile(request), sums),
+  // Downloading an image into a client's local directory.
+  copy_block: row(SHARED_COPY, WRITES, (_, request) => copyBlock(request), done),
+  finish_copy: row(COPY, WRITES, (_, request) => finishCopy(request, request.index), done),
+  drop_copy: row(COPY, WRITES, (_, request) => dropCopy(request), done),
+};
+
+/**
+ * Builds a table row. The compiler checks here that the result builder matches the routine's return type, which the
+ * table then erases.
+ */
+function row<Request, Result>(
+  lock: Lock<NoInfer<Request>> | null,
+  work: WorkClass,
+  routine: RequestSpec<NoInfer<Request>, Result>["routine"],
+  toValue: RequestSpec<NoInfer<Request>, Result>["toValue"],
+  indexes?: RequestSpec<NoInfer<Request>>["indexes"],
+): RequestSpec<Request> {
+  return { lock, work, routine, toValue, indexes } as RequestSpec<Request>;
+}
+
+function* finishEarlierAndWriteRecord(
+  db: RootName,
+  request: DiskRequest<"put_promise">,
+): StorageRoutine<void> {
+  yield* finishInterruptedCommit(db, request);
+  yield* writeUploadRecord(db, request);
+}

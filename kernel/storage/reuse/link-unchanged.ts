@@ -1,0 +1,114 @@
+/**
+ * Hard-links the files that an existing tree has at the same paths into a stage, which covers most of a typical update.
+ *
+ * Both trees are walked in parallel, so that each directory is opened once. `reuse-local-files.ts` handles the remaining files
+ * individually.
+ */
+import type { PackedIndex } from "../../core/index/packed.ts";
+import { compareBaseNames, kindOf, sameContent } from "../../core/index/accessors.ts";
+import { openOrCreateDirectory } from "../staging/block-io.ts";
+import type { FileName, Handle, StorageRoutine } from "../io/syscall-types.ts";
+import { apart, checkpoint, openFile, orElse, using, usingPath } from "../io/syscalls.ts";
+import {
+  entryName,
+  type IndexDirectory,
+  subdirectoriesIn,
+  isRecycled,
+  rootDirectoryOf,
+} from "../io/index-directories.ts";
+import { isLinkable, linkOpenFile } from "./link-file.ts";
+import { LINKED_NOW } from "../staging/copy-prediction.ts";
+import {
+  isFileComplete,
+  type PreparedStage,
+  markFileMissing,
+  markFileLinked,
+} from "../staging/block-bitmap.ts";
+
+/** Number of files linked between checkpoints, at which other routines may run. */
+const FILES_PER_CHECKPOINT = 64;
+
+type LinkContext = {
+  readonly index: PackedIndex;
+  readonly source: PackedIndex;
+  readonly prepared: PreparedStage;
+  /**
+   * If true, files are linked without being verified. This is used for a large retained version, which is scrubbed soon
+   * after it is restored.
+   */
+  readonly isTrusted?: boolean;
+  /** Output: marks each linked entry, if the commit may have to replace it with a copy (`staging/copy-prediction.ts`). */
+  readonly copyCandidates: Uint8Array | null;
+};
+
+/** Links the unchanged files of the source tree `from` into the stage `to`. Files that cannot be linked are skipped. */
+export function linkUnchangedFiles(from: Handle, to: Handle, context: LinkContext): StorageRoutine<void> {
+  return linkDirectory(from, to, context, rootDirectoryOf(context.source), rootDirectoryOf(context.index));
+}
+
+function* linkDirectory(
+  from: Handle,
+  to: Handle,
+  context: LinkContext,
+  sourceDirectory: IndexDirectory,
+  stageDirectory: IndexDirectory,
+): StorageRoutine<void> {
+  for (const [count, entry] of unchangedEntriesIn(context, sourceDirectory, stageDirectory).entries()) {
+    if (count % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
+    yield* orElse(undefined, linkOne(from, to, context, entry));
+  }
+  yield* checkpoint();
+  const settled = context.prepared.inherited?.settled ?? null;
+  const directories = new Map(subdirectoriesIn(sourceDirectory).map((each) => [each.name, each]));
+  for (const inner of subdirectoriesIn(stageDirectory)) {
+    const { name } = inner;
+    const other = directories.get(name);
+    if (other === undefined || isRecycled(settled, inner.first - 1)) continue;
+    const both = usingPath(from, [name], (source) =>
+      using(openOrCreateDirectory(to, name), (created) =>
+        apart(linkDirectory(source, created, context, other, inner)),
+      ),
+    );
+    yield* orElse(undefined, both);
+  }
+}
+
+/**
+ * Returns the incomplete files of a directory that have the same name, kind and content in the source. Both directories
+ * are sorted, so one merge pass suffices.
+ */
+function unchangedEntriesIn(
+  { index, source, prepared }: LinkContext,
+  sourceDirectory: IndexDirectory,
+  stageDirectory: IndexDirectory,
+): readonly number[] {
+  const unchanged: number[] = [];
+  let other = sourceDirectory.first;
+  for (let at = stageDirectory.first; at < stageDirectory.end; at++) {
+    if (isFileComplete(index, prepared.stored, at)) continue; // A file without blocks also counts as complete.
+    let order = -1;
+    while (other < sourceDirectory.end && (order = compareBaseNames(source, other, index, at)) < 0) other++;
+    if (other === sourceDirectory.end) break;
+    if (order !== 0 || kindOf(source, other) !== kindOf(index, at)) continue;
+    if (sameContent(index, at, source, other)) unchanged.push(at);
+  }
+  return unchanged;
+}
+
+function* linkOne(from: Handle, to: Handle, context: LinkContext, entry: number): StorageRoutine<void> {
+  const name = entryName(context.index, entry);
+  yield* using(openFile(from, name), (file) => linkIfValid(file, to, name, context, entry));
+}
+
+function* linkIfValid(
+  file: Handle,
+  to: Handle,
+  name: FileName,
+  { index, prepared, isTrusted, copyCandidates }: LinkContext,
+  entry: number,
+): StorageRoutine<void> {
+  if (!(yield* isLinkable(file, index, entry, isTrusted))) return;
+  yield* linkOpenFile(file, to, name, () => markFileMissing(index, entry, prepared.stored));
+  markFileLinked(index, entry, prepared);
+  if (copyCandidates !== null) copyCandidates[entry] = LINKED_NOW;
+}

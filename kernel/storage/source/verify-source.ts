@@ -1,0 +1,152 @@
+/**
+ * The last pass of a source scan: checks that no entry has changed since the walk observed it.
+ *
+ * Every entry was read before this pass began. If each is still the same afterwards, the tree is the state that the
+ * source had at the start of the pass.
+ *
+ *   same stat fingerprint             unchanged
+ *   only the ctime differs, or racy   read again, and accepted if both reads are equal
+ *   anything else                     fails with `source_changed`
+ *
+ * A different mtime fails even if the content is equal, because a source that alternates between two states could yield
+ * the same mixture twice.
+ */
+import type { IndexBody } from "../../core/index/builder.ts";
+import { type IndexRange, uncoveredRanges } from "../../core/index/trees/common-ranges.ts";
+import { entryOf, entryOfDirectory, hashesOf, baseNameOf, pathOf } from "../../core/index/accessors.ts";
+import { type ByteString, equalBytes } from "../../core/base/text.ts";
+import { type FileName, type Handle, FINGERPRINT_WORDS, type StorageRoutine } from "../io/syscall-types.ts";
+import { checkpoint, close, list, openDirectory, readLink, repinRoot } from "../io/syscalls.ts";
+import {
+  compareFingerprints,
+  cachedDirectoriesOf,
+  type CachedDirectory,
+  STATS_PER_CHECKPOINT,
+} from "./scan-cache.ts";
+import { statNames } from "../io/batch-syscalls.ts";
+import { partsOfPath } from "../io/on-disk-names.ts";
+import { refuse } from "../io/storage-error.ts";
+import type { DiskRequest } from "../disk-requests.ts";
+import { withSourceEntry, digestEntry } from "./source-walk.ts";
+import { hasFlag, isSameExceptCtime, isSameInode, RACY, REMOTE } from "./stat-fingerprints.ts";
+
+type VerifyRequest = DiskRequest<"verify_source">;
+
+type Verification = VerifyRequest & {
+  readonly top: Handle;
+  /**
+   * The stack of open directories below the root. Entries are in depth-first order, so each directory is opened once.
+   */
+  readonly open: { readonly name: FileName; readonly handle: Handle }[];
+  /** The tree's directories by path. The map is built lazily, when the first directory has to be listed again. */
+  directories: ReadonlyMap<string, CachedDirectory> | null;
+  /** Number of entries checked since the last checkpoint. */
+  checked: number;
+};
+
+const ANY_MODE = { set: 0, clear: 0 } as const;
+
+/**
+ * Verifies that the source is unchanged. It also pins the root, so that blocks are later read from this directory even
+ * if another one takes its name.
+ */
+export function* verifySource(request: VerifyRequest): StorageRoutine<void> {
+  const { tree } = request;
+  const top = yield* repinRoot(request.root);
+  const verification: Verification = { ...request, top, open: [], directories: null, checked: 0 };
+  try {
+    for (const { first, end } of rangesToVerify(request))
+      for (let from = first; from < end; ) {
+        const directoryEnd = entryOfDirectory(tree, (tree.directoryOf[from] ?? 0) + 1);
+        const to = Math.min(end, directoryEnd, from + STATS_PER_CHECKPOINT);
+        yield* verifyRange(verification, from, to);
+        from = to;
+      }
+  } finally {
+    for (const { handle } of verification.open) yield* close(handle);
+  }
+}
+
+/**
+ * Returns the entry ranges to verify. The root is always included, because it shows whether the source was swapped for
+ * another directory.
+ */
+function rangesToVerify({ tree, observed, skipsCached }: VerifyRequest): readonly IndexRange[] {
+  const ranges = uncoveredRanges(skipsCached ? observed.cached : [], "after", tree.entryCount);
+  return ranges[0]?.first === 0 ? ranges : [{ first: 0, end: 1 }, ...ranges];
+}
+
+/** Verifies the entries [`from`, `to`), which must all be in one directory. */
+function* verifyRange(verification: Verification, from: number, to: number): StorageRoutine<void> {
+  const { tree, observed } = verification;
+  const path = pathOf(tree, entryOfDirectory(tree, tree.directoryOf[from] ?? 0));
+  const dir = yield* withSourceEntry(path, enter(verification, path));
+  const same = yield* compareFingerprints(dir, {
+    starts: tree.nameStarts.subarray(from, to + 1),
+    bytes: tree.names,
+    stamps: observed.stamps.subarray(from * FINGERPRINT_WORDS, to * FINGERPRINT_WORDS),
+    plain: ANY_MODE,
+  });
+  for (let entry = nextSuspect(observed.flags, same, from, from); entry < to; ) {
+    const suspect = pathOf(tree, entry);
+    if (!(yield* withSourceEntry(suspect, isUnchangedOnReread(verification, dir, entry))))
+      refuse("source_changed", suspect);
+    yield* checkpoint();
+    entry = nextSuspect(observed.flags, same, from, entry + 1);
+  }
+  verification.checked += to - from;
+  if (verification.checked < STATS_PER_CHECKPOINT) return;
+  verification.checked = 0;
+  yield* checkpoint();
+}
+
+/**
+ * Returns the first entry at or after `entry` whose fingerprint does not prove it unchanged. `same` is indexed from the
+ * entry `first`.
+ */
+function nextSuspect(flags: Uint8Array, same: Uint8Array, first: number, entry: number): number {
+  let at = entry;
+  while (same[at - first] === 1 && !hasFlag(flags, at, RACY)) at += 1;
+  return at;
+}
+
+function* enter({ top, open }: Verification, path: ByteString): StorageRoutine<Handle> {
+  const names = partsOfPath(path);
+  let shared = 0;
+  while (shared < open.length && open[shared]?.name === names[shared]) shared += 1;
+  for (const { handle } of open.splice(shared)) yield* close(handle);
+  for (const name of names.slice(shared))
+    open.push({ name, handle: yield* openDirectory(open.at(-1)?.handle ?? top, name) });
+  return open.at(-1)?.handle ?? top;
+}
+
+function* isUnchangedOnReread(verification: Verification, dir: Handle, at: number): StorageRoutine<boolean> {
+  const { tree, observed } = verification;
+  const entry = entryOf(tree, at);
+  const name = baseNameOf(tree, at) as FileName;
+  const { stamps } = yield* statNames(dir, entry.kind === "directory" ? [] : [name]);
+  // Some FUSE file systems report the current time as the mtime of every directory.
+  const ignoresMtime = entry.kind === "directory" && hasFlag(observed.flags, at, REMOTE);
+  if (!(ignoresMtime ? isSameInode : isSameExceptCtime)(observed.stamps, at, stamps, 0)) return false;
+  if (entry.kind === "directory") return hasSameNames(verification, entry.path, yield* list(dir));
+  if (entry.kind === "link") return (yield* readLink(dir, name)) === entry.target;
+  return equalBytes(yield* digestEntry(dir, tree, at, observed.stamps), hashesOf(tree, at));
+}
+
+function hasSameNames(verification: Verification, path: ByteString, listed: readonly FileName[]): boolean {
+  const { tree, skipped } = verification;
+  const prefix = path === "/" ? path : `${path}/`;
+  verification.directories ??= cachedDirectoriesOf(tree);
+  const expected = new Set(namesIn(tree, verification.directories.get(prefix)));
+  for (const each of skipped)
+    if (each.startsWith(prefix) && !each.includes("/", prefix.length))
+      expected.add(each.slice(prefix.length));
+  return listed.length === expected.size && listed.every((name) => expected.has(name));
+}
+
+function namesIn(tree: IndexBody, directory: CachedDirectory | undefined): readonly string[] {
+  if (directory === undefined) return [];
+  const names: string[] = [...directory.subdirectories];
+  for (let entry = directory.entry + 1; entry < directory.end; entry++) names.push(baseNameOf(tree, entry));
+  return names;
+}

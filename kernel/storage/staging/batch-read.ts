@@ -1,0 +1,102 @@
+/** Reads many blocks of one tree in a single request, batching the reads by directory. */
+import type { BlockHash } from "../../core/model/ids.ts";
+import { type ByteString, toHex } from "../../core/base/text.ts";
+import { usingTree } from "../io/base-directory.ts";
+import { readBlock } from "./block-io.ts";
+import { FsFailure, type Handle, type StorageRoutine } from "../io/syscall-types.ts";
+import { orElse, root } from "../io/syscalls.ts";
+import { takeDirectoryBatch, concatChunks, readSmallFiles } from "../io/batch-syscalls.ts";
+import { StorageRefusal } from "../io/storage-error.ts";
+import type { BlockRanges, DiskRequest } from "../disk-requests.ts";
+import { readSource } from "../source/source-walk.ts";
+
+type BlockToRead = {
+  readonly file: ByteString;
+  readonly offset: number;
+  readonly length: number;
+  readonly hash: BlockHash;
+  readonly bytes: Uint8Array;
+};
+
+export function* readBlocks(request: DiskRequest<"read_blocks">): StorageRoutine<Uint8Array> {
+  const { place, stage } = request;
+  const readOne = (part: BlockToRead) => readBlock(place, stage, part);
+  const read = usingTree(place, stage, (tree) =>
+    readByDirectories(tree, { ...request, hashes: NO_BYTES }, false, readOne),
+  );
+  return yield* orElse(NO_BYTES, read);
+}
+
+export function* readSources(request: DiskRequest<"read_sources">): StorageRoutine<Uint8Array> {
+  return yield* readByDirectories(yield* root(request.root), request, !request.unchecked, (part) =>
+    readSource({ kind: "read_source", root: request.root, ...part }),
+  );
+}
+
+/** Reads the blocks of each directory in one batched call, and falls back to reading them one by one if that fails. */
+function* readByDirectories(
+  top: Handle,
+  request: BlockRanges & { readonly hashes: Uint8Array },
+  isChecked: boolean,
+  readOne: (part: BlockToRead) => StorageRoutine<Uint8Array>,
+): StorageRoutine<Uint8Array> {
+  const parts: Uint8Array[] = [];
+  for (let at = 0; at < request.files.length; ) {
+    const batch = takeDirectoryBatch(request, at);
+    const read =
+      (yield* readSmallFiles(top, isChecked ? batch : { ...batch, hashes: NO_BYTES })) ??
+      (yield* readUntilFailure(batch, readOne, batch.hashes));
+    parts.push(read);
+    if (read.length < sum(batch.lengths)) break;
+    at += batch.files.length;
+  }
+  const [only = NO_BYTES] = parts;
+  return parts.length > 1 ? concatChunks(parts) : only;
+}
+
+/**
+ * Reads blocks one by one, stopping at the first failure. The error is dropped, because it surfaces when that block is
+ * requested on its own.
+ */
+function* readUntilFailure(
+  blocks: BlockRanges,
+  read: (part: BlockToRead) => StorageRoutine<Uint8Array>,
+  hashes: Uint8Array,
+): StorageRoutine<Uint8Array> {
+  const all = new Uint8Array(sum(blocks.lengths));
+  let end = 0;
+  try {
+    for (const part of splitBlocks(blocks, hashes, NO_BYTES)) {
+      all.set(yield* read(part), end);
+      end += part.length;
+    }
+  } catch (failure) {
+    if (!(failure instanceof FsFailure || failure instanceof StorageRefusal)) throw failure;
+  }
+  return all.subarray(0, end);
+}
+
+const NO_BYTES = new Uint8Array();
+
+function sum(lengths: readonly number[]): number {
+  return lengths.reduce((all, length) => all + length, 0);
+}
+
+function splitBlocks(
+  { files, offsets, lengths }: BlockRanges,
+  hashes: Uint8Array,
+  bytes: Uint8Array,
+): readonly BlockToRead[] {
+  let end = 0;
+  return files.map((file, at) => {
+    const length = lengths[at] ?? 0;
+    end += length;
+    return {
+      file,
+      offset: offsets[at] ?? 0,
+      length,
+      hash: toHex(hashes.subarray(at * 32, at * 32 + 32)) as BlockHash,
+      bytes: bytes.subarray(end - length, end),
+    };
+  });
+}

@@ -1,0 +1,58 @@
+/** The result of preparing a stage: a bitmap of the blocks that it contains, and counters for where they came from. */
+import type { PackedIndex } from "../../core/index/packed.ts";
+import type { InheritedEntries } from "../reuse/file-generations.ts";
+import type { DeltaCandidate } from "../disk-requests.ts";
+import { firstBlockOf, sizeOf } from "../../core/index/accessors.ts";
+
+export type PreparedStage = {
+  readonly stored: Uint8Array;
+  readonly rings: Uint32Array;
+  movable: readonly DeltaCandidate[];
+  linkedBlocks: number;
+  linkedBytes: number;
+  reusedBlocks: number;
+  reusedBytes: number;
+  replacedBytes?: number;
+  inherited?: InheritedEntries;
+  pendingCopies?: { bytes: number; blocks: number; diskBytes: number };
+  directoryBytes?: number;
+  hasDeferredCopies?: true;
+};
+
+export function isStored(stored: Uint8Array, block: number): boolean {
+  return (((stored[block >> 3] ?? 0) >> (block & 7)) & 1) === 1;
+}
+
+export function setStored(stored: Uint8Array, block: number): void {
+  stored[block >> 3] = (stored[block >> 3] ?? 0) | (1 << (block & 7));
+}
+
+/** Marks every block of a file as missing from the stage. */
+export function markFileMissing(index: PackedIndex, entry: number, stored: Uint8Array): void {
+  for (let block = firstBlockOf(index, entry); block < firstBlockOf(index, entry + 1); block++) {
+    stored[block >> 3] = (stored[block >> 3] ?? 0) & ~(1 << (block & 7));
+  }
+}
+
+export function isFileComplete(index: PackedIndex, stored: Uint8Array, entry: number): boolean {
+  for (let block = firstBlockOf(index, entry); block < firstBlockOf(index, entry + 1); block++) {
+    if (!isStored(stored, block)) return false;
+  }
+  return true;
+}
+
+/**
+ * Marks the blocks of the entries [`entry`, `end`) as stored, and counts them as hard-linked. By default the range is
+ * one file.
+ */
+export function markFileLinked(
+  index: PackedIndex,
+  entry: number,
+  prepared: PreparedStage,
+  end = entry + 1,
+): void {
+  const [from, to] = [firstBlockOf(index, entry), firstBlockOf(index, end)];
+  for (let block = from; block < to; block++) setStored(prepared.stored, block);
+  prepared.linkedBlocks += to - from;
+  for (let at = entry; at < end; at++) prepared.linkedBytes += sizeOf(index, at);
+}

@@ -1,0 +1,105 @@
+/**
+ * Predicts which hard links of a stage its commit will replace with copies, so that their space can be reserved first.
+ *
+ * A file that is new at its path needs a later modification time (`commit/file-times.ts`), but a file that another image
+ * shares must not be modified. `commit/finalise-stage.ts` therefore copies a renamed file, for example. This module must apply
+ * the same rule. If the prediction is too low, the commit fails with `copy_unreserved` and the stage is prepared again.
+ *
+ * Links to the same path of the current version always remain links, so an ordinary update does not examine any file
+ * here.
+ */
+import type { PackedIndex } from "../../core/index/packed.ts";
+import { firstBlockOf } from "../../core/index/accessors.ts";
+import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
+import { apart, checkpoint, close, openDirectory, statName, using } from "../io/syscalls.ts";
+import { type HiddenTrees, isLinkedOnlyFromHiddenTrees } from "../reuse/restore-retained.ts";
+import {
+  canStayLinked,
+  statPreviousFile,
+  openPreviousDirectory,
+  type TimeBounds,
+} from "../commit/file-times.ts";
+import {
+  entryName,
+  type IndexDirectory,
+  subdirectoriesIn,
+  rootDirectoryOf,
+} from "../io/index-directories.ts";
+import type { PreparedStage } from "./block-bitmap.ts";
+import { allocatedBytes } from "./stage-size.ts";
+
+/** Number of files examined between checkpoints, at which other routines may run. */
+const FILES_PER_CHECKPOINT = 64;
+
+/** Marks a file that this preparation hard-linked, and therefore counted in `linkedBytes`. */
+export const LINKED_NOW = 1;
+/** Marks a file that was already a hard link when the stage was resumed. */
+export const LINKED_EARLIER = 2;
+
+export type CopyPrediction = {
+  readonly index: PackedIndex;
+  /**
+   * For each entry, `LINKED_NOW` or `LINKED_EARLIER` if it is a hard link that may have to be copied, and 0 otherwise.
+   */
+  readonly candidates: Uint8Array;
+  readonly times: TimeBounds;
+  /** The path's hidden trees if a retained version is being restored, and null otherwise. */
+  readonly hidden: HiddenTrees | null;
+  readonly prepared: PreparedStage;
+};
+
+/**
+ * Adds the predicted copies to `prepared.pendingCopies`, and removes them from its link counters.
+ * @param current  the tree that the stage replaces
+ */
+export function predictCopies(
+  stage: Handle,
+  current: Handle | null,
+  prediction: CopyPrediction,
+): StorageRoutine<void> {
+  return predictIn(stage, current, rootDirectoryOf(prediction.index), prediction);
+}
+
+export function hasCandidates(candidates: Uint8Array): boolean {
+  return candidates.includes(LINKED_NOW) || candidates.includes(LINKED_EARLIER);
+}
+
+function* predictIn(
+  dir: Handle,
+  current: Handle | null,
+  directory: IndexDirectory,
+  prediction: CopyPrediction,
+): StorageRoutine<void> {
+  const { index, candidates, times, hidden } = prediction;
+  for (let entry = directory.first; entry < directory.end; entry++) {
+    if (candidates[entry] === 0) continue;
+    if (entry % FILES_PER_CHECKPOINT === 0) yield* checkpoint();
+    const name = entryName(index, entry);
+    const file = yield* statName(dir, name);
+    if (file.links === 1 || canStayLinked(times, file, yield* statPreviousFile(current, name))) continue;
+    if (hidden === null || !(yield* isLinkedOnlyFromHiddenTrees(hidden, index, entry, file)))
+      addCopy(prediction, entry, file.size);
+  }
+  for (const inner of subdirectoriesIn(directory)) {
+    if (!hasCandidates(candidates.subarray(inner.first, inner.endBelow))) continue;
+    const old = yield* openPreviousDirectory(current, inner.name);
+    try {
+      yield* using(openDirectory(dir, inner.name), (handle) =>
+        apart(predictIn(handle, old, inner, prediction)),
+      );
+    } finally {
+      if (old !== null) yield* close(old);
+    }
+  }
+}
+
+function addCopy({ index, candidates, prepared }: CopyPrediction, entry: number, bytes: number): void {
+  const blocks = firstBlockOf(index, entry + 1) - firstBlockOf(index, entry);
+  const pending = (prepared.pendingCopies ??= { bytes: 0, blocks: 0, diskBytes: 0 });
+  pending.bytes += bytes;
+  pending.blocks += blocks;
+  pending.diskBytes += allocatedBytes(bytes);
+  if (candidates[entry] !== LINKED_NOW) return;
+  prepared.linkedBytes -= bytes;
+  prepared.linkedBlocks -= blocks;
+}

@@ -1,0 +1,412 @@
+/**
+ * Creates or resumes a stage, and fills it with data that the local disk already has.
+ *
+ * The contents of a resumed stage are not trusted. Every block is hashed again, and rewritten if a commit had started
+ * to sync the stage. A new stage first takes the unchanged parts of a spare tree (`reuse/recycle-tree.ts`). Local files are then
+ * linked or copied in (`reuse/reuse-local-files.ts`).
+ */
+import { nameOf } from "../../core/model/ids.ts";
+import { duplicateBlockRings } from "../../core/index/blocks/duplicate-blocks.ts";
+import { KIND_DIRECTORY, type PackedIndex } from "../../core/index/packed.ts";
+import { firstBlockOf, hashesOf, locateBlock, sizeOf } from "../../core/index/accessors.ts";
+import { equalBytes } from "../../core/base/text.ts";
+import { usingCreatedBase } from "../io/base-directory.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import {
+  apart,
+  checkWritten,
+  checkpoint,
+  close,
+  list,
+  makeDirectory,
+  openDirectory,
+  openFile,
+  openForWrite,
+  orElse,
+  read,
+  root,
+  setMode,
+  stat,
+  statName,
+  truncate,
+  unless,
+  using,
+  usingPath,
+  watch,
+  write,
+} from "../io/syscalls.ts";
+import { preserveForeignTree } from "../commit/commit.ts";
+import { agesAfter, type RecyclingInput, type SpareTree } from "../reuse/file-generations.ts";
+import { digestFile, sameHash } from "../io/hash-blocks.ts";
+import { loadCachedIndex, rejectNonUtf8Paths } from "../database/index-file.ts";
+import {
+  entryName,
+  type IndexDirectory,
+  subdirectoriesIn,
+  modeOf,
+  rootDirectoryOf,
+} from "../io/index-directories.ts";
+import { probeFileNames } from "./filename-probe.ts";
+import { imageName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
+import { findDeltaCandidates } from "../reuse/shifted-block-search.ts";
+import { isStored, type PreparedStage, setStored } from "./block-bitmap.ts";
+import type { RestoreSource, DiskRequest, ImageLocation } from "../disk-requests.ts";
+import { hiddenTreesOf } from "../reuse/restore-retained.ts";
+import { openPreviousDirectory, timeBoundsOf } from "../commit/file-times.ts";
+import { readFloor } from "../database/replay-protection.ts";
+import { discardTree } from "../io/atomic-file.ts";
+import { hasCandidates, LINKED_EARLIER, predictCopies } from "./copy-prediction.ts";
+import { removeTree } from "../io/remove-tree.ts";
+import {
+  type BlockCopy,
+  copyFromSources,
+  linkByContent,
+  linkSamePaths,
+  loadSources,
+  type ReusedImage,
+  type ReuseTarget,
+  type SourceImage,
+} from "../reuse/reuse-local-files.ts";
+import { missingBytes, PAGE_BYTES, remainingBytes } from "./stage-size.ts";
+import { recycleSpareTree } from "../reuse/recycle-tree.ts";
+import { treeMatchesImage } from "../recovery/verify-tree.ts";
+
+/**
+ * The mode of a stage directory until its commit, which changes it before the first sync. Linux reports lost writes
+ * only once, and the process may be killed before it deletes the stage, so the blocks of a stage with any other mode
+ * must be rewritten.
+ */
+const FILLING_MODE = 0o700;
+/** Number of files verified between checkpoints, at which other routines may run. */
+const FILES_PER_CHECKPOINT = 64;
+/** Number of blocks rewritten between checkpoints. */
+const BLOCKS_PER_CHECKPOINT = 64;
+
+export function* prepareStage(
+  db: RootName,
+  {
+    place,
+    image,
+    stage,
+    sources,
+    afresh,
+    textOnly,
+    movedBytesMin,
+    kept,
+    hidden = [],
+    isKeptTrusted,
+    wall,
+    heritage,
+    copyBytesMax = Infinity,
+  }: DiskRequest<"prepare_stage">,
+): StorageRoutine<PreparedStage> {
+  const index = yield* loadCachedIndex(db, image);
+  if (textOnly === true) rejectNonUtf8Paths(index);
+  const prepared: PreparedStage = {
+    stored: new Uint8Array(Math.ceil(index.blockCount / 8)),
+    rings: duplicateBlockRings(index),
+    movable: [],
+    linkedBlocks: 0,
+    linkedBytes: 0,
+    reusedBlocks: 0,
+    reusedBytes: 0,
+  };
+  const restore = kept === undefined ? null : { kept, hidden, isTrusted: isKeptTrusted === true };
+  const predecessor = heritage === undefined ? null : yield* loadPredecessor(db, place, index, heritage);
+  const preparation: Preparation = {
+    db,
+    place,
+    stage,
+    index,
+    sources,
+    afresh,
+    prepared,
+    restore,
+    predecessor,
+    wall: wall ?? Infinity,
+    copyBytesMax,
+  };
+  yield* usingCreatedBase(place, (base) => prepareIn(base, preparation));
+  if (movedBytesMin !== undefined)
+    prepared.movable = yield* findDeltaCandidates(db, index, sources, prepared.stored, movedBytesMin);
+  return prepared;
+}
+
+type Preparation = {
+  readonly db: RootName;
+  readonly place: ImageLocation;
+  readonly stage: string;
+  readonly index: PackedIndex;
+  readonly sources: readonly SourceImage[];
+  readonly afresh: boolean;
+  readonly prepared: PreparedStage;
+  /**
+   * Set when a retained version is being restored. If `isTrusted` is true, its files are linked without being verified.
+   */
+  readonly restore: (RestoreSource & { readonly isTrusted: boolean }) | null;
+  readonly wall: number;
+  readonly predecessor: PredecessorInfo | null;
+  readonly copyBytesMax: number;
+};
+
+/** The version that the stage replaces, the ages of the new version's entries, and the spare tree if there is one. */
+type PredecessorInfo = {
+  readonly present: ReusedImage;
+  readonly ages: Uint8Array;
+  readonly spare: SpareTree | null;
+};
+
+/**
+ * Loads the replaced version's index and computes the new ages. Returns null if that index is missing or uses another
+ * block format.
+ */
+function* loadPredecessor(
+  db: RootName,
+  { path }: ImageLocation,
+  index: PackedIndex,
+  { present: { image, ages }, spare }: RecyclingInput,
+): StorageRoutine<PredecessorInfo | null> {
+  const [present] = yield* loadSources(db, index, [{ path, image }]);
+  return present === undefined ? null : { present, ages: agesAfter(present.index, ages, index), spare };
+}
+
+function* prepareIn(base: Handle, preparation: Preparation): StorageRoutine<void> {
+  const { place, stage, index, afresh } = preparation;
+  const name = stageName(nameOf(place.path), stage);
+  const top = rootDirectoryOf(index);
+  if (yield* isAlreadyInPlace(base, name, preparation)) {
+    for (let block = 0; block < index.blockCount; block++) setStored(preparation.prepared.stored, block);
+    return;
+  }
+  if (afresh) yield* removeTree(base, name);
+  yield* probeFileNames(base, place, stage, index, top, preparation.predecessor?.ages ?? null);
+  const isNew = (yield* unless("exists", makeDirectory(base, name))) !== null;
+  if (!isNew && !(yield* isOwnDirectory(base, name))) {
+    yield* removeTree(base, name);
+    yield* makeDirectory(base, name);
+  }
+  yield* using(openDirectory(base, name), (dir) =>
+    apart(fillStage(base, dir, isNew ? null : top, preparation)),
+  );
+}
+
+/**
+ * Returns true if an interrupted commit has already switched the image into place, and recovery failed to record it.
+ *
+ * The replaced tree then has the stage's name. Applications may still be reading it, so it must not be filled like a
+ * stage; it is deleted, or preserved if it is foreign. The next commit finds the image already at its path.
+ */
+function* isAlreadyInPlace(
+  base: Handle,
+  name: FileName,
+  { db, place, stage, index }: Preparation,
+): StorageRoutine<boolean> {
+  const before = yield* unless("missing", statName(base, name));
+  if (before?.kind !== "directory" || before.mode === FILLING_MODE) return false;
+  const imageBaseName = nameOf(place.path);
+  if (
+    !(yield* treeMatchesImage(base, imageName(imageBaseName), index)) ||
+    (yield* treeMatchesImage(base, name, index))
+  )
+    return false;
+  const state = yield* usingPath(yield* root(db), statePathOf(place.path), (states) =>
+    unless("missing", statName(states, stateFile(imageBaseName))),
+  );
+  if (state === null) yield* preserveForeignTree(base, imageBaseName, stage);
+  // Errors are ignored here, because the cleanup after the commit retries and reports them.
+  else yield* orElse(undefined, discardTree(base, name, imageBaseName, stage));
+  return true;
+}
+
+/**
+ * Fills an open stage from local data. `before` is the root of the index for a resumed stage, and null for a new one.
+ */
+function* fillStage(
+  base: Handle,
+  dir: Handle,
+  before: IndexDirectory | null,
+  preparation: Preparation,
+): StorageRoutine<void> {
+  const { db, place, index, prepared, predecessor } = preparation;
+  const copyCandidates = new Uint8Array(index.entryCount);
+  const resumed: ResumeFindings = { copyCandidates, directories: 0 };
+  // Only a new stage is watched for write-back errors, because a resumed one may already have lost data.
+  if (before === null) yield* orElse(undefined, watch(dir));
+  const isSynced = (yield* stat(dir)).mode !== FILLING_MODE;
+  if (before !== null) yield* resumeDirectory(dir, index, before, prepared, isSynced, resumed);
+  if (isSynced) yield* setMode(dir, FILLING_MODE);
+  if (predecessor !== null && before === null)
+    prepared.inherited = yield* recycleSpareTree(db, base, predecessor.spare, {
+      place,
+      dir,
+      index,
+      ages: predecessor.ages,
+      prepared,
+    });
+  const directories = countUnrecycledDirectories(index, prepared) - resumed.directories;
+  if (directories > 0) prepared.directoryBytes = directories * PAGE_BYTES;
+  const current = imageName(nameOf(place.path));
+  const target: ReuseTarget = { base, stage: dir, current, index, prepared, copyCandidates };
+  const copies = yield* linkSources(target, preparation);
+  // A failed prediction is harmless: the commit then refuses to copy, and the stage is prepared again.
+  if (hasCandidates(copyCandidates)) yield* orElse(undefined, predict(target, preparation, before === null));
+  if (copies.length === 0) return;
+  if (remainingBytes(index, prepared) <= preparation.copyBytesMax) yield* copyFromSources(target, copies);
+  else prepared.hasDeferredCopies = true;
+}
+
+/** Counts the directories below the root that were not moved from a spare tree. */
+function countUnrecycledDirectories(
+  { kinds, entryCount }: PackedIndex,
+  { inherited }: PreparedStage,
+): number {
+  let count = 0;
+  for (let at = 1; at < entryCount; at++)
+    if (kinds[at] === KIND_DIRECTORY && inherited?.settled[at] !== 1) count += 1;
+  return count;
+}
+
+/**
+ * Hard-links files from the retained tree first, then from other images. Returns the block copies that may fill the
+ * remaining files.
+ */
+function* linkSources(target: ReuseTarget, preparation: Preparation): StorageRoutine<readonly BlockCopy[]> {
+  const { db, place, index, sources, prepared, restore, predecessor } = preparation;
+  const retained: ReusedImage[] = [];
+  if (restore !== null) {
+    const source = { name: stageName(nameOf(place.path), restore.kept), path: place.path, index };
+    yield* linkSamePaths(target, source, restore.isTrusted);
+    const isComplete = missingBytes(index, prepared.stored) === 0;
+    if (isComplete) return [];
+    retained.push(source);
+  } else if (sources.length === 0) return [];
+  const others = yield* loadSources(
+    db,
+    index,
+    sources.filter(({ path }) => path !== predecessor?.present.path),
+  );
+  const loaded = predecessor === null ? others : [predecessor.present, ...others];
+  const replaced = loaded.find(({ path }) => path === place.path);
+  if (replaced !== undefined) prepared.replacedBytes = replaced.index.totalBytes;
+  for (const source of loaded) yield* linkSamePaths(target, source);
+  return yield* linkByContent(target, [...retained, ...loaded]);
+}
+
+function* predict(target: ReuseTarget, preparation: Preparation, isNewStage: boolean): StorageRoutine<void> {
+  const { base, stage, index, prepared, copyCandidates } = target;
+  const { db, place, restore, wall } = preparation;
+  const name = nameOf(place.path);
+  const floor = yield* unless(
+    "missing",
+    usingPath(yield* root(db), statePathOf(place.path), (states) => readFloor(states, name)),
+  );
+  const current = yield* openPreviousDirectory(base, target.current);
+  try {
+    const seen = Math.max(floor?.treeTime ?? 0, current === null ? 0 : (yield* stat(current)).modified);
+    // The first version of a path only copies files that are dated in the future, which is too rare to justify
+    // examining each link.
+    if (seen === 0 && isNewStage) return;
+    const hidden = restore === null ? null : hiddenTreesOf(base, name, restore);
+    const times = timeBoundsOf(wall, seen);
+    yield* predictCopies(stage, current, { index, candidates: copyCandidates, times, hidden, prepared });
+  } finally {
+    if (current !== null) yield* close(current);
+  }
+}
+
+/** The hard links and the number of directories found in a resumed stage. */
+type ResumeFindings = { readonly copyCandidates: Uint8Array; directories: number };
+
+function* isOwnDirectory(dir: Handle, name: FileName): StorageRoutine<boolean> {
+  const { kind, own } = yield* statName(dir, name);
+  return kind === "directory" && own;
+}
+
+/**
+ * Resumes one directory of a stage: keeps the entries that are in the index, deletes the rest, and marks valid blocks
+ * as stored.
+ */
+function* resumeDirectory(
+  dir: Handle,
+  index: PackedIndex,
+  directory: IndexDirectory,
+  prepared: PreparedStage,
+  isSynced: boolean,
+  resumed: ResumeFindings,
+): StorageRoutine<void> {
+  const files = new Map<FileName, number>();
+  for (let at = directory.first; at < directory.end; at++) files.set(entryName(index, at), at);
+  const directories = new Map(subdirectoriesIn(directory).map((each) => [each.name, each]));
+  let seen = 0;
+  for (const name of yield* list(dir)) {
+    if (++seen % FILES_PER_CHECKPOINT === 0) yield* checkpoint();
+    const inner = directories.get(name);
+    if (inner !== undefined && (yield* isOwnDirectory(dir, name))) {
+      yield* using(openDirectory(dir, name), (handle) =>
+        resumeDirectory(handle, index, inner, prepared, isSynced, resumed),
+      );
+      resumed.directories += 1;
+      continue;
+    }
+    const entry = files.get(name);
+    // Symbolic links and empty files are deleted too, because the commit creates them after all writes are done.
+    const isValid =
+      entry !== undefined &&
+      sizeOf(index, entry) > 0 &&
+      (yield* resumeFile(dir, name, index, entry, prepared, isSynced, resumed));
+    if (!isValid) yield* removeTree(dir, name);
+  }
+}
+
+function* resumeFile(
+  dir: Handle,
+  name: FileName,
+  index: PackedIndex,
+  entry: number,
+  prepared: PreparedStage,
+  isSynced: boolean,
+  resumed: ResumeFindings,
+): StorageRoutine<boolean> {
+  const { kind, own, links, mode, size } = yield* statName(dir, name);
+  const expectedSize = sizeOf(index, entry);
+  if (kind !== "file" || !own) return false;
+  const shared = links > 1;
+  if (shared && (size !== expectedSize || mode !== modeOf(index, entry))) return false;
+  if (size > expectedSize) yield* shorten(dir, name, expectedSize);
+  const whole = size >= expectedSize ? expectedSize : size - (size % index.blockBytes);
+  const digests = yield* using(openFile(dir, name), (file) =>
+    digestFile(file, whole, index.blockBytes, index.hashName),
+  );
+  const expected = hashesOf(index, entry);
+  if (shared && !equalBytes(digests, expected)) return false;
+  if (shared) resumed.copyCandidates[entry] = LINKED_EARLIER;
+  for (let at = 0; at < digests.length / 32; at++) {
+    if (sameHash(digests, at, expected, at)) setStored(prepared.stored, firstBlockOf(index, entry) + at);
+  }
+  if (isSynced && !shared)
+    yield* using(openForWrite(dir, name), (file) => rewriteBlocks(file, index, entry, prepared.stored));
+  return true;
+}
+
+/** Truncates a staged file that another process has made too long. */
+function shorten(dir: Handle, name: FileName, size: number): StorageRoutine<void> {
+  return using(openForWrite(dir, name), (file) => truncate(file, size));
+}
+
+/**
+ * Rewrites the valid blocks of a file, which makes their pages dirty again and so repairs any earlier write-back error.
+ */
+function* rewriteBlocks(
+  file: Handle,
+  index: PackedIndex,
+  entry: number,
+  stored: Uint8Array,
+): StorageRoutine<void> {
+  yield* orElse(undefined, checkWritten(file));
+  for (let block = firstBlockOf(index, entry); block < firstBlockOf(index, entry + 1); block++) {
+    if (!isStored(stored, block)) continue;
+    const { offset, length } = locateBlock(index, block);
+    yield* write(file, offset, yield* read(file, offset, length));
+    if (block % BLOCKS_PER_CHECKPOINT === 0) yield* checkpoint();
+  }
+}

@@ -1,0 +1,45 @@
+/**
+ * Computes the disk space that a stage still needs. The storage routine and the space accounting (`gc/space-reservations.ts`)
+ * must agree, so both use this module.
+ */
+import type { PackedIndex } from "../../core/index/packed.ts";
+import { firstBlockOf, sizeOf } from "../../core/index/accessors.ts";
+import { isStored, type PreparedStage } from "./block-bitmap.ts";
+
+/** The allocation unit of common file systems. A directory takes at least one unit. */
+export const PAGE_BYTES = 4_096;
+
+export function allocatedBytes(size: number): number {
+  return Math.ceil(size / PAGE_BYTES) * PAGE_BYTES;
+}
+
+/** Returns the most disk space that a stage can need, which is when it shares nothing with other images. */
+export function stageBytesMax(index: PackedIndex): number {
+  return index.totalBytes + index.entryCount * PAGE_BYTES;
+}
+
+/** Returns the disk space needed for the blocks that are not set in the bitmap `stored`. */
+export function missingBytes(index: PackedIndex, stored: Uint8Array): number {
+  let bytes = 0;
+  for (let entry = 0, block = 0; entry < index.entryCount; entry++) {
+    const first = block;
+    let fileBytes = 0;
+    for (const end = firstBlockOf(index, entry + 1); block < end; block++)
+      if (!isStored(stored, block))
+        fileBytes += Math.min(index.blockBytes, sizeOf(index, entry) - (block - first) * index.blockBytes);
+    bytes += allocatedBytes(fileBytes);
+  }
+  return bytes;
+}
+
+/**
+ * Returns the disk space that a prepared stage still needs for missing blocks, directories, and the copies that the
+ * commit makes.
+ */
+export function remainingBytes(
+  index: PackedIndex,
+  stage: Pick<PreparedStage, "stored" | "directoryBytes" | "pendingCopies">,
+): number {
+  const { stored, directoryBytes = 0, pendingCopies } = stage;
+  return missingBytes(index, stored) + directoryBytes + (pendingCopies?.diskBytes ?? 0);
+}

@@ -1,0 +1,188 @@
+/**
+ * The commands for large searches: `hunt` runs many seeds, `merge` combines the results of shards, and `map` shows
+ * which faults hit which server phases.
+ */
+import { sumCounts } from "../../runner/checking/counters.ts";
+import { FAULT_PHASE_CELLS, canOccurInPhase, FAULT_NAMES } from "../../scenarios/script/fault-kinds.ts";
+import { PHASES } from "../../scenarios/script/server-phases.ts";
+import { exitStatusOfRun } from "../output/failure-code.ts";
+import {
+  defineCommand,
+  EXIT,
+  flag,
+  optional,
+  type OptionParser,
+  printLine,
+  SimUsageError,
+} from "../command-spec.ts";
+import { describeFailureGroups, groupFailures, summarizeFailure } from "../output/failure-groups.ts";
+import { runTasks, type WorkerOptions } from "../workers/task-runner.ts";
+import { describeHunt, huntSummaryJson } from "../output/hunt-summary.ts";
+import { scheduleSeedsAndScripts, scheduleSeeds } from "./hunt-schedule.ts";
+import {
+  asSeed,
+  asSeeds,
+  asText,
+  MULTI_SEED_OPTIONS,
+  JOBS_OPTION,
+  PROTOCOL_OPTIONS,
+  rejectOption,
+  type SeedRange,
+  POSITIONALS_MAX,
+} from "../options.ts";
+import type { KernelCoverage } from "../coverage/kernel-coverage.ts";
+import { type SeedResult, toSeedResult } from "../output/seed-result.ts";
+import { mergeResults, readResultFiles, writeResultFile } from "../output/result-files.ts";
+import { formatAlignedTable } from "../output/table.ts";
+import { describeRunFailure, type ReproductionArgs, shrinkCommand } from "../output/run-summary.ts";
+import { generateTasks, createWorkload } from "../workers/workload.ts";
+import type { SimTask } from "../workers/worker.ts";
+
+const DETERMINISM_CHECK_INTERVAL = 50;
+const SEEDS_MAX = 1_000_000;
+const SHRINK_RUNS_MAX = 150;
+
+const asMinutes: OptionParser<number> = (option, text) =>
+  /^\d{1,5}(\.\d+)?$/.test(text) ? Number(text) : rejectOption(option, text, "not a number");
+
+export const hunt = defineCommand({
+  summary: "Search for failures for a given time, and report coverage",
+  examples: ["--minutes 5", "--seeds 1000..1999 --keep-going"],
+  about: `Searches for failures: alternates new seeds with the regression scripts in test/simulation/regressions/ until the time is
+up or a run fails. New seeds get at least half of the CPU time. The summary gives an upper bound on the failure
+rate, and lists the marks, faults, phases and kernel functions that the search did not cover.`,
+  options: {
+    "--minutes": optional("N", asMinutes, "how long to search (default: 1)"),
+    "--first": optional("SEED", asSeed, "the first seed (default: 1)"),
+    "--seeds": optional("A..B", asSeeds, "run exactly these seeds, with no time limit"),
+    "--keep-going": flag(
+      "continue after a failure, and group the failures by invariant; scripts are not reduced",
+    ),
+    "--json": flag("print the summary as JSON, including kernel branch coverage (slower)"),
+    ...MULTI_SEED_OPTIONS,
+  },
+  derive({ minutes, first, seeds, "keep-going": keepGoing }) {
+    if (seeds !== null && (minutes !== null || first !== null))
+      throw new SimUsageError("--seeds cannot be combined with --minutes or --first");
+    const from = first ?? 1;
+    const range: SeedRange = seeds ?? { kind: "seeds", from, to: from + SEEDS_MAX - 1 };
+    return { range, lengthMs: seeds === null ? (minutes ?? 1) * 60_000 : Infinity, keepGoing };
+  },
+  async run(args) {
+    const { json, out, keepGoing } = args;
+    // Regression scripts target the kernel, so they are not run against a custom protocol.
+    const work = await (args.seeds !== null || args.cast !== null ? scheduleSeeds : scheduleSeedsAndScripts)(
+      args.range,
+      args.shard,
+    );
+    const startedAt = performance.now();
+    // Continue past the deadline until new seeds have had as much CPU time as regression scripts.
+    const shouldContinue = (): boolean =>
+      performance.now() - startedAt < args.lengthMs || work.shares().seeds < work.shares().kept;
+    function* tasks(): Iterable<SimTask> {
+      const hashed = json || out !== null;
+      const shrinkRunsMax = keepGoing ? 0 : SHRINK_RUNS_MAX;
+      for (let at = 0; at < work.count && shouldContinue(); at++)
+        yield { of: work.of(at), twice: at % DETERMINISM_CHECK_INTERVAL === 0, hashed, shrinkRunsMax };
+    }
+    let reach: KernelCoverage | null = null;
+    const reports = await runTasks(args, tasks(), {
+      all: keepGoing,
+      // Report each failure at once, so that an interrupted hunt does not lose it.
+      failed(runReport, at) {
+        if (keepGoing)
+          process.stderr.write(`${summarizeFailure(toSeedResult(work.nameOf(at), runReport))}\n`);
+      },
+      ...(args.seeds === null ? {} : { count: work.count }),
+      spent: work.spent,
+      reached: (of) => (reach = of),
+      branches: json,
+    });
+    const seconds = (performance.now() - startedAt) / 1000;
+    const results = reports.map((runReport, at) => ({
+      ...toSeedResult(work.nameOf(at), runReport),
+      ...(work.isKept(at) ? { isKept: true as const } : {}),
+    }));
+    const summary = [results, seconds, reach, work.shares()] as const;
+    printLine(json ? JSON.stringify(huntSummaryJson(...summary)) : describeHunt(...summary));
+    if (out !== null) await writeResultFile(out, { results, reach });
+    const firstFailedAt = reports.findIndex(({ trouble }) => trouble !== null);
+    const firstFailure = reports[firstFailedAt];
+    if (firstFailure === undefined || json) return exitStatusOfRun(firstFailure);
+    const reproductionOf = (at: number): ReproductionArgs => ({ ...args, what: work.argumentsOf(at) });
+    const failureText = keepGoing
+      ? describeFailureGroups(groupFailures(results), (run) =>
+          shrinkCommand(reproductionOf(results.indexOf(run))),
+        )
+      : describeRunFailure(work.nameOf(firstFailedAt), firstFailure, reproductionOf(firstFailedAt));
+    printLine(`\n${failureText}`);
+    return exitStatusOfRun(firstFailure);
+  },
+});
+
+export const merge = defineCommand({
+  summary: "Combine the results of several shards",
+  examples: ["part-1 part-2 --out all"],
+  about: `Combines the result files of several shards. Order and duplicates do not matter. Files from \`hunt\` also carry
+kernel coverage: a function is covered if any shard entered it.`,
+  words: ["FILE...", 1, POSITIONALS_MAX],
+  options: { "--out": optional("FILE", asText, "write the combined results to this file") },
+  async run({ words: files, out }) {
+    const { results, reach } = await readResultFiles(files);
+    const merged = mergeResults(results);
+    if (out !== null) await writeResultFile(out, { results: merged, reach });
+    printLine(describeHunt(merged, null, reach));
+    return merged.some(({ trouble }) => trouble !== null) ? EXIT.violation : EXIT.ok;
+  },
+});
+
+export const map = defineCommand({
+  summary: "Show which faults hit which server phases",
+  examples: ["--seeds 1..100"],
+  about: `Prints how often each kind of fault hit each server phase, and lists the combinations that never occurred.
+Reads --out files of \`run\` and \`hunt\`, or runs the given seeds. A dot marks an impossible combination.`,
+  words: ["[FILE...]", 0, POSITIONALS_MAX],
+  options: {
+    "--seeds": optional("A..B", asSeeds, "run these seeds instead of reading files"),
+    ...PROTOCOL_OPTIONS,
+    ...JOBS_OPTION,
+  },
+  derive({ seeds, words: files }) {
+    if ((seeds === null) === (files.length === 0))
+      throw new SimUsageError("give either --seeds or result files");
+    return { files };
+  },
+  async run({ seeds, files, ...workerOptions }) {
+    printLine(
+      formatFaultPhaseTable(
+        seeds === null
+          ? mergeResults((await readResultFiles(files)).results)
+          : await runSeeds(seeds, workerOptions),
+      ),
+    );
+    return EXIT.ok;
+  },
+});
+
+async function runSeeds(seeds: SeedRange, workerOptions: WorkerOptions): Promise<readonly SeedResult[]> {
+  const work = await createWorkload(seeds);
+  const reports = await runTasks(workerOptions, generateTasks(work), { count: work.count, all: true });
+  return reports.map((runReport, at) => toSeedResult(work.nameOf(at), runReport));
+}
+
+export function formatFaultPhaseTable(results: readonly SeedResult[]): string {
+  const counts = sumCounts(results.map(({ cells }) => cells));
+  const rows = FAULT_NAMES.map((kind) => [
+    kind,
+    ...PHASES.map((phase) => {
+      const count = counts[`${kind} ${phase}`];
+      return canOccurInPhase(kind, phase) ? String(count ?? 0) : count === undefined ? "." : `${count}!`;
+    }),
+  ]);
+  const never = FAULT_PHASE_CELLS.filter((cell) => counts[cell] === undefined);
+  return [
+    formatAlignedTable(["", ...PHASES], rows),
+    `${results.length} seeds; ${FAULT_PHASE_CELLS.length - never.length} of ${FAULT_PHASE_CELLS.length} cells seen`,
+    `never: ${never.length === 0 ? "none" : never.join(", ")}`,
+  ].join("\n");
+}

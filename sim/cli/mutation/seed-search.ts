@@ -1,0 +1,161 @@
+/**
+ * Searches for mutants by running seeds. Mutants that share a pass and survive it are then tried against the regression
+ * scripts.
+ */
+import { basename } from "node:path";
+import { generateScript } from "../../scenarios/generators/generate-scenario.ts";
+import { printScript } from "../../scenarios/script/script.ts";
+import { failureCodeOf, countScriptLines, smallestScriptOf } from "../output/failure-code.ts";
+import { runTask, runTasks, withWarmWorkers } from "../workers/task-runner.ts";
+import { regressionScriptTexts } from "../commands/hunt-schedule.ts";
+import { type Mutant, readProjectSource } from "./mutant-file.ts";
+import { startProgress } from "../output/progress.ts";
+import { forEachInParallel } from "../workers/parallel.ts";
+import type { SimTask } from "../workers/worker.ts";
+import type { MutantSearchResult } from "./mutation-report.ts";
+import { findByGroupTesting, groupCompatibleMutants, type SeedSearch } from "./group-testing.ts";
+
+export type MutantSearchOptions = {
+  readonly first: number;
+  /** Maximum number of seeds. If null, 2,000 for a single mutant and 1,000 for a group. */
+  readonly seeds: number | null;
+  /** CPU time limit for each pass over the seeds. */
+  readonly minutes: number;
+  readonly jobs: number | null;
+  /** Called once for each mutant with the result of its search. */
+  readonly ended: (bug: Mutant, result: MutantSearchResult) => void;
+  /** Called when a seed or a regression script fails even with no mutant active. */
+  readonly failsAnyway: (what: string, oracle: string) => void;
+};
+
+const SINGLE_MUTANT_SEEDS = 2_000;
+const MUTANT_GROUP_SEEDS = 1_000;
+const SHRINK_RUNS_MAX = 150;
+/**
+ * One in this many of the early seeds runs twice, to detect mutants that cause nondeterminism. Those show up quickly.
+ */
+const DETERMINISM_CHECK_INTERVAL = 5;
+const DETERMINISM_CHECK_SEEDS = 50;
+
+/**
+ * Searches for each mutant of origin "simulator" separately, since most fail within a few seeds. The others are tested
+ * in groups.
+ */
+export async function findMutantsBySeeds(
+  bugs: readonly Mutant[],
+  options: MutantSearchOptions,
+): Promise<void> {
+  const simulatorMutants = bugs.filter(({ origin }) => origin === "simulator");
+  const groups = groupCompatibleMutants(
+    bugs.filter((bug) => !simulatorMutants.includes(bug)),
+    readProjectSource,
+  );
+  await withWarmWorkers([...simulatorMutants.map((bug) => [bug]), ...groups], async () => {
+    const jobs = simulatorMutants.length === 1 ? options.jobs : 1;
+    await forEachInParallel(simulatorMutants, options.jobs, (bug) =>
+      searchSingleMutant(bug, { ...options, jobs }),
+    );
+    for (const group of groups) await searchMutantGroup(group, options);
+  });
+}
+
+async function searchSingleMutant(bug: Mutant, options: MutantSearchOptions): Promise<void> {
+  const linesOf = async (seed: number): Promise<number> => {
+    const report = await runTask({ mutant: [bug] }, { of: { seed }, shrinkRunsMax: SHRINK_RUNS_MAX });
+    return countScriptLines(smallestScriptOf(report));
+  };
+  const { left, tried } = await runSeedPass([bug], options.seeds ?? SINGLE_MUTANT_SEEDS, options, {
+    linesOf,
+  });
+  if (left.length > 0) options.ended(bug, { seed: null, tried, kept: null, oracle: null, lines: null });
+}
+
+/**
+ * Searches for a group of mutants with seeds, then with the regression scripts, which catch mutants that reintroduce a
+ * fixed bug.
+ */
+async function searchMutantGroup(group: readonly Mutant[], options: MutantSearchOptions): Promise<void> {
+  const seeds = options.seeds ?? MUTANT_GROUP_SEEDS;
+  const progress = startProgress(seeds, process.stderr);
+  const reached = (seed: number): void => progress.count(seed - options.first);
+  const { left, tried } = await runSeedPass(group, seeds, options, { reached }).finally(() => progress.end());
+  if (left.length > 0)
+    process.stderr.write(`${left.length} bugs not found by seeds; trying the regression scripts\n`);
+  const scripts = await regressionScriptTexts();
+  const nameOf = (at: number): string => basename(scripts[at]?.[0] ?? "", ".sim");
+  const search = createSearch(options, (at) => ({ of: { script: scripts[at]?.[1] ?? "" } }));
+  const notFound = { seed: null, tried, kept: null, oracle: null, lines: null };
+  const last = await findByGroupTesting(left, { from: 0, to: scripts.length - 1 }, search, {
+    found: (bug, at, oracle) => options.ended(bug, { ...notFound, kept: nameOf(at), oracle }),
+    failsAnyway: (at, oracle) => options.failsAnyway(nameOf(at), oracle),
+  });
+  for (const bug of last.left) options.ended(bug, notFound);
+}
+
+/** Runs one pass over the seeds. Returns the surviving mutants and the number of seeds tried. */
+async function runSeedPass(
+  bugs: readonly Mutant[],
+  seeds: number,
+  options: MutantSearchOptions,
+  {
+    linesOf,
+    reached,
+  }: { readonly linesOf?: (seed: number) => Promise<number>; readonly reached?: (seed: number) => void },
+): Promise<{ readonly left: readonly Mutant[]; readonly tried: number }> {
+  const { first } = options;
+  const search = createSearch(
+    options,
+    (seed, activeMutants) => {
+      const twice =
+        seed - first < DETERMINISM_CHECK_SEEDS && (seed - first) % DETERMINISM_CHECK_INTERVAL === 0;
+      return canReach(seed, activeMutants) ? { of: { seed }, twice } : null;
+    },
+    reached,
+  );
+  const { left, last } = await findByGroupTesting(bugs, { from: first, to: first + seeds - 1 }, search, {
+    async found(bug, seed, oracle) {
+      const lines = (await linesOf?.(seed)) ?? null;
+      options.ended(bug, { seed, tried: seed - first + 1, kept: null, oracle, lines });
+    },
+    failsAnyway: (seed, oracle) => options.failsAnyway(`seed ${seed}`, oracle),
+  });
+  return { left, tried: last - first + 1 };
+}
+
+function canReach(seed: number, bugs: readonly Mutant[]): boolean {
+  if (bugs.length === 0 || bugs.some(({ needs }) => needs === null)) return true;
+  const script = printScript(generateScript(seed));
+  return bugs.some(({ needs }) => needs?.test(script));
+}
+
+/** @param taskAt returns the task for a seed or script index, or null to count it as passed without running it */
+function createSearch(
+  { minutes, jobs }: MutantSearchOptions,
+  taskAt: (at: number, bugs: readonly Mutant[]) => SimTask | null,
+  reached?: (at: number) => void,
+): SeedSearch<Mutant> {
+  let seconds = 0;
+  return async (bugs, from, to) => {
+    const indices: number[] = [];
+    let tried = from - 1;
+    const hasTime = (): boolean => from === to || seconds < minutes * 60;
+    function* tasks(): Iterable<SimTask> {
+      while (tried < to && hasTime()) {
+        const task = taskAt((tried += 1), bugs);
+        reached?.(tried);
+        if (task === null) continue;
+        indices.push(tried);
+        // An unhashed run is repeated if it fails. A single run is likely to fail, so hash it from the start.
+        yield { ...task, hashed: from === to };
+      }
+    }
+    const reports = await runTasks({ mutant: bugs, jobs }, tasks(), {
+      spent: (each) => (seconds += each),
+    });
+    const failure = reports.at(-1)?.trouble ?? null;
+    if (failure === null) return { tried, oracle: null };
+    const oracle =
+      failure.kind === "nondeterminism" ? "two_runs_differ" : failureCodeOf({ trouble: failure });
+    return { tried: indices[reports.length - 1] ?? tried, oracle };
+  };
+}

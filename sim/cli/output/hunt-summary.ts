@@ -1,0 +1,219 @@
+/**
+ * Formats the summary of a hunt: the number of seeds, the simulated time, the faults injected, the kernel coverage, and
+ * a list of everything that never occurred.
+ */
+import { FAULT_PHASE_CELLS, FAULT_NAMES } from "../../scenarios/script/fault-kinds.ts";
+import { formatCounts, sumCounts, sumBy } from "../../runner/checking/counters.ts";
+import { type CoverageCounts, RARE_EVENTS } from "../../runner/faults/fault-coverage.ts";
+import { SECOND } from "../../world/hosts/timeline.ts";
+import { groupFailures } from "./failure-groups.ts";
+import type { HuntCpuTime } from "../commands/hunt-schedule.ts";
+import type { KernelCoverage } from "../coverage/kernel-coverage.ts";
+import { describeKernelCoverage, kernelCoverageJson } from "../coverage/coverage-summary.ts";
+import type { SeedResult } from "./seed-result.ts";
+import { describeCustomChecks } from "./run-summary.ts";
+
+/**
+ * Trace events that a hunt must see for complete coverage. Most mark a branch of the protocol that only faults reach.
+ */
+const REQUIRED_TRACE_EVENTS = [
+  "block_refused",
+  "block_retried",
+  "difference_refused",
+  "disk_failed",
+  "download_aborted",
+  "download_done",
+  "download_resting",
+  "download_stalled",
+  "download_started",
+  "download_superseded",
+  "frame_refused",
+  "image_missing",
+  "index_refused",
+  "last_run_cut",
+  "listing_asked",
+  "looks_again",
+  "own_machine_id_heard",
+  "peer_id_changed",
+  "recovered",
+  "start_failed",
+  "upload_accepted",
+  "upload_refused",
+  ...RARE_EVENTS,
+];
+
+const LISTED_RUNS_MAX = 10;
+const RAREST_SHOWN = 8;
+
+/** The rule of three: if n seeds all pass, the failure rate is below 3/n with 95 % confidence. */
+const RULE_OF_THREE = 3;
+
+/** The trace events, faults and fault-phase combinations (`cells`) that complete coverage requires. */
+const REQUIRED_COVERAGE = {
+  marks: REQUIRED_TRACE_EVENTS,
+  faults: FAULT_NAMES,
+  cells: FAULT_PHASE_CELLS,
+} as const;
+type CoverageKind = keyof typeof REQUIRED_COVERAGE;
+const COVERAGE_KINDS = Object.keys(REQUIRED_COVERAGE) as readonly CoverageKind[];
+
+function totalCounts(results: readonly SeedResult[], kind: CoverageKind | "excuses"): CoverageCounts {
+  return sumCounts(results.map((each) => each[kind]));
+}
+
+function neverSeen(results: readonly SeedResult[], kind: CoverageKind): readonly string[] {
+  const seen = totalCounts(results, kind);
+  return REQUIRED_COVERAGE[kind].filter((name) => seen[name] === undefined);
+}
+
+/** @param coverage the kernel coverage, or null if it was not collected */
+export function describeHunt(
+  results: readonly SeedResult[],
+  seconds: number | null,
+  coverage: KernelCoverage | null = null,
+  cpuTime: HuntCpuTime | null = null,
+): string {
+  const kernel = coverage === null ? { counts: [], lacking: [] } : describeKernelCoverage(coverage);
+  const [marks, faults, cells] = [
+    totalCounts(results, "marks"),
+    totalCounts(results, "faults"),
+    totalCounts(results, "cells"),
+  ];
+  const faultsLine = `faults injected: ${sumBy(Object.values(faults), Number)}: ${formatCounts(faults)}`;
+  const own = results[0]?.own;
+  // The required trace events, phases and faults are specific to Ciruela, so skip the coverage check for a custom
+  // protocol.
+  if (own !== undefined)
+    return [
+      ...describeRuns(results, seconds),
+      describeCustomChecks(own),
+      faultsLine,
+      `marks: ${formatCounts(marks) || "none"}`,
+    ].join("\n");
+  const idle = ineffectiveLineKinds(results);
+  const missingLines = [
+    ...COVERAGE_KINDS.flatMap((kind) => {
+      const never = neverSeen(results, kind);
+      return never.length === 0
+        ? []
+        : `  ${kind} never seen, ${never.length} of ${REQUIRED_COVERAGE[kind].length}: ${never.join(", ")}`;
+    }),
+    ...(idle.length === 0
+      ? []
+      : [`  script lines that never had an effect, ${idle.length}: ${idle.join(", ")}`]),
+    ...kernel.lacking,
+  ];
+  const impossible = Object.keys(cells).filter((cell) => !FAULT_PHASE_CELLS.includes(cell));
+  return [
+    ...describeRuns(results, seconds),
+    ...describeCpuTime(cpuTime),
+    faultsLine,
+    `marks: ${formatCounts(Object.fromEntries(Object.entries(marks).filter(([name]) => REQUIRED_TRACE_EVENTS.includes(name))))}`,
+    `fault x phase: ${FAULT_PHASE_CELLS.length - neverSeen(results, "cells").length} of ${FAULT_PHASE_CELLS.length} cells seen, ${describeRarest(cells)}`,
+    ...(impossible.length === 0
+      ? []
+      : [
+          `cells seen although sim/scenarios/script/fault-kinds.ts lists them as impossible: ${impossible.join(", ")}`,
+        ]),
+    ...kernel.counts,
+    ...(missingLines.length === 0
+      ? ["coverage is complete"]
+      : ["COVERAGE IS INCOMPLETE: hunt for longer, or find out why these never occur", ...missingLines]),
+  ].join("\n");
+}
+
+/** Returns the hunt summary for `--json`, which also lists the kernel branches that were never taken. */
+export function huntSummaryJson(
+  results: readonly SeedResult[],
+  seconds: number,
+  coverage: KernelCoverage | null,
+  cpuTime: HuntCpuTime,
+): object {
+  const isCustomProtocol = results[0]?.own !== undefined;
+  return {
+    seeds: results.filter(({ isKept }) => isKept !== true).length,
+    kept: results.filter(({ isKept }) => isKept === true).length,
+    seconds: Math.round(seconds),
+    processorSeconds: { seeds: Number(cpuTime.seeds.toFixed(1)), kept: Number(cpuTime.kept.toFixed(1)) },
+    failed: results.flatMap(({ name, trouble }) => (trouble === null ? [] : [{ name, trouble }])),
+    failureGroups: groupFailures(results).map(({ code, runs }) => ({
+      code,
+      runs: runs.map(({ name }) => name),
+    })),
+    seen: Object.fromEntries(COVERAGE_KINDS.map((kind) => [kind, totalCounts(results, kind)])),
+    neverSeen: {
+      ...Object.fromEntries(
+        COVERAGE_KINDS.map((kind) => [kind, isCustomProtocol ? [] : neverSeen(results, kind)]),
+      ),
+      lines: ineffectiveLineKinds(results),
+    },
+    kernel: coverage === null ? null : kernelCoverageJson(coverage),
+  };
+}
+
+function describeRuns(results: readonly SeedResult[], seconds: number | null): readonly string[] {
+  const sum = (of: (each: SeedResult) => number): number => sumBy(results, of);
+  const failures = results.filter(({ trouble }) => trouble !== null);
+  const exempt = results.filter((each) => each.excused > 0);
+  const seeds = results.filter(({ isKept }) => isKept !== true);
+  const regressionRuns = results.length - seeds.length;
+  const invalid = seeds.filter(({ isValid }) => !isValid);
+  const events = sum(({ steps }) => steps);
+  const days = sum(({ serverTime }) => serverTime) / SECOND / 86_400;
+  const simulated = sum(({ time }) => time) / SECOND;
+  const speed =
+    seconds === null
+      ? ""
+      : `, ${Math.round(events / seconds)} events and ${Math.round(simulated / seconds)} simulated seconds per second`;
+  const share = ((100 * exempt.length) / Math.max(1, results.length)).toFixed(1);
+  const valid = seeds.length - invalid.length;
+  return [
+    `${seeds.length} seeds${regressionRuns === 0 ? "" : `, ${regressionRuns} runs of regression scripts`}${seconds === null ? "" : ` in ${seconds.toFixed(0)} s`}, ${failures.length} failed${speed}`,
+    `simulated: ${(days / 365.25).toFixed(4)} server-years (${days.toFixed(2)} server-days), ${events} events`,
+    failures.length === 0
+      ? valid < RULE_OF_THREE
+        ? "too few seeds to estimate the failure rate"
+        : `failure rate: below 1 in ${Math.floor(valid / RULE_OF_THREE)} seeds, with 95 % confidence`
+      : failures.map(({ name, trouble }) => `${name}: ${trouble}`).join("\n"),
+    `seeds not counted (too little traffic before the first fault): ${invalid.length}${listRunNames(invalid)}`,
+    ...(results[0]?.own?.hasUploads === false
+      ? []
+      : [
+          `paths exempt from the convergence check: ${sum((each) => each.excused)}, in ${share} % of the runs${listRunNames(exempt)}`,
+        ]),
+    ...(exempt.length === 0 ? [] : [`  reasons: ${formatCounts(totalCounts(exempt, "excuses"))}`]),
+  ];
+}
+
+function describeCpuTime(cpuTime: HuntCpuTime | null): readonly string[] {
+  if (cpuTime === null || cpuTime.kept === 0) return [];
+  const { seeds, kept } = cpuTime;
+  const part = (seconds: number): string =>
+    `${seconds.toFixed(1)} s (${Math.round((100 * seconds) / (seeds + kept))} %)`;
+  return [`CPU time: ${part(seeds)} for new seeds, ${part(kept)} for regression scripts`];
+}
+
+function listRunNames(results: readonly SeedResult[]): string {
+  if (results.length === 0) return "";
+  const more = results.length > LISTED_RUNS_MAX ? ` and ${results.length - LISTED_RUNS_MAX} more` : "";
+  const names = results.slice(0, LISTED_RUNS_MAX).map(({ name }) => name);
+  return `: ${names.join(", ")}${more}`;
+}
+
+/**
+ * Returns the kinds of script line that occurred but never had an effect, such as a `fail` for a call that was never
+ * made.
+ */
+function ineffectiveLineKinds(results: readonly SeedResult[]): readonly string[] {
+  const done = sumCounts(results.map(({ lines }) => lines?.done ?? {}));
+  const idle = sumCounts(results.map(({ lines }) => lines?.idle ?? {}));
+  const kinds = Object.entries(done).flatMap(([kind, times]) => ((idle[kind] ?? 0) >= times ? [kind] : []));
+  return kinds.toSorted((a, b) => (a < b ? -1 : 1));
+}
+
+/** Lists the rarest fault-phase combinations, which indicate how likely the next hunt is to reach full coverage too. */
+function describeRarest(cells: CoverageCounts): string {
+  const seen = FAULT_PHASE_CELLS.filter((cell) => cells[cell] !== undefined);
+  const rarest = seen.toSorted((a, b) => (cells[a] ?? 0) - (cells[b] ?? 0)).slice(0, RAREST_SHOWN);
+  return `rarest: ${rarest.map((cell) => `${cell} ${cells[cell]}`).join(", ")}`;
+}

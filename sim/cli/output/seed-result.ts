@@ -1,0 +1,45 @@
+/** The summary of one run that is stored in result files. Its field names are part of the file format. */
+import type { RunReport } from "../../runner/checking/check-script.ts";
+import { failureCodeOf } from "./failure-code.ts";
+import { type ScriptLineCounts, countLineKinds } from "../coverage/script-line-coverage.ts";
+
+const MEASUREMENT_FIELDS = [
+  "digest",
+  "steps",
+  "time",
+  "serverTime",
+  "excused",
+  "excuses",
+  "convergedAfter",
+] as const;
+const COVERAGE_FIELDS = ["isValid", "marks", "faults", "cells", "own"] as const;
+type CopiedFields = Pick<RunReport, (typeof MEASUREMENT_FIELDS)[number] | (typeof COVERAGE_FIELDS)[number]>;
+
+export type SeedResult = CopiedFields & {
+  readonly name: string;
+  /** The failure message, or null if the run passed. */
+  readonly trouble: string | null;
+  /** The violated invariant, or `nondeterminism`. Absent if the run passed, and in files of earlier releases. */
+  readonly code?: string;
+  /** Script line counts by kind. Absent in files of earlier releases. */
+  readonly lines?: ScriptLineCounts;
+  /** True if the run was a regression script rather than a generated scenario. */
+  readonly isKept?: true;
+};
+
+export function toSeedResult(name: string, report: RunReport): SeedResult {
+  const { trouble } = report;
+  const detail = trouble?.kind === "violation" ? trouble.failure.detail : "two runs differed";
+  const copied = [...MEASUREMENT_FIELDS, ...COVERAGE_FIELDS]
+    .filter((key) => key in report)
+    .map((key) => [key, report[key]]);
+  const lines = countLineKinds(report);
+  const code = failureCodeOf(report);
+  return {
+    name,
+    trouble: trouble === null ? null : detail,
+    ...(code === null ? {} : { code }),
+    ...(Object.fromEntries(copied) as CopiedFields),
+    lines,
+  };
+}

@@ -1,0 +1,64 @@
+/**
+ * Native and WebAssembly implementations of the hash and signature primitives, using the same libraries as the daemon.
+ * They return the same results as the kernel's portable code, but are many times faster.
+ */
+import { createHash, createPrivateKey, createPublicKey, type KeyObject, sign, verify } from "node:crypto";
+import { createBLAKE2b } from "hash-wasm";
+import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
+import { fromHex, toHex } from "../../../kernel/core/base/text.ts";
+import { PORTABLE_PRIMITIVES, type CryptoPrimitives } from "../../world/determinism/cached-crypto.ts";
+
+const SIGNATURE_BYTES = 64;
+/** The PKCS #8 prefix that precedes a 32-byte Ed25519 secret key (RFC 8410, section 7). */
+const PKCS8_PREFIX = fromHex("302e020100300506032b657004220420");
+const CACHED_KEYS_MAX = 1_000;
+
+export async function createFastCrypto(): Promise<CryptoPrimitives> {
+  const blake2b = await fastBlake2b();
+  const publicKeys = new Map<string, KeyObject>();
+  const publicKey = (key: PublicKey): KeyObject => {
+    const cached = publicKeys.get(key);
+    if (cached !== undefined) return cached;
+    if (publicKeys.size >= CACHED_KEYS_MAX) publicKeys.clear();
+    const x = Buffer.from(key, "hex").toString("base64url");
+    const created = createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
+    publicKeys.set(key, created);
+    return created;
+  };
+  const privateKeys = new Map<string, KeyObject>();
+  const privateKey = (secret: Uint8Array): KeyObject => {
+    const name = toHex(secret);
+    const cached = privateKeys.get(name);
+    if (cached !== undefined) return cached;
+    if (privateKeys.size >= CACHED_KEYS_MAX) privateKeys.clear();
+    const key = Buffer.concat([PKCS8_PREFIX, secret]);
+    const created = createPrivateKey({ key, format: "der", type: "pkcs8" });
+    privateKeys.set(name, created);
+    return created;
+  };
+  return {
+    blake2b,
+    sha512: (bytes) => toUint8Array(createHash("sha512-256").update(bytes).digest()),
+    verify: (key, payload, signature) =>
+      signature.length === SIGNATURE_BYTES && verify(null, payload, publicKey(key), signature),
+    sign: (secret, payload) => toUint8Array(sign(null, payload, privateKey(secret))),
+    publicKeyOf(secret) {
+      const { x = "" } = createPublicKey(privateKey(secret)).export({ format: "jwk" });
+      return toHex(Buffer.from(x, "base64url")) as PublicKey;
+    },
+  };
+}
+
+/**
+ * Uses WebAssembly for BLAKE2b, or the portable code if Node.js runs without a JIT compiler and so has no WebAssembly.
+ */
+async function fastBlake2b(): Promise<CryptoPrimitives["blake2b"]> {
+  if (!("WebAssembly" in globalThis)) return (bytes) => PORTABLE_PRIMITIVES.blake2b(bytes);
+  const hasher = await createBLAKE2b(256);
+  return (bytes) => hasher.init().update(bytes).digest("binary");
+}
+
+/** Copies a `Buffer` into a plain `Uint8Array`, the only byte type that the kernel uses. */
+function toUint8Array(bytes: Buffer): Uint8Array {
+  return new Uint8Array(bytes);
+}

@@ -1,0 +1,124 @@
+/** The worker process: runs and checks one script at a time on behalf of its parent. */
+// Keep this import first, because coverage is collected only for code that loads after it.
+import { takeCoverage } from "../coverage/v8-collector.ts";
+import { checkScript, type RunReport } from "../../runner/checking/check-script.ts";
+import type { Limits } from "../../../kernel/boundary/config.ts";
+import { setActiveMutants } from "../mutation/active-mutants.ts";
+import { COVERAGE_REQUEST } from "../coverage/worker-protocol.ts";
+import { createCrypto } from "../../world/determinism/cached-crypto.ts";
+import { createFastCrypto } from "./fast-crypto.ts";
+import { generateScript } from "../../scenarios/generators/generate-scenario.ts";
+import { traceAsJsonLines } from "../../reports/trace/ndjson.ts";
+import { parseScript } from "../../scenarios/script/parse-script.ts";
+import { describeApiMisuse } from "../../runner/protocols/custom-protocol.ts";
+import { castOf, suited } from "../../runner/protocols/active-protocol.ts";
+import { DEFAULT_CLUSTER, type Script } from "../../scenarios/script/script.ts";
+import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
+import { explainFailure } from "../../reports/trace/causal-trace.ts";
+import { recordRun, type HostSelection } from "../../reports/recording/recorder.ts";
+
+export type SimTask = {
+  /**
+   * The input: a seed, a script, or a fast-check search of `runs` scripts from the seed `drawnFrom`. If that search
+   * finds no failure, an empty script is run.
+   */
+  readonly of:
+    | { readonly seed: number }
+    | { readonly script: string }
+    | { readonly runs: number; readonly drawnFrom: number };
+  readonly twice?: boolean;
+  readonly hashed?: boolean;
+  readonly shrinkRunsMax?: number;
+  /** The active variant of each mutated function (see `mutation/active-mutants.ts`). */
+  readonly versions?: readonly number[];
+  /** Overrides of the servers' default limits. */
+  readonly limits?: Partial<Limits>;
+  readonly nodes?: number | null;
+  readonly sent?: boolean;
+  readonly past?: number;
+  /** Requests every event as a JSON line. `story` requests the causal trace of a failure. */
+  readonly trace?: boolean;
+  readonly story?: boolean;
+  /** Requests a recording for display: `all` includes the state of each host, and `events` omits it. */
+  readonly record?: "all" | "events";
+};
+export type SimTaskResponse =
+  /** The task completed, using `seconds` of CPU time. */
+  | { readonly ok: true; readonly finding: RunReport; readonly seconds: number }
+  /** The simulator itself failed or, if `isMistake` is set, the `--cast` file misuses the API. */
+  | { readonly ok: false; readonly error: string; readonly isMistake?: true };
+
+const FULL_RECORDING_STEPS_MAX = 20_000; // about 2 MB of HTML report
+
+let crypto = createCrypto(await createFastCrypto());
+
+process.on("message", (task: SimTask | typeof COVERAGE_REQUEST) => {
+  if (task === COVERAGE_REQUEST) process.send?.(takeCoverage());
+  else void handleTask(task).then((response) => process.send?.(response));
+});
+process.on("disconnect", () => process.exit());
+
+async function handleTask({
+  of,
+  trace,
+  story,
+  record,
+  limits = {},
+  nodes,
+  versions = [],
+  ...checkOptions
+}: SimTask): Promise<SimTaskResponse> {
+  const before = process.cpuUsage();
+  // Discard the crypto cache, because the previous mutant may have modified its shared buffers.
+  if (setActiveMutants(versions)) crypto = crypto.afresh();
+  let cast: ProtocolUnderTest | null = null;
+  try {
+    cast = castOf(limits);
+    const script =
+      "drawnFrom" in of
+        ? await searchWithFastCheck(of, cast)
+        : "seed" in of
+          ? suited(generateScript(of.seed, nodes ?? null))
+          : parseScriptOrThrow(of.script);
+    const finding = checkScript(script, cast, { crypto, twice: false, shrinkRunsMax: 0, ...checkOptions });
+    const extras = {
+      ...(trace === true ? { trace: traceAsJsonLines(script, cast, crypto) } : {}),
+      ...(story === true ? { story: explainFailure(script, cast, crypto) } : {}),
+      ...(record === undefined
+        ? {}
+        : { recording: recordRun(script, cast, { crypto, states: selectRecordedHosts(record, finding) }) }),
+    };
+    const { user, system } = process.cpuUsage(before);
+    return { ok: true, finding: { ...finding, ...extras }, seconds: (user + system) / 1e6 };
+  } catch (error) {
+    const apiError = describeApiMisuse(error, cast);
+    if (apiError !== null) return { ok: false, error: apiError, isMistake: true };
+    return { ok: false, error: error instanceof Error ? (error.stack ?? error.message) : String(error) };
+  }
+}
+
+/**
+ * Selects the hosts whose state is recorded. A long run records only the failed host; the HTML report recomputes the
+ * others.
+ */
+function selectRecordedHosts(record: "all" | "events", { steps, trouble }: RunReport): HostSelection {
+  if (record === "events") return [];
+  if (steps <= FULL_RECORDING_STEPS_MAX) return "all";
+  return trouble?.kind === "violation" && trouble.failure.host !== null ? [trouble.failure.host] : [];
+}
+
+/** Searches for a failing script with fast-check, which is imported lazily because most tasks do not need it. */
+async function searchWithFastCheck(
+  search: { readonly runs: number; readonly drawnFrom: number },
+  cast: ProtocolUnderTest,
+): Promise<Script> {
+  const { findCounterexample } = await import("../../scenarios/fast-check/invariant-property.ts");
+  const found = findCounterexample(cast, { runs: search.runs, seed: search.drawnFrom, crypto });
+  return found?.script ?? { seed: 0, cluster: DEFAULT_CLUSTER, lines: [] };
+}
+
+function parseScriptOrThrow(text: string): Script {
+  const parsed = parseScript(text);
+  if (!parsed.ok) throw new Error(`line ${parsed.line}: ${parsed.what}`);
+  return parsed.script;
+}

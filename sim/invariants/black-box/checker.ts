@@ -1,0 +1,89 @@
+/**
+ * The interface of a black-box checker.
+ *
+ * A checker implements the handlers that it needs, may throw `Violation` from any of them, and is registered once in
+ * `oracle.ts`. Handlers are dispatched by name. All times are virtual microseconds.
+ */
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
+import type { FsCall } from "../../../kernel/storage/io/syscall-types.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
+import type { CheckedServer } from "./storage/published-trees.ts";
+
+export type CheckerHandlers = {
+  /** Called when a process starts. `server` is undefined for a client. */
+  started(host: string, time: number, server?: CheckedServer): void;
+  /** Called after a server or client has handled an event and returned its effects. */
+  stepped(step: ObservedStep): void;
+  /** Called instead of `stepped` for a datagram that produced no effects. */
+  heard(step: ObservedStep): void;
+  /** Called for each trace event that any server logs, including Byzantine servers. */
+  claimed(event: ObservedTraceEvent): void;
+  /** Called for each trace event that an honest (non-Byzantine) server logs. */
+  said(event: ObservedTraceEvent): void;
+  /** Called after each file-system call of a storage routine. */
+  performed(server: CheckedServer, call: FsCall, request: DiskRequest["kind"]): void;
+  /**
+   * Called when the tree at a path changes to match the uploads `ids`. `isTruncated` is true after a power cut, which may
+   * restore an older version.
+   */
+  shows(
+    server: CheckedServer,
+    path: string,
+    ids: readonly number[],
+    afterPowerCut: boolean,
+    time: number,
+  ): void;
+  /** Called when the addresses in a server's peer file change. */
+  listed(host: string, addresses: readonly string[], time: number): void;
+  /** Called when a server's wall clock is stepped by `step` milliseconds. */
+  clockSet(host: string, step: number, time: number): void;
+  /** Called when an injected fault makes a disk call fail. */
+  disturbed(host: string): void;
+  /** Called when a fault destroys a server's images and pending uploads, either all of them or those at `path`. */
+  forget(host: string, path?: string): void;
+  /** Called when the disk of server `to` is replaced with a clone of the disk of server `from`. */
+  copied(from: string, to: string): void;
+};
+
+/** A checker that implements the named handlers. */
+export type Checker<Name extends keyof CheckerHandlers> = Pick<CheckerHandlers, Name>;
+
+export type ObservedStep = {
+  readonly host: string;
+  readonly server: CheckedServer | undefined;
+  readonly event: Event;
+  readonly effects: readonly Effect[];
+  readonly time: number;
+  /** True if messages may have been corrupted, or may come from a Byzantine server. */
+  readonly mayBeCorrupt: boolean;
+  /** True if this server is Byzantine. */
+  readonly isHostile: boolean;
+};
+
+export type ObservedTraceEvent = {
+  readonly host: string;
+  readonly server: CheckedServer;
+  readonly mark: string;
+  readonly fields: TraceFields;
+  /** `path`, `image` and `reason` are copied from `fields`, and are empty if the trace event does not have them. */
+  readonly path: string;
+  readonly image: string;
+  readonly reason: string;
+  readonly time: number;
+  /** The latest signature timestamp that this server currently accepts, in Unix milliseconds. */
+  readonly latest: number;
+  readonly mayBeCorrupt: boolean;
+};
+
+/** Returns a function that calls the named handler of every checker, in order. */
+export function combineHandlers<Name extends keyof CheckerHandlers>(
+  checkers: readonly Partial<CheckerHandlers>[],
+  name: Name,
+): CheckerHandlers[Name] {
+  const handlers = checkers.flatMap((checker) => checker[name] ?? []) as ((...args: unknown[]) => void)[];
+  return (...args: unknown[]) => {
+    for (const handler of handlers) handler(...args);
+  };
+}

@@ -1,0 +1,91 @@
+/** Checks that the result and exit status of each uploading client match the versions that the servers really hold. */
+import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import { isOlderVersion, type UploadLedger, formatUploadIds, type LedgerVersion } from "../upload-ledger.ts";
+import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
+import { Violation } from "../violation.ts";
+
+export type UploadResultChecker = {
+  /** Checks a client's upload report. `serverOf` returns undefined for a server whose receipts cannot be trusted. */
+  reported(
+    upload: number,
+    report: UploaderReport,
+    serverOf: (host: string) => CheckedServer | undefined,
+    /** For the upload to succeed, at least `count` of these hosts must hold the image. */
+    wanted: { readonly hosts: readonly string[]; readonly count: number },
+  ): void;
+  /** Checks the exit status of a client. `ok` is true if the status indicates success. */
+  ended(upload: number, ok: boolean): void;
+  /** Checks, after a fault-free run, that the client of each winning version got a receipt from every server. */
+  checkFaultFreeEnd(servers: readonly string[]): void;
+};
+
+export function createUploadResultChecker(
+  ledger: UploadLedger,
+  trees: PublishedTreeChecker,
+  hasRemoved: (host: string, path: string, version: LedgerVersion) => boolean,
+): UploadResultChecker {
+  const results = new Map<number, { readonly ok: boolean; readonly servers: readonly string[] }>();
+
+  /**
+   * Returns true if the server has the upload or a newer version, or has lost it only through a fault or auto-clean.
+   */
+  function holds({ host, append, isChanged }: CheckedServer, path: string, upload: number): boolean {
+    const { ids, isCorrupted } = trees.shownAt(host, path);
+    const [wanted, present] = [ledger.signed.get(upload), ledger.versionOf(ids)];
+    const has = ids.some((id) => id === upload || ledger.signed.get(id)?.image === wanted?.image);
+    if (has || isCorrupted || trees.hasLost(host, path)) return true;
+    if (wanted !== undefined && hasRemoved(host, path, wanted)) return true;
+    if (ledger.hasReportedBefore(host, upload)) return true;
+    return (
+      (!append || isChanged) && wanted !== undefined && present !== null && !isOlderVersion(present, wanted)
+    );
+  }
+
+  return {
+    reported(id, report, serverOf, { hosts, count }) {
+      const path = ledger.uploads.get(id)?.path;
+      if (path === undefined || report.type !== "finished") return;
+      results.set(id, { ok: report.ok, servers: report.servers });
+      if (!report.ok) return;
+      if (report.servers.length === 0)
+        throw new Violation("false_success", `#${id} to ${path} succeeded, but no server has it`);
+      for (const host of report.servers) {
+        const server = serverOf(host);
+        if (server === undefined || holds(server, path, id)) continue;
+        const has = formatUploadIds(trees.shownAt(host, path).ids);
+        throw new Violation("false_success", `#${id} was confirmed for ${host}, which has ${has} at ${path}`);
+      }
+      const holding = hosts.filter((host) => {
+        const server = serverOf(host);
+        return server === undefined || holds(server, path, id);
+      });
+      if (holding.length < count)
+        throw new Violation(
+          "false_success",
+          `#${id} succeeded, but only ${holding.length} of ${count} servers have it`,
+        );
+    },
+    ended(id, ok) {
+      if ((results.get(id)?.ok ?? false) === ok) return;
+      throw new Violation(
+        "wrong_status",
+        `the exit status for #${id} wrongly indicates ${ok ? "success" : "failure"}`,
+      );
+    },
+    checkFaultFreeEnd(servers) {
+      for (const id of ledger.uploads.keys()) {
+        if (!ledger.isWinner(id)) continue;
+        const result = results.get(id);
+        const unknown = servers.find((host) => result?.servers.includes(host) !== true);
+        if (result?.ok === true && unknown === undefined) continue;
+        const outcome =
+          result === undefined
+            ? "did not exit"
+            : result.ok
+              ? `exited without a confirmation from ${unknown}`
+              : "reported a failure";
+        throw new Violation("client_forgotten", `#${id} is the winning version, but its client ${outcome}`);
+      }
+    },
+  };
+}

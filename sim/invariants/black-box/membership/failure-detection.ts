@@ -1,0 +1,168 @@
+/**
+ * Checks the failure detector: a server eventually reports every listed peer that has gone silent, and never reports a
+ * peer that it still receives from.
+ *
+ * Peers are identified by the machine ID in their packets, because one machine may send from several addresses.
+ */
+import { SECOND } from "../../../world/hosts/timeline.ts";
+import { cborFieldOf, readCborItem } from "../network/frame-decoder.ts";
+import type { Checker } from "../checker.ts";
+import { Violation } from "../violation.ts";
+
+export type FailureDetectionChecker = Checker<"started" | "listed" | "stepped" | "said">;
+
+type PeerObservations = {
+  /** For each listed address, the time at which it was listed or the process started, whichever is later. */
+  readonly since: Map<string, number>;
+  /** The machine ID last seen at each address, and the time at which each machine was last seen. */
+  readonly machineAt: Map<string, string>;
+  readonly lastSeenAt: Map<string, number>;
+  /** Unlisted addresses that have answered a challenge. The server must ignore datagrams from other unlisted addresses. */
+  readonly verified: Set<string>;
+  /** Like `lastSeenAt`, but only for datagrams from listed or verified addresses. */
+  readonly acceptedAt: Map<string, number>;
+  /** Addresses exempt from the check, because their machine ID has changed, is duplicated, or is the server's own. */
+  readonly exempt: Set<string>;
+  readonly reported: Set<string>;
+  /** The server's own machine ID, taken from the packets that it sends. */
+  ownMachine: string | null;
+  lastStep: number;
+};
+
+const REPORT_LIMIT_MICROS = 120 * SECOND;
+const RECENTLY_SEEN_MICROS = 45 * SECOND; // one minute, less a margin for fast clocks and packets in flight
+const PROBING_MICROS = 8 * SECOND; // three probes, five seconds apart
+const PAUSE_MICROS = 5 * SECOND; // a server that was paused for this long could not probe its peers
+const PEER_SUBJECT_PREFIX = "peer ";
+/** Subject of the single problem that a server reports when all its peers are silent. */
+const NETWORK_SUBJECT = "network";
+/** Text in the problem about a peer whose datagrams arrive, but which does not respond over TCP. */
+const UDP_ONLY_TEXT = "reachable over UDP";
+
+/** Extracts the machine ID, which directly follows the name of the packet's first field. */
+function machineIn(packet: Uint8Array): string {
+  return packet.subarray(13, 29).join(" ");
+}
+
+function answersChallenge(bytes: Uint8Array): boolean {
+  return cborFieldOf(readCborItem(bytes), "answers") !== null;
+}
+
+export function createFailureDetectionChecker(): FailureDetectionChecker {
+  const servers = new Map<string, PeerObservations>();
+
+  function stateOf(host: string): PeerObservations {
+    const found = servers.get(host);
+    if (found !== undefined) return found;
+    const created: PeerObservations = {
+      since: new Map(),
+      machineAt: new Map(),
+      lastSeenAt: new Map(),
+      verified: new Set(),
+      acceptedAt: new Map(),
+      exempt: new Set(),
+      reported: new Set(),
+      ownMachine: null,
+      lastStep: 0,
+    };
+    servers.set(host, created);
+    return created;
+  }
+
+  function lastSeenAt(state: PeerObservations, address: string, times = state.lastSeenAt): number {
+    const machine = state.machineAt.get(address);
+    return machine === undefined ? -Infinity : (times.get(machine) ?? -Infinity);
+  }
+
+  return {
+    started(host, time) {
+      const { since } = stateOf(host);
+      servers.delete(host);
+      const fresh = stateOf(host);
+      for (const address of since.keys()) fresh.since.set(address, time);
+      fresh.lastStep = time;
+    },
+    listed(host, addresses, time) {
+      const { since } = stateOf(host);
+      for (const address of since.keys()) if (!addresses.includes(address)) since.delete(address);
+      for (const address of addresses) if (!since.has(address)) since.set(address, time);
+    },
+    stepped({ host, event, effects, time, mayBeCorrupt, isHostile }) {
+      const isUntrusted = mayBeCorrupt || isHostile;
+      const state = stateOf(host);
+      for (const effect of effects) {
+        if (effect.kind !== "send_datagram") continue;
+        state.ownMachine ??= machineIn(effect.bytes);
+      }
+      if (event.kind === "datagram") {
+        const machine = machineIn(event.bytes);
+        // The packet is from the server itself or from its clone.
+        if (machine === state.ownMachine) state.exempt.add(event.from);
+        const before = state.machineAt.get(event.from);
+        if (before !== undefined && before !== machine) state.exempt.add(event.from);
+        for (const [address, each] of state.machineAt)
+          if (each === machine && address !== event.from && state.since.has(event.from))
+            for (const one of [address, event.from]) state.exempt.add(one);
+        state.machineAt.set(event.from, machine);
+        state.lastSeenAt.set(machine, time);
+        const isKnown = state.since.has(event.from) || state.verified.has(event.from);
+        if (!isKnown && answersChallenge(event.bytes)) state.verified.add(event.from);
+        if (isKnown || state.verified.has(event.from)) state.acceptedAt.set(machine, time);
+      }
+      if (event.kind !== "wake") return;
+      if (time - state.lastStep > PAUSE_MICROS)
+        for (const address of state.since.keys()) state.since.set(address, time);
+      state.lastStep = time;
+      if (isUntrusted || state.reported.has(NETWORK_SUBJECT)) return;
+      for (const [address, since] of state.since) {
+        if (time - since < REPORT_LIMIT_MICROS || state.reported.has(address) || state.exempt.has(address))
+          continue;
+        if (!state.machineAt.has(address)) continue; // the server's own address, or a peer whose datagrams never arrive
+        if (time - lastSeenAt(state, address) >= REPORT_LIMIT_MICROS)
+          throw new Violation(
+            "silence_untold",
+            `${host} has received nothing from ${address} for two minutes, but reports no problem`,
+          );
+      }
+    },
+    said({ host, mark, fields, time, mayBeCorrupt }) {
+      const [about, what] = [String(fields["about"] ?? ""), String(fields["what"] ?? "")];
+      const state = stateOf(host);
+      if (about === NETWORK_SUBJECT && mark === "problem" && !what.includes(UDP_ONLY_TEXT)) {
+        state.reported.add(NETWORK_SUBJECT);
+        const others = [...state.since.keys()].filter((each) => !state.exempt.has(each));
+        if (
+          !mayBeCorrupt &&
+          others.some((each) => time - lastSeenAt(state, each, state.acceptedAt) < PROBING_MICROS)
+        )
+          throw new Violation(
+            "silence_untold",
+            `${host} reports all peers as unreachable, but receives datagrams from one`,
+          );
+      } else if (about === NETWORK_SUBJECT && state.reported.delete(NETWORK_SUBJECT))
+        for (const address of state.since.keys()) state.since.set(address, time); // the server probes every peer again
+      if (!about.startsWith(PEER_SUBJECT_PREFIX)) return;
+      const address = about.slice(PEER_SUBJECT_PREFIX.length);
+      if (mark === "problem_over") state.reported.delete(address);
+      if (mark !== "problem") return;
+      state.reported.add(address);
+      if (mayBeCorrupt || state.exempt.has(address)) return;
+      // A peer that has only ever sent from a second address cannot be matched to its listed one.
+      const senders = state.machineAt.has(address) ? [address] : [...state.verified];
+      const isRecentlySeen = senders.some((each) => time - lastSeenAt(state, each) < RECENTLY_SEEN_MICROS);
+      if (what.includes(UDP_ONLY_TEXT) && !isRecentlySeen)
+        throw new Violation(
+          "silence_untold",
+          `${host} reports ${address} as reachable, but receives nothing from it`,
+        );
+      if (
+        !what.includes(UDP_ONLY_TEXT) &&
+        time - lastSeenAt(state, address, state.acceptedAt) < RECENTLY_SEEN_MICROS
+      )
+        throw new Violation(
+          "silence_untold",
+          `${host} reports ${address} as unreachable, but receives datagrams from it`,
+        );
+    },
+  };
+}

@@ -1,0 +1,85 @@
+/**
+ * Checks a server's view of its peers. When idle, it must know exactly the live servers in its peer file, each once and
+ * by its current machine ID.
+ *
+ * A change of machine ID must be logged only once, unless a packet with the former ID arrives again.
+ */
+import { toHex } from "../../../../kernel/core/base/text.ts";
+import type { Checker, ObservedStep } from "../checker.ts";
+import { Violation } from "../violation.ts";
+
+/** A live server, with the addresses in its peer file. */
+export type LiveServer = {
+  readonly host: string;
+  readonly address: string;
+  readonly machine: string;
+  readonly peers: readonly string[];
+};
+
+/** One entry of a server's `/peers/` status page. */
+export type KnownPeer = { readonly machine: string; readonly address: string };
+
+/** Describes the first error in the peers that a server knows, or returns null if they are correct. */
+export function findPeerViewError(
+  own: LiveServer,
+  known: readonly KnownPeer[],
+  members: readonly LiveServer[],
+): string | null {
+  for (const { machine, address } of known) {
+    const id = machine.slice(0, 8);
+    if (!own.peers.includes(address))
+      return `${own.host} knows ${id} at ${address}, which is not in its peer file`;
+    if (known.filter((each) => each.address === address).length > 1)
+      return `${own.host} knows several servers at ${address}`;
+    const actual = members.find((each) => each.address === address);
+    if (actual !== undefined && actual.machine !== machine)
+      return `${own.host} knows ${actual.host} as ${id}, but its machine ID is ${actual.machine.slice(0, 8)}`;
+  }
+  // Require only peers that list this server too, because other peers may never contact it.
+  const missing = members.find(
+    ({ host, address, peers }) =>
+      host !== own.host &&
+      own.peers.includes(address) &&
+      peers.includes(own.address) &&
+      !known.some((each) => each.address === address),
+  );
+  return missing === undefined ? null : `${own.host} does not know ${missing.host}`;
+}
+
+export type MachineIdChecker = Checker<"started" | "stepped" | "heard" | "said">;
+
+/** Byte range of the machine ID in a packet. It directly follows the name of the first field. */
+const MACHINE_ID_START = 13;
+const MACHINE_ID_END = 29;
+
+/** Checks that a server logs the same machine ID change again only after a late datagram from the former machine. */
+export function createMachineIdChecker(): MachineIdChecker {
+  /** By server and former machine ID: the changes logged since that ID was last seen. */
+  const loggedChanges = new Map<string, Map<string, Set<string>>>();
+  function onStep({ host, event }: ObservedStep): void {
+    if (event.kind === "datagram")
+      loggedChanges.get(host)?.delete(toHex(event.bytes.subarray(MACHINE_ID_START, MACHINE_ID_END)));
+  }
+
+  return {
+    started(host) {
+      loggedChanges.delete(host);
+    },
+    stepped: onStep,
+    heard: onStep,
+    said({ host, mark, fields: { address, before, machine }, mayBeCorrupt }) {
+      if (mark !== "peer_id_changed" || mayBeCorrupt) return;
+      const changes = loggedChanges.get(host) ?? new Map<string, Set<string>>();
+      loggedChanges.set(host, changes);
+      const former = changes.get(String(before)) ?? new Set<string>();
+      changes.set(String(before), former);
+      const change = `${String(address)} ${String(machine)}`;
+      if (former.has(change))
+        throw new Violation(
+          "wrong_view",
+          `${host} reported a new machine ID at ${String(address)} again, without having seen the previous ID in between`,
+        );
+      former.add(change);
+    },
+  };
+}

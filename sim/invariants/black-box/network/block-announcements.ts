@@ -1,0 +1,145 @@
+/**
+ * Checks that a server never announces more blocks of an image than it has written to disk, and never downloads a
+ * stored block again.
+ */
+import type { DiskRequest, DiskResult } from "../../../../kernel/storage/disk-requests.ts";
+import { toHex } from "../../../../kernel/core/base/text.ts";
+import { cborFieldOf, type DecodedCbor, readFrame } from "./frame-decoder.ts";
+import type { Checker } from "../checker.ts";
+import { Violation } from "../violation.ts";
+
+export type AnnouncementChecker = Checker<"started" | "stepped">;
+
+/**
+ * Progress of one download: the number of stored blocks, and the blocks announced to each subscriber, by connection.
+ */
+type StageProgress = {
+  count: number;
+  readonly announced: Map<number, Set<number>>;
+  /** File and offset of each block that was written. */
+  readonly written: Set<string>;
+};
+type HostDownloads = {
+  readonly requests: Map<number, DiskRequest>;
+  /** Downloads by stage name. `newest` holds the latest download for each path and image. */
+  readonly stages: Map<string, StageProgress>;
+  readonly newest: Map<string, StageProgress>;
+  /** The path and image of each `FollowSubscription` subscription, keyed by connection and subscription number. */
+  readonly subscriptions: Map<string, string>;
+};
+
+export function createAnnouncementChecker(): AnnouncementChecker {
+  const hosts = new Map<string, HostDownloads>();
+
+  function downloadsOf(host: string): HostDownloads {
+    const found = hosts.get(host);
+    if (found !== undefined) return found;
+    const created = { requests: new Map(), stages: new Map(), newest: new Map(), subscriptions: new Map() };
+    hosts.set(host, created);
+    return created;
+  }
+
+  return {
+    started: (host) => void hosts.delete(host),
+    stepped({ host, event, effects, mayBeCorrupt, isHostile }) {
+      const isUntrusted = mayBeCorrupt || isHostile;
+      const downloads = downloadsOf(host);
+      if (event.kind === "disk_done") {
+        const request = downloads.requests.get(event.op);
+        downloads.requests.delete(event.op);
+        if (request !== undefined) onDiskDone(host, downloads, request, event.result);
+      }
+      if (event.kind === "frame") recordSubscription(downloads, event.conn, event.bytes);
+      for (const effect of effects) {
+        if (effect.kind === "disk") downloads.requests.set(effect.op, effect.request);
+        if (effect.kind === "send_frame" && !isUntrusted)
+          checkAnnouncement(host, downloads, effect.conn, effect.bytes);
+      }
+    },
+  };
+}
+
+function onDiskDone(
+  host: string,
+  { stages, newest }: HostDownloads,
+  request: DiskRequest,
+  result: DiskResult,
+): void {
+  if (!("stage" in request) || request.stage === null) return;
+  // After a disk error, we no longer know which blocks the stage contains.
+  if (!result.ok) return stages.get(request.stage)?.written.clear();
+  if (request.kind === "prepare_stage" && result.value.kind === "stage") {
+    const count = countSetBits(result.value.stored);
+    const written = stages.get(request.stage)?.written ?? new Set<string>();
+    if (count < written.size) written.clear(); // the stage was recreated, or part of it is damaged
+    const stage: StageProgress = { count, announced: new Map(), written };
+    stages.set(request.stage, stage);
+    newest.set(`${request.place.path} ${request.image}`, stage);
+  }
+  const stage = stages.get(request.stage);
+  if (stage === undefined) return;
+  for (const position of writtenPositions(request)) {
+    if (stage.written.has(position))
+      throw new Violation("fetched_again", `${host} wrote ${position} of ${request.stage} a second time`);
+    stage.written.add(position);
+  }
+  if (request.kind === "write_block") stage.count += 1;
+  if (request.kind === "write_blocks") stage.count += request.hashes.length / 32;
+  if (request.kind === "repeat_blocks") for (const count of request.counts) stage.count += count;
+  if (result.value.kind === "found") stage.count += countSetBits(result.value.found);
+}
+
+function writtenPositions(request: DiskRequest): readonly string[] {
+  if (request.kind === "write_block") return [`${request.file} at ${request.offset}`];
+  if (request.kind !== "write_blocks") return [];
+  return request.files.map((file, at) => `${file} at ${request.offsets[at]}`);
+}
+
+function recordSubscription({ subscriptions }: HostDownloads, conn: number, bytes: Uint8Array): void {
+  const frame = bytes.length < FOLLOW_BYTES_MAX ? readFrame(bytes) : null;
+  if (frame?.type !== "Follow") return;
+  const [number, path, image] = ["number", "path", "id"].map((name) => cborFieldOf(frame.body, name));
+  if (typeof path === "string" && image instanceof Uint8Array)
+    subscriptions.set(`${conn} ${Number(number)}`, `${path} ${toHex(image)}`);
+}
+
+const FOLLOW_BYTES_MAX = 4_096;
+const IMAGE_ID_OFFSET = -64; // a key ends with the image ID, which has 64 hex digits
+
+function checkAnnouncement(
+  host: string,
+  { subscriptions, newest }: HostDownloads,
+  conn: number,
+  bytes: Uint8Array,
+): void {
+  const frame = bytes.length < FOLLOW_BYTES_MAX ? readFrame(bytes) : null;
+  if (frame?.type !== "Have") return;
+  const name = subscriptions.get(`${conn} ${Number(cborFieldOf(frame.body, "number"))}`);
+  const blocks = decodeBlockNumbers(cborFieldOf(frame.body, "blocks"));
+  const stage = name === undefined ? undefined : newest.get(name);
+  if (name === undefined || blocks.length === 0) return;
+  const announced = stage?.announced.get(conn) ?? new Set<number>();
+  stage?.announced.set(conn, announced);
+  for (const block of blocks) announced.add(block);
+  // A subscriber is notified of an image's blocks regardless of their path, so count the stored blocks at all paths.
+  let count = 0;
+  for (const [each, { count: own }] of newest)
+    if (each.slice(IMAGE_ID_OFFSET) === name.slice(IMAGE_ID_OFFSET)) count += own;
+  if (announced.size > count)
+    throw new Violation(
+      "told_too_much",
+      `${host} announced ${announced.size} blocks of ${name}, but has stored ${count}`,
+    );
+}
+
+function decodeBlockNumbers(blocks: DecodedCbor): readonly number[] {
+  if (!(blocks instanceof Uint8Array)) return [];
+  const view = new DataView(blocks.buffer, blocks.byteOffset, blocks.length);
+  return Array.from({ length: blocks.length / 4 }, (_, at) => view.getUint32(4 * at));
+}
+
+function countSetBits(bytes: Uint8Array): number {
+  let count = 0;
+  for (const byte of bytes) for (let rest = byte; rest > 0; rest &= rest - 1) count += 1;
+  return count;
+}

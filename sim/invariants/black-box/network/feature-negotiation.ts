@@ -1,0 +1,76 @@
+/**
+ * Checks protocol feature negotiation: a message that 0.6.12 does not understand may be sent only to a peer that
+ * offered its feature.
+ */
+import type { DecodedFrame } from "./frame-decoder.ts";
+import { Violation } from "../violation.ts";
+
+const LEGACY_MESSAGE_TYPES: ReadonlySet<string> = new Set([
+  "AppendDir",
+  "ReplaceDir",
+  "GetIndex",
+  "GetIndexAt",
+  "GetBlock",
+  "GetBaseDir",
+  "PublishImage",
+  "ReceivedImage",
+  "AbortedImage",
+  "Error",
+]);
+
+const FEATURE_BY_MESSAGE_TYPE: ReadonlyMap<string, string> = new Map([
+  ["GetBlocks", "many-blocks"],
+  ["Index", "follow"],
+  ["Follow", "follow"],
+  ["Unfollow", "follow"],
+  ["Have", "follow"],
+  ["GetSums", "moved-blocks"],
+  ["GetTimes", "times"],
+]);
+
+/** Parses the feature names from the header that a peer sent when the connection opened. */
+export function parseOfferedFeatures(header: string | undefined): readonly string[] {
+  return header === undefined ? [] : header.split(/[\s,]+/);
+}
+
+/** Maximum block bytes per response, without and with the `long-answers` feature. */
+const BLOCKS_BYTES_MAX = 256 * 1024;
+const LONG_RESPONSE_BYTES_MAX = 1024 * 1024;
+
+/** Fails if a block request exceeds the peer's size limit, because the peer would truncate its response. */
+export function checkBlockRequestSize(host: string, bytes: number, peerFeatures: readonly string[]): void {
+  if (bytes > LONG_RESPONSE_BYTES_MAX)
+    throw new Violation("too_many", `${host} requested ${bytes} bytes of blocks at once`);
+  if (bytes > BLOCKS_BYTES_MAX && !peerFeatures.includes("long-answers"))
+    throw new Violation(
+      "not_offered",
+      `${host} requested ${bytes} bytes at once, but the peer did not offer long-answers`,
+    );
+}
+
+/**
+ * Fails if an index request or response uses a field of the `index-differences` feature that the peer did not offer.
+ */
+export function checkIndexFields(
+  host: string,
+  { type, body }: DecodedFrame,
+  peerFeatures: readonly string[],
+): void {
+  if (!type.startsWith("GetIndex") || peerFeatures.includes("index-differences")) return;
+  const field = ["sums", "id_only", "difference"].find((name) => body instanceof Map && body.has(name));
+  if (field !== undefined)
+    throw new Violation(
+      "not_offered",
+      `${host} sent ${type} with ${field}, but the peer did not offer index-differences`,
+    );
+}
+
+/** Fails if a message type needs a feature that is not in `peerFeatures`, the features that the peer offered. */
+export function checkMessageFeature(host: string, type: string, peerFeatures: readonly string[]): void {
+  if (LEGACY_MESSAGE_TYPES.has(type)) return;
+  const feature = FEATURE_BY_MESSAGE_TYPE.get(type);
+  if (feature !== undefined && peerFeatures.includes(feature)) return;
+  const reason =
+    feature === undefined ? "which belongs to no feature" : `but the peer did not offer ${feature}`;
+  throw new Violation("not_offered", `${host} sent ${type}, ${reason}`);
+}

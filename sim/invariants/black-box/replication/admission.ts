@@ -1,0 +1,260 @@
+/**
+ * Checks each server's decisions to accept, reject or download a version against the current state of the path.
+ *
+ * An older version never replaces a newer one, a conditional replace is accepted only if its condition holds, and every
+ * rejection has a valid reason. The "head" of a path is the version being downloaded there, or else the version being
+ * served.
+ */
+import type { Checker, ObservedTraceEvent } from "../checker.ts";
+import {
+  isOlderVersion,
+  type UploadLedger,
+  pathDepthOf,
+  locationKey,
+  formatUploadIds,
+  type LedgerVersion,
+  type LedgerUpload,
+} from "../upload-ledger.ts";
+import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
+import { Violation } from "../violation.ts";
+
+export type AdmissionChecker = Checker<"started" | "said"> & {
+  /** Records that the image at a path was removed, together with any download to that path. */
+  vanished(host: string, path: string): void;
+  /** Returns the image that a server is downloading to a path, or null. */
+  downloadingAt(host: string, path: string): string | null;
+};
+
+type ObservedDownload = {
+  readonly image: string;
+  readonly startedAt: number;
+  readonly endedAt: number | null;
+  /** True if the download ended because another image, which must be newer, superseded it. */
+  readonly isSuperseded: boolean;
+};
+type AdmissionDecision = ObservedTraceEvent & {
+  /** The uploads of this image that were signed with authorised keys. */
+  readonly offers: readonly LedgerUpload[];
+  readonly heads: readonly string[];
+};
+
+/**
+ * A finished download may count as the head for this long, because a server decides on an upload before it stores it
+ * and responds.
+ */
+const STORING_MAX_MICROS = 30_000_000;
+/**
+ * A pending upload may be displaced once its client has been absent this long. This is just under the kernel's ten
+ * seconds.
+ */
+const CLIENT_ABSENT_MICROS = 9_900_000;
+/**
+ * In a fault-free run, a pending upload must be displaced after this long, because by then every server knows that no
+ * peer has the image.
+ */
+const SOURCE_LOST_MICROS = 20_000_000;
+
+export function createAdmissionChecker(
+  ledger: UploadLedger,
+  trees: PublishedTreeChecker,
+  wasRemoved: (path: string, version: LedgerVersion) => boolean,
+  lastOfferedAt: (host: string, image: string, time: number) => number,
+  /** Returns the images that a server's database refers to at a path. */
+  recordedAt: (server: CheckedServer, path: string) => readonly string[],
+  /**
+   * Returns the last time at which a client offered the image to any server, or null if other faults may be delaying
+   * the download.
+   */
+  lostSince: (image: string, time: number) => number | null = () => null,
+): AdmissionChecker {
+  const downloads = new Map<string, ObservedDownload>();
+
+  function servedImages(host: string, path: string): readonly string[] {
+    return trees.shownAt(host, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
+  }
+
+  /** Returns the images that may be the head of a path, as far as an outside observer can tell. */
+  function headsOf(host: string, path: string, time: number): readonly string[] {
+    const download = downloads.get(locationKey(host, path));
+    if (download !== undefined && download.endedAt === null) return [download.image];
+    const served = servedImages(host, path);
+    const before = download?.endedAt ?? null;
+    const past =
+      download !== undefined && before !== null && time - before < STORING_MAX_MICROS ? [download.image] : [];
+    return [...new Set([...served, ...past])];
+  }
+
+  function isAborted({ host }: CheckedServer, path: string): boolean {
+    const download = downloads.get(locationKey(host, path));
+    return download !== undefined && download.endedAt !== null && !download.isSuperseded;
+  }
+
+  function isGone(server: CheckedServer, path: string, image: string): boolean {
+    return isAborted(server, path) && !servedImages(server.host, path).includes(image);
+  }
+
+  function versions(uploads: readonly LedgerUpload[]): readonly LedgerVersion[] {
+    return uploads.flatMap(({ id }) => ledger.signed.get(id) ?? []);
+  }
+
+  /** Returns true if the offered image is older than every head, whichever of their signatures are compared. */
+  function isOlder({ server, path, offers, heads, image }: AdmissionDecision): boolean {
+    if (heads.length === 0 || heads.includes(image)) return false;
+    // If the path is empty and its download was aborted, there is no version to be older than.
+    if (isAborted(server, path) && trees.shownAt(server.host, path).ids.length === 0) return false;
+    const offeredVersions = versions(offers);
+    return heads.every((head) => {
+      const existing = versions(ledger.uploadsOf(path, head).filter(({ id }) => ledger.accepted.has(id)));
+      return (
+        existing.length > 0 &&
+        offeredVersions.every((offer) => existing.every((each) => isOlderVersion(offer, each)))
+      );
+    });
+  }
+
+  function fail(
+    code: "older_taken" | "condition_ignored" | "wrongly_refused",
+    decision: AdmissionDecision,
+  ): never {
+    const { server, path, offers, heads, reason } = decision;
+    const { host } = server;
+    const existing = heads.flatMap((head) => ledger.uploadsOf(path, head).map(({ id }) => id));
+    const why = reason === "" ? "" : ` as ${reason}`;
+    const verb = { older_taken: "took", condition_ignored: "accepted", wrongly_refused: "refused" }[code];
+    throw new Violation(
+      code,
+      `${host} ${verb} ${formatUploadIds(offers.map(({ id }) => id))} at ${path}${why}, while it had ${formatUploadIds(existing)}`,
+    );
+  }
+
+  /** Returns the latest time since which this server has had no client that could supply the rest of the download. */
+  function withoutClientSince({ server, path, time }: AdmissionDecision, head: string): number {
+    const download = downloads.get(locationKey(server.host, path));
+    const startedAt = download?.image === head ? download.startedAt : time;
+    return Math.max(startedAt, lastOfferedAt(server.host, head, time));
+  }
+
+  function checkAccepted(decision: AdmissionDecision): void {
+    const { server, path, offers, image, time } = decision;
+    if (offers.length === 0 || decision.heads.includes(image)) return;
+    if (isOlder(decision)) fail("older_taken", decision);
+    if (server.isChanged) return; // the server may have decided under its earlier configuration
+    const served = servedImages(server.host, path);
+    // An aborted download, such as one that the check hook rejected, does not block a new upload.
+    const isBlocking = (head: string): boolean =>
+      served.includes(head) ||
+      (!isAborted(server, path) && time - withoutClientSince(decision, head) < CLIENT_ABSENT_MICROS);
+    const blocking = decision.heads.filter(isBlocking);
+    const heads =
+      blocking.length === decision.heads.length ? blocking : [...new Set([...blocking, ...served])];
+    if (heads.length > 0 && offers.every(({ mode }) => mode === "append")) fail("older_taken", decision);
+    // If another program deleted the image, the server's database still records it, so the head is uncertain.
+    if (trees.hasLost(server.host, path)) return;
+    const conditions = offers.map(({ old }) => old ?? null);
+    // The version named in the condition may be aborted while the upload record of its successor is being written.
+    const possibleHeads = [...heads, ...decision.heads];
+    if (conditions.every((old) => old !== null && !possibleHeads.includes(old)))
+      fail("condition_ignored", decision);
+  }
+
+  function checkRejected(decision: AdmissionDecision): void {
+    const { server, path, offers, heads, image, reason, time, latest, mayBeCorrupt } = decision;
+    // If another program deleted the image, the server's database still records it, so the head is uncertain.
+    if (offers.length === 0 || trees.hasLost(server.host, path)) return;
+    // A pending upload is lost if no server or client has its complete image.
+    const isLost = (head: string): boolean => {
+      const since = lostSince(head, time);
+      if (
+        since === null ||
+        time - since < SOURCE_LOST_MICROS ||
+        servedImages(server.host, path).includes(head)
+      )
+        return false;
+      return ledger.uploadsOf(path, head).every(({ id }) => !trees.wasEverComplete(id));
+    };
+    const isJustified = (): boolean => {
+      switch (reason) {
+        case "older_than_present":
+          return heads.some((head) => {
+            const existing = versions(ledger.uploadsOf(path, head));
+            return versions(offers).some((offer) => existing.some((each) => isOlderVersion(offer, each)));
+          });
+        case "already_exists":
+        case "already_uploading_different_version":
+          if (reason === "already_exists" && trees.isFormerParent(server, path)) return true;
+          return heads.some((head) => head !== image && !isLost(head)) || trees.isBlocked(server, path);
+        case "replace_doesnt_match_index":
+          // The condition fails if the path is empty, if the expected image was aborted, or if some possible head
+          // differs from it.
+          return offers.some(
+            ({ old }) =>
+              old !== null &&
+              (heads.length === 0 || heads.some((head) => head !== old) || isGone(server, path, old)),
+          );
+        case "dir_is_append_only":
+          return server.append || server.isChanged;
+        case "timestamp_in_future":
+          return versions(offers).some(({ timestamp }) => timestamp > latest);
+        case "signature_mismatch":
+          return (
+            mayBeCorrupt || ledger.uploadsOf(path, image).some(({ key }) => !server.lasting.includes(key))
+          );
+        case "already_removed":
+          return versions(offers).some((offer) => wasRemoved(path, offer));
+        case "no_config":
+          return mayBeCorrupt || server.isChanged;
+        case "config_level_mismatch":
+          return mayBeCorrupt || server.isChanged || server.levels !== pathDepthOf(path);
+        default:
+          return true; // disk errors and resource limits are not checked here
+      }
+    };
+    if (!isJustified()) fail("wrongly_refused", decision);
+  }
+
+  return {
+    started(host) {
+      for (const location of downloads.keys())
+        if (location.startsWith(`${host} `)) downloads.delete(location);
+    },
+    vanished: (host, path) => void downloads.delete(locationKey(host, path)),
+    said(traceEvent) {
+      const { host, server, mark, path, image, time } = traceEvent;
+      if (path === "" || image === "") return;
+      const location = locationKey(host, path);
+      const decision = (): AdmissionDecision => ({
+        ...traceEvent,
+        offers: ledger.uploadsOf(path, image).filter(({ key }) => server.keys.includes(key)),
+        // After one disk was restored from a backup, the images may be newer or older than the database.
+        heads: [...headsOf(host, path, time), ...(trees.hasLost(host, path) ? recordedAt(server, path) : [])],
+      });
+      switch (mark) {
+        case "upload_accepted":
+          return checkAccepted(decision());
+        case "upload_refused":
+          return checkRejected(decision());
+        case "download_started": {
+          const started = decision();
+          if (!server.append && !server.isChanged && isOlder(started)) fail("older_taken", started);
+          downloads.set(location, { image, startedAt: time, endedAt: null, isSuperseded: false });
+          return;
+        }
+        case "download_done":
+        case "download_aborted":
+        case "download_superseded": {
+          const download = downloads.get(location);
+          const isSuperseded = mark === "download_superseded";
+          if (download?.image === image)
+            downloads.set(location, { ...download, endedAt: time, isSuperseded });
+          return;
+        }
+        default:
+          return;
+      }
+    },
+    downloadingAt(host, path) {
+      const download = downloads.get(locationKey(host, path));
+      return download === undefined || download.endedAt !== null ? null : download.image;
+    },
+  };
+}

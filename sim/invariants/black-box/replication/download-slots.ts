@@ -1,0 +1,69 @@
+/**
+ * Checks the limit on concurrent downloads from peers in each base directory.
+ *
+ * The limit lets a new server complete a few images quickly, instead of holding parts of all of them.
+ */
+import { MILLISECOND } from "../../../world/hosts/timeline.ts";
+import type { Checker } from "../checker.ts";
+import { Violation } from "../violation.ts";
+
+export type DownloadSlotLimits = {
+  /** Maximum number of concurrent downloads per base directory. */
+  readonly perBaseMax: number;
+  /** A download releases its slot after this many milliseconds without receiving a block. */
+  readonly idleMs: number;
+};
+
+export type DownloadSlotChecker = Checker<"started" | "said">;
+
+const DOWNLOAD_END_EVENTS = ["download_done", "download_aborted", "download_superseded"];
+/** Fraction of the idle timeout that the checker relies on, because a server's clock may run fast. */
+const IDLE_FRACTION = 0.9;
+/** Time that a slow disk needs to write an upload record, in virtual microseconds. */
+const RECORD_WRITE_MICROS = 2_000 * MILLISECOND;
+
+export function createDownloadSlotChecker({ perBaseMax, idleMs }: DownloadSlotLimits): DownloadSlotChecker {
+  /** By server and path: the time at which a download from peers took its slot. */
+  const slots = new Map<string, Map<string, number>>();
+  const learntFromPeers = new Set<string>();
+  /**
+   * For each superseded download, the time at which it took the slot that the newer version inherits. The value is null
+   * for a client's upload, which needs no slot.
+   */
+  const superseded = new Map<string, number | null>();
+  /** By host and path: the time at which the last client upload completed. */
+  const endedAt = new Map<string, number>();
+  const slotsOf = (host: string): Map<string, number> => {
+    const known = slots.get(host) ?? new Map<string, number>();
+    slots.set(host, known);
+    return known;
+  };
+  return {
+    started: (host) => void slots.delete(host),
+    said({ host, mark, path, time }) {
+      const paths = slotsOf(host);
+      const location = `${host} ${path}`;
+      const before = paths.get(path);
+      if (mark === "download_superseded") superseded.set(location, before ?? null);
+      // A client's upload may complete while the upload record of the newer version that was admitted to supersede it
+      // is still being written.
+      if (mark === "download_done" && before === undefined) endedAt.set(location, time);
+      if (DOWNLOAD_END_EVENTS.includes(mark)) paths.delete(path);
+      if (mark === "upload_learnt") learntFromPeers.add(location);
+      // A version that only adds a signature to an existing image starts no download, and so takes no slot.
+      if (mark !== "download_started") return;
+      const isLate = time - (endedAt.get(location) ?? -Infinity) < RECORD_WRITE_MICROS;
+      const slotTime = superseded.get(location) ?? (superseded.has(location) || isLate ? null : undefined);
+      superseded.delete(location);
+      if (!learntFromPeers.delete(location) || slotTime === null) return;
+      paths.set(path, slotTime ?? time);
+      const base = path.slice(0, path.lastIndexOf("/") + 1);
+      const since = time - idleMs * IDLE_FRACTION * MILLISECOND;
+      const concurrent = [...paths].filter(
+        ([each, at]) => each.startsWith(base) && !each.slice(base.length).includes("/") && at > since,
+      );
+      if (concurrent.length > perBaseMax)
+        throw new Violation("too_many", `${host} downloads ${concurrent.length} images of ${base} at once`);
+    },
+  };
+}

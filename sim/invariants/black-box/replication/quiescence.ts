@@ -1,0 +1,232 @@
+/**
+ * Checks that a converged cluster is quiescent: servers request nothing from each other, send only routine gossip, and
+ * leave no temporary files.
+ */
+import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
+import { containsForeignMarker } from "../../../world/disk/content/foreign-files.ts";
+import { SECOND } from "../../../world/hosts/timeline.ts";
+import type { Checker } from "../checker.ts";
+import { type UploadLedger, locationKey } from "../upload-ledger.ts";
+import type { ListingRequestChecker } from "../network/listing-requests.ts";
+import type { SpareTreeChecker } from "../storage/spare-trees.ts";
+import type { MessageChecker } from "../network/messages.ts";
+import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
+import { checkRetainedTrees } from "../retention/retained-versions.ts";
+import { Violation } from "../violation.ts";
+
+export type QuiescenceChecker = Checker<"started" | "claimed" | "disturbed"> & {
+  /** Starts the period during which the servers must be idle. */
+  begin(checkedServers: readonly CheckedServer[], time: number): void;
+  end(end: QuiescenceReport): void;
+};
+
+export type QuiescenceReport = {
+  readonly checkedServers: readonly CheckedServer[];
+  readonly time: number;
+  /** The gossip interval in virtual microseconds, and the number of peers that a server gossips to in each round. */
+  readonly round: number;
+  readonly fanout: number;
+  /** Number of servers that ever existed. A listed server that never responds is sent a packet in every round. */
+  readonly servers: number;
+  /** Number of paths that a client is waiting for. Each causes extra packets, which are all acknowledged. */
+  readonly awaited: number;
+  /**
+   * Number of paths that any client has ever waited for. A returning server is notified of all of them, and
+   * acknowledges each packet.
+   */
+  readonly paths: number;
+  /**
+   * Returns the number of listed peers that never respond because their own peer files omit this server. It keeps
+   * sending greetings to them.
+   */
+  readonly unresponsivePeers: (host: string) => number;
+};
+
+/** Number of listing requests allowed in an idle cluster, because delayed gossip can still trigger some. */
+const LISTING_REQUESTS_MAX = 2;
+const PACKETS_PER_AWAITED_PATH = 3; // packets per awaited path, peer and round
+const LATE_RESPONSES_MAX = 4; // packets per path in response to delayed gossip
+const RESPONSE_LIMIT_MICROS = 12 * SECOND;
+const REPAIR_LIMIT_MICROS = 30 * SECOND;
+const PROPAGATION_LIMIT_MICROS = 15 * SECOND; // a lost request is retried after ten seconds
+
+export type QuiescenceOptions = {
+  readonly ledger: UploadLedger;
+  readonly traffic: MessageChecker;
+  readonly listingRequests: ListingRequestChecker;
+  readonly trees: Pick<PublishedTreeChecker, "hasLost" | "isDamaged" | "isReadable" | "shownAt">;
+  readonly spares: Pick<SpareTreeChecker, "staying">;
+  readonly db: RootName;
+  /** Returns the number of replaced versions that a server retains per path. */
+  readonly versionsOf: (host: string) => number;
+};
+
+export function createQuiescenceChecker({
+  ledger,
+  traffic,
+  listingRequests,
+  trees,
+  spares,
+  db,
+  versionsOf,
+}: QuiescenceOptions): QuiescenceChecker {
+  const mayHaveLeftovers = new Set<string>();
+  /**
+   * Servers on which a disk call has ever failed. A tree that a failed commit left without a state file is preserved as
+   * a foreign directory.
+   */
+  const everFailed = new Set<string>();
+  const listingRequestCounts = new Map<string, number>();
+  const downloadCounts = new Map<string, number>();
+  /** Number of damaged images that each server has detected. Each of them justifies one more download. */
+  const damaged = new Map<string, number>();
+  /** Damaged images that were detected but not yet downloaded again, with the time of detection, by host and path. */
+  const detectedDamage = new Map<
+    string,
+    { readonly host: string; readonly path: string; readonly time: number }
+  >();
+  const sentBefore = new Map<string, number>();
+  let startTime = 0;
+
+  function checkNoTemporaryEntries(server: CheckedServer): void {
+    const { host, disk, root, key } = server;
+    if (mayHaveLeftovers.has(host)) return;
+    // An image whose state file was lost looks like a directory that another program created.
+    const hasLost = ledger.pathsBelow(key).some((path) => trees.hasLost(host, path));
+    const { isDamaged } = trees;
+    const presentAt = (each: string, path: string): readonly string[] =>
+      trees.shownAt(each, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
+    const retained = checkRetainedTrees(server, {
+      ledger,
+      db,
+      limit: versionsOf(host),
+      presentAt,
+      isDamaged,
+    });
+    const spareTrees = spares.staying(server, retained);
+    for (const each of [root, db]) {
+      const tree = disk.tree(each);
+      for (const name of tree.keys()) {
+        const own = name.split("/").at(-1) ?? "";
+        const isPreserved =
+          own.startsWith(".tmp.foreign.") &&
+          (hasLost || everFailed.has(host) || containsForeignMarker(tree.keys(), name));
+        if (own.startsWith(".tmp.") && !isPreserved && !retained.has(own) && !spareTrees.has(name))
+          throw new Violation("not_at_rest", `${host} left the temporary entry ${name} in ${each}`);
+      }
+    }
+  }
+
+  /**
+   * Checks that all servers gossip the same digests, because otherwise they would keep requesting each other's
+   * listings. Recent changes get a grace period: if only a signature is new, no server checks that its peers have
+   * received it.
+   */
+  function checkDigestsAgree(checkedServers: readonly CheckedServer[], now: number): void {
+    const paths = checkedServers.flatMap(({ key }) => ledger.pathsBelow(key));
+    for (const base of new Set(paths.map((path) => path.slice(0, path.lastIndexOf("/"))))) {
+      const hostsByDigest = new Map<string, string>();
+      let since = 0;
+      for (const { host } of checkedServers) {
+        const last = listingRequests.lastDigest(host, base);
+        if (last === null) continue;
+        hostsByDigest.set(last.digest, host);
+        since = Math.max(since, last.since);
+      }
+      const [one, other] = hostsByDigest.values();
+      if (other !== undefined && now - since >= PROPAGATION_LIMIT_MICROS)
+        throw new Violation("not_at_rest", `${one} and ${other} have different listings of ${base}`);
+    }
+  }
+
+  /** Checks that a server has repaired each damaged image that it detected, if a peer has an intact copy. */
+  function checkRepairs(checkedServers: readonly CheckedServer[], now: number): void {
+    for (const { host, path, time } of detectedDamage.values()) {
+      const { ids, isCorrupted } = trees.shownAt(host, path);
+      if (
+        !isCorrupted ||
+        now - time < REPAIR_LIMIT_MICROS ||
+        !checkedServers.some((server) => server.host === host)
+      )
+        continue;
+      const hasIntactCopy = checkedServers.some((server) => {
+        const peerTree = trees.shownAt(server.host, path);
+        return (
+          !peerTree.isCorrupted &&
+          trees.isReadable(server.host) &&
+          peerTree.ids.some((id) => ids.includes(id))
+        );
+      });
+      if (hasIntactCopy)
+        throw new Violation("not_converged", `${host} detected damage in ${path}, but did not repair it`);
+    }
+  }
+
+  return {
+    started(host) {
+      mayHaveLeftovers.delete(host);
+      // A restart cancels any repair in progress, and the server must detect the damage again.
+      for (const [location, found] of detectedDamage)
+        if (found.host === host) detectedDamage.delete(location);
+    },
+    claimed({ host, mark, path, time }) {
+      if (mark === "disk_failed" || mark === "problem") mayHaveLeftovers.add(host);
+      if (mark === "image_damaged") {
+        damaged.set(host, (damaged.get(host) ?? 0) + 1);
+        const location = locationKey(host, path);
+        if (!detectedDamage.has(location)) detectedDamage.set(location, { host, path, time });
+      }
+      // Damage after this download has not been detected yet.
+      if (mark === "download_done") detectedDamage.delete(locationKey(host, path));
+      if (mark === "listing_asked") listingRequestCounts.set(host, (listingRequestCounts.get(host) ?? 0) + 1);
+      if (mark === "download_started") downloadCounts.set(host, (downloadCounts.get(host) ?? 0) + 1);
+    },
+    // After a disk fault, temporary files may remain until the next start removes them.
+    disturbed(host) {
+      mayHaveLeftovers.add(host);
+      everFailed.add(host);
+    },
+    begin(checkedServers, time) {
+      startTime = time;
+      listingRequestCounts.clear();
+      downloadCounts.clear();
+      for (const { host } of checkedServers) sentBefore.set(host, traffic.datagrams(host));
+    },
+    end({ checkedServers, time, round, fanout: peers, servers, awaited, paths, unresponsivePeers }) {
+      checkDigestsAgree(
+        checkedServers.filter(({ host }) => unresponsivePeers(host) === 0),
+        time,
+      );
+      checkRepairs(checkedServers, time);
+      const rounds = Math.ceil((time - startTime) / round) + 1;
+      for (const server of checkedServers) {
+        const { host } = server;
+        const requestCount = listingRequestCounts.get(host) ?? 0;
+        if (requestCount > LISTING_REQUESTS_MAX)
+          throw new Violation(
+            "not_at_rest",
+            `${host} requested ${requestCount} listings in ${rounds} rounds`,
+          );
+        if ((downloadCounts.get(host) ?? 0) > (damaged.get(host) ?? 0))
+          throw new Violation("not_at_rest", `${host} is still downloading although all servers agree`);
+        const packets = traffic.datagrams(host) - (sentBefore.get(host) ?? 0);
+        // In a large cluster, gossip needs more rounds to notify every server that no client is waiting any more.
+        const broadcastCost = servers * Math.ceil(Math.log2(servers));
+        const waits = broadcastCost > peers * rounds ? paths : awaited;
+        const fanout = Math.min(peers, servers - 1) * (1 + PACKETS_PER_AWAITED_PATH * waits);
+        const packetLimit =
+          (fanout + 2 * unresponsivePeers(host) + servers - checkedServers.length + requestCount) * rounds +
+          LATE_RESPONSES_MAX * Math.max(1, paths);
+        if (packets > packetLimit)
+          throw new Violation("not_at_rest", `${host} sent ${packets} datagrams in ${rounds} rounds`);
+        const waiting = traffic.oldestPendingRequest(host);
+        if (waiting !== null && time - waiting.since > RESPONSE_LIMIT_MICROS)
+          throw new Violation(
+            "wrong_answer",
+            `${host} has not responded to ${waiting.type} for ${time - waiting.since} us`,
+          );
+        checkNoTemporaryEntries(server);
+      }
+    },
+  };
+}

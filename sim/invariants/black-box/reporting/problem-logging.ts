@@ -1,0 +1,45 @@
+/**
+ * Checks that a server's log agrees with the problems on its status page. Each problem is logged once per distinct
+ * message, and again only after it has been resolved.
+ */
+import type { Checker } from "../checker.ts";
+import { Violation } from "../violation.ts";
+
+export type ProblemLogChecker = Checker<"started" | "said"> & {
+  /** Returns the problems that have left the status page but are not yet logged as resolved, which may take a while. */
+  unresolved(host: string, page: readonly string[]): readonly string[];
+};
+
+export function createProblemLogChecker(): ProblemLogChecker {
+  /** By server and problem subject: the messages logged since the problem began. */
+  const open = new Map<string, Map<string, Set<string>>>();
+
+  const problemsOf = (host: string): Map<string, Set<string>> => open.get(host) ?? new Map();
+
+  return {
+    started: (host) => void open.set(host, new Map()),
+    said({ host, mark, fields }) {
+      if (mark !== "problem" && mark !== "problem_over") return;
+      const [about, what] = [String(fields["about"]), String(fields["what"])];
+      const problems = problemsOf(host);
+      const texts = problems.get(about);
+      if (mark === "problem_over") {
+        if (!problems.delete(about))
+          throw new Violation(
+            "problem_untold",
+            `${host} logged the problem ${about} as resolved, but never logged its start`,
+          );
+      } else if (texts?.has(what) === true)
+        throw new Violation("problem_untold", `${host} logged the problem ${about} twice: ${what}`);
+      else problems.set(about, new Set([...(texts ?? []), what]));
+      open.set(host, problems);
+    },
+    unresolved(host, page) {
+      const logged = [...problemsOf(host).keys()];
+      const unlogged = page.find((about) => !logged.includes(about));
+      if (unlogged !== undefined)
+        throw new Violation("problem_untold", `${host} has a problem that it did not log: ${unlogged}`);
+      return logged.filter((about) => !page.includes(about)).map((about) => `${host}: ${about}`);
+    },
+  };
+}

@@ -1,0 +1,539 @@
+/**
+ * Checks that auto-clean removes only the images that it may remove, and that removed images stay removed.
+ *
+ * A removal is checked when its disk request is issued, against the server's images, their signatures, its wall clock
+ * and its latest keep list. The checker counts newer images instead of repeating the kernel's selection algorithm.
+ *
+ *   retained -> unprotected for a full retention pass -> removal requested -> tombstone written -> deleted -> stays deleted
+ *
+ * An image may have several signatures, and a server may know only some of them. If that affects the outcome, the
+ * checker accepts the server's decision.
+ */
+import type { DirectoryConfig } from "../../../../kernel/boundary/config.ts";
+import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
+import { byteString, byteStringOfText, fromHex } from "../../../../kernel/core/base/text.ts";
+import { SITE_KEY } from "../../../world/network/addresses.ts";
+import { SECOND } from "../../../world/hosts/timeline.ts";
+import type { ImageAgeTracker } from "./image-ages.ts";
+import {
+  isOlderVersion,
+  directoryKeyOf,
+  type UploadLedger,
+  pathDepthOf,
+  locationKey,
+  formatUploadIds,
+  isSameLedgerVersion,
+  type LedgerVersion,
+} from "../upload-ledger.ts";
+import type { Checker } from "../checker.ts";
+import { relativeDiskPath, type CheckedServer } from "../storage/published-trees.ts";
+import {
+  isKeepListEmpty,
+  isKeepListIncomplete,
+  isKeepListAmbiguous,
+  mayRetainByKeepList,
+  mustRetainByKeepList,
+  type KeepListSnapshot,
+} from "./keep-list.ts";
+import { Violation } from "../violation.ts";
+
+export type AutoCleanChecker = Checker<
+  "started" | "disturbed" | "clockSet" | "stepped" | "shows" | "forget" | "copied"
+> & {
+  /** Records that a disk was replaced, so the images and the database may be from different times. */
+  diskReplaced(server: CheckedServer): void;
+  /** Records that a server has finished recovering its state from disk. */
+  recovered(host: string): void;
+  /** Records a configuration change. Adding or removing the keep list ends the protection from earlier lists. */
+  configured(host: string, directories: readonly DirectoryConfig[]): void;
+  /** Returns true if the image that has disappeared from a path was legitimately removed by auto-clean. */
+  isRemoval(server: CheckedServer, path: string, ids: readonly number[]): boolean;
+  /** Checks an image that a server accepts at an empty path: the path's tombstone must not cover it. */
+  checkAccepted(server: CheckedServer, path: string, image: string, time: number): void;
+  /** Records that a server has logged the removal of an image. */
+  removed(server: CheckedServer, path: string, image: string, time: number): void;
+  /** Returns true if the server has removed this version, or a newer one, from the path. */
+  hasRemoved(host: string, path: string, version: LedgerVersion): boolean;
+  /** Returns true if the server has removed exactly this version, and its keep list now names the path. */
+  wantsBack(host: string, path: string, version: LedgerVersion, time: number): boolean;
+  /** Returns true if any server has removed this version, or a newer one, from the path. */
+  wasRemoved(path: string, version: LedgerVersion): boolean;
+  /** Returns true if the server may skip this image, because auto-clean would remove it. */
+  isUnwanted(server: CheckedServer, path: string, image: string, time: number): boolean;
+  /** Returns the path of an image that auto-clean should have removed by now, or null. */
+  overdue(server: CheckedServer, time: number): string | null;
+  /** Returns the microseconds until no image is recent enough for auto-clean to retain it on this server. */
+  timeUntilExpiry(server: CheckedServer): number;
+  /** Returns true if auto-clean may currently be suspended on this server. */
+  isSuspended(server: CheckedServer, time: number): boolean;
+};
+
+type ServedChange = { readonly time: number; readonly path: string; readonly ids: readonly number[] };
+type ClockStep = { readonly time: number; readonly ms: number };
+type ProcessRetentionState = {
+  readonly since: number;
+  /** Number of clock steps before the process read its last-run time. It can detect every later step. */
+  stepsBefore: number;
+  /**
+   * End time of the previous run as recorded on disk, and how far the clock was behind that time at startup, in
+   * milliseconds.
+   */
+  readonly ranUntil: number | null;
+  behind: number;
+  /**
+   * `isStarting` is true during recovery. `isUnsure` is true if a disk call failed then, so the last-run time may be
+   * unknown.
+   */
+  isStarting: boolean;
+  isUnsure: boolean;
+  /** Every version of the keep list that this process has received, oldest first. */
+  readonly lists: KeepListSnapshot[];
+  /** True if the disk records that the keep list had entries in an earlier run. */
+  hadNames: boolean;
+  /** True if a keep list is configured. */
+  hasList: boolean;
+  /** The directory's root and `num-levels`, or null while the directory is not configured. */
+  layout: string | null;
+};
+
+/**
+ * Minimum durations of one and two retention passes. Passes run every ten seconds after startup, on a clock that may be
+ * fast.
+ */
+const ONE_PASS_MICROS = 9 * SECOND;
+const TWO_PASSES_MICROS = 18 * SECOND;
+const CLOCK_STEP_MIN_MS = 61_000;
+const SUSPENSION_MICROS = 590 * SECOND;
+/** A server may not notice a clock step that is reverted within this time. */
+const UNNOTICED_STEP_MICROS = 21 * SECOND;
+const MONTH_MS = 30 * 86_400_000;
+
+export function createAutoCleanChecker(
+  ledger: UploadLedger,
+  ages: ImageAgeTracker,
+  db: RootName,
+): AutoCleanChecker {
+  const states = new Map<string, ProcessRetentionState>();
+  const steps = new Map<string, ClockStep[]>();
+  /** By server: every change to the served versions, in order. */
+  const history = new Map<string, ServedChange[]>();
+  /** By host and path: the version whose removal was requested, and the newest version that was removed. */
+  const requestedRemovals = new Map<string, LedgerVersion>();
+  const tombstones = new Map<string, LedgerVersion>();
+  const everRemoved = new Map<string, LedgerVersion>();
+  const deletedExternally = new Set<string>();
+  /** By server: the paths that had a tree but no state file when one of its disks was last replaced. */
+  const restoredWithoutState = new Map<string, ReadonlySet<string>>();
+
+  function hasState({ disk }: CheckedServer, path: string): boolean {
+    return disk.tree(db).has(`signatures${byteStringOfText(path)}.state`);
+  }
+
+  /**
+   * Returns true if a backup restored the tree without its state file. The server neither counts nor deletes such a
+   * foreign tree.
+   */
+  function isUnmanaged(server: CheckedServer, path: string): boolean {
+    return restoredWithoutState.get(server.host)?.has(path) === true && !hasState(server, path);
+  }
+
+  function servedAt(host: string, time: number): ReadonlyMap<string, readonly number[]> {
+    const served = new Map<string, readonly number[]>();
+    for (const each of history.get(host) ?? []) {
+      if (each.time > time) break;
+      served.set(each.path, each.ids);
+    }
+    return served;
+  }
+
+  /** Returns the timestamps of all signatures of an image at a path. */
+  function signatureTimes(path: string, image: string): readonly number[] {
+    return ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id)?.timestamp ?? []);
+  }
+
+  /**
+   * Returns the latest time from which a server may count an image's age. This is the first signature if the server
+   * certainly knows it.
+   */
+  function latestAgeOrigin(host: string, path: string, image: string, time: number): number {
+    return (
+      ages.firstSignedAt(host, path, image, time - ONE_PASS_MICROS) ??
+      Math.max(...signatureTimes(path, image))
+    );
+  }
+
+  function imagesOf(ids: readonly number[]): readonly string[] {
+    return [...new Set(ids.flatMap((id) => ledger.signed.get(id)?.image ?? []))];
+  }
+
+  function siblingsOf(
+    host: string,
+    path: string,
+    time: number,
+  ): readonly (readonly [string, readonly number[]])[] {
+    const base = parentOf(path);
+    return [...servedAt(host, time)].filter(
+      ([other, ids]) => other !== path && ids.length > 0 && parentOf(other) === base,
+    );
+  }
+
+  function listsOf(host: string): readonly KeepListSnapshot[] {
+    return states.get(host)?.lists ?? [];
+  }
+
+  /** Returns true if the keep list names the path, or did so within the grace period. */
+  function isOnKeepList(host: string, path: string, time: number): boolean {
+    const existedAt = (then: number): boolean =>
+      [then - ONE_PASS_MICROS, then].every((each) => (servedAt(host, each).get(path) ?? []).length > 0);
+    return mustRetainByKeepList(listsOf(host), path, time, existedAt);
+  }
+
+  /** Returns true if the keep list is unreadable or looks truncated, so the server must not remove any image. */
+  function isListIncomplete(host: string, time: number, onlyIfCertain: boolean): boolean {
+    const state = states.get(host);
+    if (state === undefined) return true;
+    const paths = [...servedAt(host, time)].flatMap(([path, ids]) => (ids.length > 0 ? [path] : []));
+    return isKeepListIncomplete(state.lists, time, state.hadNames && !state.isUnsure, paths, onlyIfCertain);
+  }
+
+  /**
+   * Returns true if the image must be retained under every valid reading of the rules. `wall` is the server's clock, in
+   * milliseconds.
+   */
+  function mustRetain(
+    server: CheckedServer,
+    path: string,
+    image: string,
+    time: number,
+    wall: number,
+  ): boolean {
+    const rules = server.clean;
+    if (rules === null) return true;
+    const hasList = rules.list;
+    if (hasList && isOnKeepList(server.host, path, time)) return true;
+    const oldest = Math.min(...signatureTimes(path, image));
+    let newer = 0;
+    let before = 0;
+    for (const [other, ids] of siblingsOf(server.host, path, time)) {
+      const latest = Math.max(
+        ...imagesOf(ids).map((each) => latestAgeOrigin(server.host, other, each, time)),
+      );
+      const isNewer = latest > oldest || (latest === oldest && other < path);
+      if (isNewer) newer += 1;
+      if (isNewer || (hasList && mayRetainByKeepList(listsOf(server.host), other, time))) before += 1;
+    }
+    if (before < rules.min) return true;
+    return oldest > wall - rules.recent / 1000 && newer < rules.max;
+  }
+
+  /** Returns true if the image must be removed under every valid reading of the rules. */
+  function mustRemove(
+    server: CheckedServer,
+    path: string,
+    ids: readonly number[],
+    time: number,
+    wall: number,
+  ): boolean {
+    const { host, clean } = server;
+    if (clean === null || isUnmanaged(server, path)) return false;
+    if (clean.list && mayRetainByKeepList(listsOf(host), path, time)) return false;
+    const latest = Math.max(...imagesOf(ids).map((image) => latestAgeOrigin(host, path, image, time)));
+    if (latest > wall - clean.recent / 1000 - 1_000) return false;
+    let newer = 0;
+    for (const [other, served] of siblingsOf(host, path, time)) {
+      if (isUnmanaged(server, other)) continue;
+      const images = imagesOf(served);
+      if (Math.min(...images.flatMap((each) => signatureTimes(other, each))) > latest) newer += 1;
+    }
+    return newer >= clean.min;
+  }
+
+  /** Returns the clock steps since the current process started. */
+  function stepsSinceStart(host: string): readonly ClockStep[] {
+    return (steps.get(host) ?? []).slice(states.get(host)?.stepsBefore ?? 0);
+  }
+
+  /** Returns true if the clock of the running process was stepped recently, and the process has had time to notice. */
+  function wasClockStepped(host: string, time: number): boolean {
+    const own = stepsSinceStart(host);
+    return own.some((step) => {
+      const age = time - step.time;
+      const alone = own.every(
+        (other) => other === step || Math.abs(other.time - step.time) > UNNOTICED_STEP_MICROS,
+      );
+      return (
+        Math.abs(step.ms) > CLOCK_STEP_MIN_MS &&
+        age > UNNOTICED_STEP_MICROS &&
+        age < SUSPENSION_MICROS &&
+        alone
+      );
+    });
+  }
+
+  /** Returns true if the clock has been behind the last-run time ever since startup, and has not been corrected. */
+  function isBehind({ host, wall }: CheckedServer, time: number): boolean {
+    const state = states.get(host);
+    if (state === undefined || state.ranUntil === null || state.behind < CLOCK_STEP_MIN_MS) return false;
+    if (state.isUnsure && time - state.since > SUSPENSION_MICROS) return false;
+    return wall() < state.ranUntil - 1_000 && stepsSinceStart(host).length === 0;
+  }
+
+  /**
+   * Returns true if the server started more than a month after its last run, and is still giving the operator time to
+   * correct the clock.
+   */
+  function isLongAway(host: string, time: number): boolean {
+    const state = states.get(host);
+    return (
+      state !== undefined &&
+      !state.isUnsure &&
+      state.behind < -MONTH_MS - 1_000 &&
+      time - state.since < SUSPENSION_MICROS
+    );
+  }
+
+  /** Records the clock baseline, against which the process detects later clock steps. */
+  function recordClockBaseline({ host, wall }: CheckedServer): void {
+    const state = states.get(host);
+    if (state === undefined) return;
+    state.stepsBefore = steps.get(host)?.length ?? 0;
+    state.behind = state.ranUntil === null ? 0 : state.ranUntil - wall();
+  }
+
+  /** Fails if the server may not remove this image now. */
+  function checkRemoval(server: CheckedServer, path: string, image: string, time: number): void {
+    const { host, clean } = server;
+    const fail = (why: string): never => {
+      throw new Violation(
+        "removed_wrongly",
+        `${host} removed ${path} (${image.slice(0, 8)}) although ${why}`,
+      );
+    };
+    if (clean === null) return fail("auto-clean is off");
+    const state = states.get(host);
+    if (clean.list && isListIncomplete(host, time, true)) return fail("its keep list cannot be read");
+    if (clean.list && isOnKeepList(host, path, time)) return fail("its keep list includes it");
+    if (wasClockStepped(host, time)) return fail("its clock was stepped");
+    if (isBehind(server, time)) return fail("its clock is behind its last run");
+    if (isLongAway(host, time)) return fail("its last run was more than a month ago");
+    if (state === undefined || time - state.since < TWO_PASSES_MICROS) return fail("it has just started");
+    // A server chooses a batch of removals from one clock reading, so discount clock steps in the last second.
+    const justSet = (steps.get(host) ?? []).filter((step) => time - step.time < SECOND);
+    const wall = justSet.reduce((before, { ms }) => before - ms, server.wall());
+    if (mustRetain(server, path, image, time, wall)) return fail("the retention rules keep it");
+    const steady = (steps.get(host) ?? []).every((step) => time - step.time > TWO_PASSES_MICROS);
+    const before = servedAt(host, time - ONE_PASS_MICROS).get(path) ?? [];
+    if (!imagesOf(before).includes(image)) return fail("it was absent in the previous retention pass");
+    if (clean.list && isOnKeepList(host, path, time - ONE_PASS_MICROS))
+      return fail("the keep list included it in the previous retention pass");
+    if (steady && mustRetain(server, path, image, time - ONE_PASS_MICROS, wall - ONE_PASS_MICROS / 1000))
+      return fail("the rules kept it in the previous retention pass");
+  }
+
+  function hasTombstone({ disk }: CheckedServer, path: string, image: string): boolean {
+    const file = disk.tree(db).get(`signatures${byteStringOfText(path)}.floor`);
+    return file?.kind === "file" && byteString(file.bytes).includes(byteString(fromHex(image)));
+  }
+
+  function recordRemoval(host: string, path: string, version: LedgerVersion): void {
+    const location = locationKey(host, path);
+    for (const [map, key] of [
+      [tombstones, location],
+      [everRemoved, path],
+    ] as const) {
+      const before = map.get(key);
+      if (before === undefined || isOlderVersion(before, version)) map.set(key, version);
+    }
+  }
+
+  function recordServed(host: string, path: string, ids: readonly number[], time: number): void {
+    const changes = history.get(host) ?? [];
+    history.set(host, changes);
+    changes.push({ time, path, ids });
+  }
+
+  function covers(floor: LedgerVersion | undefined, version: LedgerVersion): boolean {
+    return floor !== undefined && !isOlderVersion(floor, version);
+  }
+
+  return {
+    started(_, time, server) {
+      if (server === undefined) return;
+      const ranUntil = lastRunOf(server, db);
+      const start = { isStarting: true, isUnsure: false, stepsBefore: 0, behind: 0 };
+      states.set(server.host, {
+        since: time,
+        lists: [],
+        hadNames: hadNamesBefore(server, db),
+        hasList: server.clean?.list === true,
+        layout: server.levels === 0 ? null : `${server.root} ${server.levels}`,
+        ranUntil,
+        ...start,
+      });
+      recordClockBaseline(server);
+      for (const location of deletedExternally) {
+        const [host = "", path = ""] = location.split(" ");
+        if (host !== server.host) continue;
+        deletedExternally.delete(location);
+        recordServed(host, path, [], time);
+      }
+      if (server.clean === null) return;
+      // After a restart, the server reconsiders any removal whose tombstone was not written.
+      for (const [location, { image }] of requestedRemovals) {
+        const [host = "", path = ""] = location.split(" ");
+        if (host === server.host && !hasTombstone(server, path, image)) requestedRemovals.delete(location);
+      }
+    },
+    diskReplaced(server) {
+      const isStateless = (path: string): boolean =>
+        server.disk.subtree(server.root, relativeDiskPath(server, path)) !== null && !hasState(server, path);
+      restoredWithoutState.set(server.host, new Set(ledger.pathsBelow(server.key).filter(isStateless)));
+    },
+    recovered(host) {
+      const state = states.get(host);
+      if (state !== undefined) state.isStarting = false;
+    },
+    disturbed(host) {
+      const state = states.get(host);
+      if (state?.isStarting === true) state.isUnsure = true;
+    },
+    clockSet(host, ms, time) {
+      steps.set(host, [...(steps.get(host) ?? []), { time, ms }]);
+    },
+    stepped({ server, event, effects, time }) {
+      if (server === undefined || server.clean === null) return;
+      const state = states.get(server.host);
+      if (event.kind === "disk_done" && event.result.ok && event.result.value.kind === "recovered")
+        recordClockBaseline(server);
+      if (event.kind === "keep_list")
+        state?.lists.push({ time, text: event.file.kind === "text" ? event.file.text : null });
+      for (const effect of effects) {
+        if (effect.kind !== "disk" || effect.request.kind !== "remove") continue;
+        const { place: location, floor } = effect.request;
+        // If the disk failed after the rename, the server retries a removal that has already taken effect.
+        const isGone = covers(tombstones.get(locationKey(server.host, location.path)), floor);
+        if (!isGone) checkRemoval(server, location.path, floor.image, time);
+        requestedRemovals.set(locationKey(server.host, location.path), floor);
+      }
+    },
+    configured(host, directories) {
+      const state = states.get(host);
+      const own = directories.find(({ key }) => key === SITE_KEY);
+      const hasList = own?.keepListFile !== null;
+      const layout = own === undefined ? null : `${own.root} ${own.numLevels}`;
+      if (state !== undefined && state.layout !== layout) {
+        // Removing or moving the directory ends the grace period of its earlier keep lists, as a restart does.
+        state.layout = layout;
+        state.hadNames ||= state.lists.some((list) => !isKeepListEmpty(list));
+        state.lists.length = 0;
+      }
+      if (state === undefined || own === undefined || state.hasList === hasList) return;
+      state.hasList = hasList;
+      state.lists.length = 0;
+      state.hadNames = false;
+    },
+    shows({ host }, path, ids, _, time) {
+      deletedExternally.delete(locationKey(host, path));
+      recordServed(host, path, ids, time);
+    },
+    isRemoval(server, path, ids) {
+      const version = requestedRemovals.get(locationKey(server.host, path));
+      if (version === undefined || !imagesOf(ids).includes(version.image)) return false;
+      if (!hasTombstone(server, path, version.image))
+        throw new Violation("came_back", `${server.host} removed ${path} without first writing a tombstone`);
+      recordRemoval(server.host, path, version);
+      return true;
+    },
+    removed({ host }, path, image, time) {
+      const version = requestedRemovals.get(locationKey(host, path));
+      if (version?.image === image) recordRemoval(host, path, version);
+      if (deletedExternally.delete(locationKey(host, path))) recordServed(host, path, [], time);
+    },
+    checkAccepted({ host }, path, image, time) {
+      const floor = tombstones.get(locationKey(host, path));
+      const offers = ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id) ?? []);
+      if (floor === undefined || offers.length === 0) return;
+      const isListed = mayRetainByKeepList(listsOf(host), path, time);
+      const isOld = (offer: LedgerVersion): boolean =>
+        covers(floor, offer) && !(isListed && isSameLedgerVersion(floor, offer));
+      if (!offers.every(isOld)) return;
+      const ids = ledger.uploadsOf(path, image).map(({ id }) => id);
+      throw new Violation(
+        "came_back",
+        `${host} removed ${path}, then accepted the older ${formatUploadIds(ids)}`,
+      );
+    },
+    hasRemoved: (host, path, version) => covers(tombstones.get(locationKey(host, path)), version),
+    wantsBack: (host, path, version, time) =>
+      isSameLedgerVersion(tombstones.get(locationKey(host, path)) ?? null, version) &&
+      signatureTimes(path, version.image).length === 1 &&
+      mustRetainByKeepList(listsOf(host).slice(-1), path, time, () => false),
+    wasRemoved: (path, version) => covers(everRemoved.get(path), version),
+    isUnwanted: (server, path, image, time) => !mustRetain(server, path, image, time, server.wall()),
+    overdue(server, time) {
+      const { host } = server;
+      for (const [path, ids] of servedAt(host, time)) {
+        // Auto-clean ignores images that were stored under a different `num-levels`.
+        const isOurs = directoryKeyOf(path) === server.key && pathDepthOf(path) === server.levels;
+        if (isOurs && ids.length > 0 && mustRemove(server, path, ids, time, server.wall())) return path;
+      }
+      return null;
+    },
+    timeUntilExpiry({ clean, wall }) {
+      const latest = Math.max(0, ...[...ledger.signed.values()].map(({ timestamp }) => timestamp));
+      return (latest - wall()) * 1000 + (clean?.recent ?? 0) + 2 * SECOND;
+    },
+    isSuspended({ host, clean, wall }, time) {
+      const state = states.get(host);
+      // The clock may only just have passed the last-run time, so allow two more retention passes.
+      if (
+        state !== undefined &&
+        state.behind > 59_000 &&
+        wall() < (state.ranUntil ?? 0) + TWO_PASSES_MICROS / 1_000
+      )
+        return true;
+      const isClockSuspect = state !== undefined && (state.isUnsure || state.behind < 1_000 - MONTH_MS);
+      if (isClockSuspect && time - state.since < 660 * SECOND) return true;
+      const wasStepped = (steps.get(host) ?? []).some(
+        (step) => Math.abs(step.ms) > 1_000 && time - step.time < 660 * SECOND,
+      );
+      const isBlockedByKeepList = (): boolean =>
+        isListIncomplete(host, time, false) || isKeepListAmbiguous(listsOf(host), time);
+      return wasStepped || (clean?.list === true && isBlockedByKeepList());
+    },
+    forget(host, path) {
+      if (path !== undefined) {
+        deletedExternally.add(locationKey(host, path)); // the image still counts until the server notices the deletion
+        return;
+      }
+      history.delete(host);
+      for (const map of [requestedRemovals, tombstones])
+        for (const location of map.keys()) if (location.startsWith(`${host} `)) map.delete(location);
+    },
+    copied(from, to) {
+      // A server that starts with the cloned disk completes any removal that was in progress on it.
+      for (const map of [requestedRemovals, tombstones])
+        for (const [location, version] of map)
+          if (location.startsWith(`${from} `)) map.set(`${to}${location.slice(from.length)}`, version);
+    },
+  };
+}
+
+/** Reads the last-run time from the database file `time`, a CBOR map whose `time` field is an 8-byte integer. */
+function lastRunOf({ disk }: CheckedServer, db: RootName): number | null {
+  const file = disk.tree(db).get("time");
+  const at = file?.kind === "file" ? byteString(file.bytes).indexOf("dtime\x1b") : -1;
+  if (file?.kind !== "file" || at < 0) return null;
+  const { buffer, byteOffset } = file.bytes;
+  return Number(new DataView(buffer, byteOffset).getBigUint64(at + 6));
+}
+
+/** Returns true if the database file `time` records a directory whose keep list has had entries. */
+function hadNamesBefore({ disk }: CheckedServer, db: RootName): boolean {
+  const file = disk.tree(db).get("time");
+  return file?.kind === "file" && byteString(file.bytes).includes("flisted");
+}
+
+function parentOf(path: string): string {
+  return path.slice(0, path.lastIndexOf("/"));
+}

@@ -1,0 +1,95 @@
+/**
+ * Checks the retained versions on an idle server's disk: each is complete and stored once, and their number is within
+ * the configured limit.
+ */
+import { versionOf } from "../../../../kernel/reconciliation/version.ts";
+import { decodeUploadRecord } from "../../../../kernel/storage/database/state-files.ts";
+import { retainedRecordFile, stageName } from "../../../../kernel/storage/io/on-disk-names.ts";
+import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
+import { byteString, byteStringOfText } from "../../../../kernel/core/base/text.ts";
+import type { UploadLedger } from "../upload-ledger.ts";
+import { describeTreeDifference, type CheckedServer } from "../storage/published-trees.ts";
+import { Violation } from "../violation.ts";
+
+export type RetainedVersionOptions = {
+  readonly ledger: UploadLedger;
+  readonly db: RootName;
+  /** Maximum number of replaced versions to retain per path. */
+  readonly limit: number;
+  /** Returns the images that match the version currently served at a path. */
+  readonly presentAt: (host: string, path: string) => readonly string[];
+  /**
+   * Returns true if a fault has corrupted files on the host. A server verifies a retained tree only when it restores
+   * it.
+   */
+  readonly isDamaged: (host: string) => boolean;
+};
+
+/** Returns true if the server's database records the image as a retained version of the path. */
+export function hasRetainedVersion(
+  { disk, key }: CheckedServer,
+  db: RootName,
+  path: string,
+  { image, limit }: { readonly image: string; readonly limit: number },
+): boolean {
+  const retained = [...disk.tree(db)].flatMap(([file, entry]) => {
+    if (!file.startsWith(`history/${key}/`) || entry.kind !== "file") return [];
+    const record = decodeUploadRecord(entry.bytes);
+    const name = `/${retainedRecordFile(path as VPath, record?.stage ?? "")}`;
+    return record !== null && file.endsWith(name) ? (versionOf(record.state) ?? []) : [];
+  });
+  // Versions beyond the limit are about to be deleted, and are no longer served.
+  const newest = retained.toSorted((a, b) => b.timestamp - a.timestamp).slice(0, limit);
+  return newest.some((each) => each.image === image);
+}
+
+/** Checks the retained versions and returns the names of their trees. Any other hidden tree is a leftover. */
+export function checkRetainedTrees(
+  { host, disk, key, root }: CheckedServer,
+  { ledger, db, limit, presentAt, isDamaged }: RetainedVersionOptions,
+): ReadonlySet<string> {
+  const names = new Set<string>();
+  const images = new Map<string, string[]>();
+  const rolledBack = new Set<string>();
+  for (const [file, entry] of disk.tree(db)) {
+    if (!file.startsWith(`history/${key}/`) || entry.kind !== "file") continue;
+    const record = decodeUploadRecord(entry.bytes);
+    const stage = record?.stage ?? "";
+    const path = ledger
+      .pathsBelow(key)
+      .find((each) => file.endsWith(`/${retainedRecordFile(each as VPath, stage)}`));
+    if (record === null || path === undefined)
+      throw new Violation("version_lost", `${host} has ${file}, which is not a valid version record`);
+    const { image } = record.state;
+    const name = path.slice(path.lastIndexOf("/") + 1);
+    const tree = stageName(name, stage);
+    const directory = byteStringOfText(path.slice(key.length + 2, path.lastIndexOf("/") + 1));
+    const subtree = disk.subtree(root, `${directory}${tree}`);
+    const [upload] = ledger.uploadsOf(path, image);
+    const why =
+      subtree === null
+        ? "its tree is missing"
+        : upload === undefined
+          ? "it was never uploaded"
+          : describeTreeDifference(subtree, upload.content, () => isDamaged(host));
+    if (why !== null)
+      throw new Violation("version_lost", `${host} retains ${image.slice(0, 8)} of ${path}, but ${why}`);
+    names.add(tree);
+    images.set(path, [...(images.get(path) ?? []), image]);
+    if (byteString(entry.bytes).includes("taken_back")) rolledBack.add(path);
+  }
+  for (const [path, all] of images) {
+    // The most recently rolled-back version may be retained in addition to the limit.
+    if (all.length > limit + (rolledBack.has(path) ? 1 : 0))
+      throw new Violation(
+        "version_lost",
+        `${host} retains ${all.length} versions of ${path}, but the limit is ${limit}`,
+      );
+    if (presentAt(host, path).some((image) => all.includes(image)))
+      throw new Violation("version_lost", `${host} retains the current version of ${path} as an old one`);
+    if (new Set(all).size < all.length)
+      throw new Violation("version_lost", `${host} retains a version of ${path} twice`);
+  }
+  return names;
+}

@@ -1,0 +1,128 @@
+/**
+ * Checks the retained versions that a server reports: the previous version is listed, rolled-back versions are flagged,
+ * and a restart changes nothing.
+ */
+import type { Checker } from "../checker.ts";
+import { type UploadLedger, locationKey } from "../upload-ledger.ts";
+import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
+import { Violation } from "../violation.ts";
+
+/** A retained version, as listed on a server's status pages. */
+export type RetainedVersionRow = {
+  readonly path: string;
+  readonly image: string;
+  readonly isRolledBack: boolean;
+};
+
+export type VersionHistoryChecker = Checker<"shows" | "forget"> & {
+  /** Records that a server learnt of a failed canary release. The next version at that path counts as a rollback. */
+  recordCanaryFailure(host: string, path: string, image: string): void;
+  /** Records the retained versions when a process exits. `kept` is null if a disk operation is about to change them. */
+  recordExit(host: string, retained: readonly RetainedVersionRow[] | null): void;
+  /** Checks that a restarted server reports the same retained versions as before. */
+  recovered(host: string, retained: readonly RetainedVersionRow[]): void;
+  /** Checks the retained versions of a quiescent server. */
+  checkQuiescent(site: CheckedServer, retained: readonly RetainedVersionRow[]): void;
+};
+
+type CurrentVersion = {
+  readonly image: string;
+  /** The replaced version and whether it was rolled back, or null if a fault makes that uncertain. */
+  readonly before: { readonly image: string; readonly isRolledBack: boolean } | null;
+};
+
+/** @param hasDiskFault  returns true if a disk call of the server has failed, or a fault has modified its files */
+export function createVersionHistoryChecker(
+  ledger: UploadLedger,
+  trees: Pick<PublishedTreeChecker, "hasLost">,
+  hasDiskFault: (host: string) => boolean,
+): VersionHistoryChecker {
+  const currentVersions = new Map<string, CurrentVersion>();
+  const retainedAtExit = new Map<string, string>();
+  /** Failed canary releases, keyed by host, path and image. */
+  const failed = new Set<string>();
+
+  /** Returns the newest signature timestamp (Unix milliseconds) under which the server accepted an image. */
+  function signedAt(host: string, path: string, image: string): number {
+    const accepted = ledger.uploadsOf(path, image).filter(({ id }) => ledger.accepted.get(id)?.has(host));
+    return Math.max(...accepted.map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0));
+  }
+
+  return {
+    shows({ host }, path, ids, afterPowerCut) {
+      const location = locationKey(host, path);
+      const image = ids.flatMap((id) => ledger.signed.get(id)?.image ?? [])[0];
+      const now = currentVersions.get(location);
+      if (now?.image === image) return;
+      if (image === undefined) currentVersions.delete(location);
+      else if (now === undefined || afterPowerCut) currentVersions.set(location, { image, before: null });
+      else {
+        const isNext = signedAt(host, path, image) === signedAt(host, path, now.image) + 1;
+        // A rollback is signed 1 ms after the version that it replaces. That gap is ambiguous if the image was not the
+        // previous version, or has been signed again since.
+        const last = Math.max(
+          ...ledger.uploadsOf(path, image).map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0),
+        );
+        const isUnclear = isNext && (now.before?.image !== image || last > signedAt(host, path, image));
+        currentVersions.set(location, {
+          image,
+          before: isUnclear ? null : { image: now.image, isRolledBack: isNext },
+        });
+      }
+    },
+    recordCanaryFailure: (host, path, image) => void failed.add(`${locationKey(host, path)} ${image}`),
+    recordExit(host, retained) {
+      retainedAtExit.delete(host);
+      if (retained !== null) {
+        retainedAtExit.set(host, formatRetained(retained));
+        return;
+      }
+      // The most recently replaced version may not be recorded on disk yet.
+      for (const [location, { image }] of currentVersions)
+        if (location.startsWith(`${host} `)) currentVersions.set(location, { image, before: null });
+    },
+    recovered(host, retained) {
+      const [before, now] = [retainedAtExit.get(host), formatRetained(retained)];
+      if (before !== undefined && before !== now && !hasDiskFault(host))
+        throw new Violation(
+          "wrong_history",
+          `${host} retained ${before} before its restart, and ${now} after it`,
+        );
+    },
+    checkQuiescent({ host }, retained) {
+      if (hasDiskFault(host)) return;
+      for (const [location, { before }] of currentVersions) {
+        const path = location.slice(host.length + 1);
+        if (location !== locationKey(host, path) || before === null || trees.hasLost(host, path)) continue;
+        const row = retained.find((each) => each.path === path && each.image === before.image);
+        const name = `${before.image.slice(0, 8)} of ${path}`;
+        const hasFailedCanary = failed.has(`${location} ${before.image}`);
+        // A rolled-back version may be deleted early to make space for other versions.
+        if (row === undefined && !before.isRolledBack && !hasFailedCanary)
+          throw new Violation("wrong_history", `${host} did not retain the previous version, ${name}`);
+        if (
+          row !== undefined &&
+          row.isRolledBack !== before.isRolledBack &&
+          !(row.isRolledBack && hasFailedCanary)
+        )
+          throw new Violation(
+            "wrong_history",
+            `${host} reports that ${name} was ${row.isRolledBack ? "" : "not "}rolled back`,
+          );
+      }
+    },
+    forget(host) {
+      retainedAtExit.delete(host);
+      for (const location of currentVersions.keys())
+        if (location.startsWith(`${host} `)) currentVersions.delete(location);
+    },
+  };
+}
+
+function formatRetained(retained: readonly RetainedVersionRow[]): string {
+  const rows = retained.map(
+    ({ path, image, isRolledBack }) =>
+      `${image.slice(0, 8)} of ${path}${isRolledBack ? ", rolled back" : ""}`,
+  );
+  return rows.length === 0 ? "nothing" : rows.join("; ");
+}

@@ -1,0 +1,174 @@
+/**
+ * Checks that servers detect damaged images: by the next scrub pass, and before they send a receipt to a client that
+ * uploads the same image again.
+ */
+import { DEFAULT_LIMITS, type Limits } from "../../../../kernel/boundary/config.ts";
+import { byteString, fromHex } from "../../../../kernel/core/base/text.ts";
+import { MILLISECOND } from "../../../world/hosts/timeline.ts";
+import { expectedBlocksOf } from "../network/expected-blocks.ts";
+import { cborFieldOf, readFrame } from "../network/frame-decoder.ts";
+import type { Checker } from "../checker.ts";
+import { type UploadLedger, locationKey } from "../upload-ledger.ts";
+import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
+import { Violation } from "../violation.ts";
+
+export type DamageDetectionChecker = Checker<"started" | "said" | "stepped"> & {
+  /** Records that a fault has modified a server's files or replaced its disk. */
+  recordFault(host: string, time: number): void;
+  /**
+   * Returns the path of the first damaged image that the server should have detected. `isRegular` means that scrubs run
+   * every few seconds.
+   */
+  findUndetected(server: CheckedServer, isRegular: boolean): string | null;
+  /** Returns the number of disk requests that one scrub pass needs on this server, at `blocks` blocks per request. */
+  scrubRequestsOf(server: CheckedServer, blocks: number): number;
+};
+
+/** Trace events that show activity at a path. A scrub pass skips an image while its path is busy. */
+const ACTIVITY_EVENTS: readonly string[] = [
+  "upload_accepted",
+  "download_started",
+  "download_done",
+  "download_aborted",
+  "download_superseded",
+];
+
+/** After these trace events, the disk may hold a version that the current process did not commit. */
+const INTERRUPTION_EVENTS: readonly string[] = ["download_aborted", "directory_added", "disk_failed"];
+/** The simulation does not wait for a first scrub pass that starts later than this. */
+const FIRST_PASS_MS_MAX = 12_000;
+
+/**
+ * Creates the checker. A server may confirm an image of more than `readAtOnceBlocks` blocks before it has verified it
+ * again.
+ */
+export function createDamageDetectionChecker(
+  ledger: UploadLedger,
+  trees: Pick<PublishedTreeChecker, "shownAt">,
+  { readAtOnceBlocks: atOnceBlocks, scrubAfterMs, spareEntriesMin }: Limits = DEFAULT_LIMITS,
+): DamageDetectionChecker {
+  /** By server: the time of the last file corruption, and the time at which the server detected an unclean shutdown. */
+  const changedAt = new Map<string, number>();
+  const uncleanStartAt = new Map<string, number>();
+  /**
+   * By host and path: the damaged images that the current process has detected, and the time of the last upload
+   * activity.
+   */
+  const detected = new Set<string>();
+  const busyAt = new Map<string, number>();
+  /** By host and path: the acceptance time of the first upload that has no receipt yet. */
+  const acceptedAt = new Map<string, number>();
+
+  /**
+   * By server: the earliest possible start of its first scrub pass, allowing for a fast clock. By host and path: the
+   * first commit since startup.
+   */
+  const firstPassAt = new Map<string, number>();
+  const committedAt = new Map<string, number>();
+
+  /**
+   * Returns true if the first scrub pass must read this image even if new versions arrive, because a commit that reuses
+   * a spare tree does not verify every file. This applies only if all images use spare trees, and to damage that
+   * precedes the first pass.
+   */
+  function mustScrub({ host, append }: CheckedServer, location: string): boolean {
+    if (spareEntriesMin > 1 || scrubAfterMs > FIRST_PASS_MS_MAX || append) return false;
+    const changed = changedAt.get(host) ?? 0;
+    return (committedAt.get(location) ?? Infinity) < changed && changed < (firstPassAt.get(host) ?? 0);
+  }
+
+  function blocksAt(path: string, ids: readonly number[]): number {
+    const upload = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
+    return upload === undefined ? 0 : expectedBlocksOf(upload.content).length;
+  }
+
+  /** Returns true if all images together are small enough to be verified immediately, in any order of re-upload. */
+  function fitsImmediateCheck(): boolean {
+    const all = [...ledger.uploads.values()].map(({ content }) => expectedBlocksOf(content).length);
+    return all.reduce((sum, blocks) => sum + blocks, 0) <= atOnceBlocks;
+  }
+
+  /**
+   * Returns true if a new version may inherit damage from a spare tree, whose unchanged files are not read unless
+   * damage was detected before.
+   */
+  function mayInherit(location: string, path: string, ids: readonly number[]): boolean {
+    const upload = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
+    return !detected.has(location) && (upload?.content.size ?? 0) + 1 >= spareEntriesMin;
+  }
+
+  function checkReceipt(host: string, path: string, image: string, isCommit: boolean): void {
+    const location = locationKey(host, path);
+    const since = acceptedAt.get(location);
+    acceptedAt.delete(location);
+    const { ids, isCorrupted } = trees.shownAt(host, path);
+    if (!isCorrupted || since === undefined || since <= (changedAt.get(host) ?? 0) || !fitsImmediateCheck())
+      return;
+    if (isCommit && mayInherit(location, path, ids)) return;
+    const isServed = ids.some((id) => {
+      const signed = ledger.signed.get(id);
+      return signed !== undefined && byteString(fromHex(signed.image)) === image;
+    });
+    if (isServed) throw new Violation("damage_unfound", `${host} confirmed ${path}, but its copy is damaged`);
+  }
+
+  return {
+    started(host, time) {
+      firstPassAt.set(host, time + 0.9 * scrubAfterMs * MILLISECOND);
+      uncleanStartAt.delete(host);
+      for (const map of [detected, acceptedAt, committedAt])
+        for (const location of map.keys()) if (location.startsWith(`${host} `)) map.delete(location);
+    },
+    recordFault: (host, time) => void changedAt.set(host, time),
+    said({ host, mark, path, time }) {
+      if (mark === "last_run_cut") uncleanStartAt.set(host, time);
+      const location = locationKey(host, path);
+      if (mark === "image_damaged") detected.add(location);
+      if (mark === "download_done") for (const map of [detected, acceptedAt]) map.delete(location);
+      if (mark === "download_done" && !committedAt.has(location)) committedAt.set(location, time);
+      if (INTERRUPTION_EVENTS.includes(mark)) firstPassAt.delete(host);
+      if (mark === "upload_accepted" && !acceptedAt.has(location)) acceptedAt.set(location, time);
+      if (ACTIVITY_EVENTS.includes(mark)) busyAt.set(location, time);
+    },
+    stepped({ host, event, effects, isHostile }) {
+      const result = event.kind === "disk_done" && event.result.ok ? event.result.value : null;
+      // After an unclean shutdown, the first scrub pass starts immediately.
+      if (result?.kind === "recovered" && !result.wasClean) firstPassAt.delete(host);
+      if (isHostile) return;
+      for (const effect of effects) {
+        const frame =
+          effect.kind === "send_frame" && isReceipt(effect.bytes) ? readFrame(effect.bytes) : null;
+        if (frame?.type !== "ReceivedImage" || cborFieldOf(frame.body, "forwarded") === true) continue;
+        const [path, image] = [cborFieldOf(frame.body, "path"), cborFieldOf(frame.body, "id")];
+        const isCommit = effects.some((each) => each.kind === "trace" && each.mark === "download_done");
+        if (typeof path === "string" && image instanceof Uint8Array)
+          checkReceipt(host, path, byteString(image), isCommit);
+      }
+    },
+    findUndetected(server, isRegular) {
+      const { host, key } = server;
+      const uncleanStart = uncleanStartAt.get(host) ?? 0;
+      for (const path of ledger.pathsBelow(key)) {
+        const location = locationKey(host, path);
+        if (!trees.shownAt(host, path).isCorrupted || detected.has(location)) continue;
+        const wasRead =
+          uncleanStart > (changedAt.get(host) ?? 0) && uncleanStart > (busyAt.get(location) ?? 0);
+        if (isRegular || wasRead || mustScrub(server, location)) return path;
+      }
+      return null;
+    },
+    scrubRequestsOf({ host, key }, blocks) {
+      return ledger.pathsBelow(key).reduce((sum, path) => {
+        const { ids } = trees.shownAt(host, path);
+        return ids.length === 0 ? sum : sum + 1 + Math.ceil(blocksAt(path, ids) / blocks);
+      }, 0);
+    },
+  };
+}
+
+/**
+ * Cheap filter for receipts: matches a three-element CBOR notification whose type name is as long as `ReceivedImage`.
+ */
+function isReceipt(bytes: Uint8Array): boolean {
+  return bytes[0] === 0x83 && bytes[1] === 0 && bytes[2] === 0x60 + "ReceivedImage".length;
+}

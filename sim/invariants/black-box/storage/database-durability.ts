@@ -1,0 +1,271 @@
+/**
+ * Checks the durability of a server's database directory, independently of how its files are written:
+ *
+ * - A file appears under its name atomically, and a power cut leaves either its old or its new content.
+ * - An accepted upload stays recorded on disk until a newer version replaces it.
+ * - The floor of a path never drops below a committed version.
+ */
+import { versionOf } from "../../../../kernel/reconciliation/version.ts";
+import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
+import { byteString, byteStringOfText, equalBytes, fromHex } from "../../../../kernel/core/base/text.ts";
+import type { TreeEntry } from "../../../world/disk/disk.ts";
+import { decodeUploadRecord } from "../../../../kernel/storage/database/state-files.ts";
+import type { Checker } from "../checker.ts";
+import {
+  isOlderVersion,
+  type UploadLedger,
+  pathDepthOf,
+  locationKey,
+  formatUploadIds,
+  type LedgerVersion,
+} from "../upload-ledger.ts";
+import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
+import { Violation } from "../violation.ts";
+
+export type DatabaseChecker = Checker<"performed" | "forget" | "copied"> & {
+  /**
+   * Records that a server accepted an upload. The upload record must now be durable, because the client relies on it.
+   */
+  recordAccepted(host: string, path: string, upload: number): void;
+  /** Records that a server aborted a download and notified the waiting clients, so its upload record may disappear. */
+  recordAborted(host: string, path: string, image: string): void;
+  /** Checks that an index being deleted is no longer needed. `isDownloading` returns true for downloads in progress. */
+  checkIndexDeletion(
+    server: CheckedServer,
+    image: string,
+    isDownloading: (path: string, image: string) => boolean,
+  ): void;
+  /** Records that a server logged a commit. From now on, the floor of the path must not be older than this version. */
+  committed(server: CheckedServer, path: string, image: string): void;
+  /** Returns the newest version that the floor file of a path records. */
+  floorAt(server: CheckedServer, path: string): LedgerVersion | null;
+  /** Returns the images that the state file, upload record and floor file of a path refer to. */
+  recordedAt(server: CheckedServer, path: string): readonly string[];
+  /** Returns true if the path has a committed or pending image, even if its client has not been notified. */
+  isPromised(server: CheckedServer, path: string): boolean;
+  /** Checks the database after a power cut, before the server restarts. */
+  crashed(server: CheckedServer): void;
+  /** Checks that recovery has resumed every pending upload. `isDownloading` returns true for downloads in progress. */
+  recovered(server: CheckedServer, isDownloading: (path: string, image: string) => boolean): void;
+};
+
+type DatabaseFiles = ReadonlyMap<string, TreeEntry>;
+const LOCK_FILE_NAME = "lock"; // the lock file is empty, and is created without a rename
+
+export function createDatabaseChecker(
+  ledger: UploadLedger,
+  trees: PublishedTreeChecker,
+  db: RootName,
+): DatabaseChecker {
+  /** Content of each file at the time it was renamed into place, by server and inode. */
+  const publishedBytes = new Map<string, Uint8Array>();
+  /**
+   * Servers whose existing files are all recorded in `publishedBytes`. Later files are added when they are renamed into place.
+   */
+  const scannedHosts = new Set<string>();
+  /** Temporary files, by server and inode. Recovery does not read them, so they may be written in place. */
+  const temporaryFiles = new Set<string>();
+  const pendingUploads = new Map<string, Set<number>>();
+  /** The lowest permitted floor, by host and path. */
+  const floors = new Map<string, LedgerVersion>();
+
+  function isPermanentName(name: string): boolean {
+    return name !== LOCK_FILE_NAME && !(name.split("/").at(-1) ?? "").startsWith(".");
+  }
+
+  function* filesOf(files: DatabaseFiles) {
+    for (const [name, entry] of files)
+      if (entry.kind === "file" && isPermanentName(name)) yield { name, entry };
+  }
+
+  /**
+   * Returns the uploads whose image a database file refers to, by searching the file for the unique 32-byte image ID.
+   */
+  function uploadsNamedIn(files: DatabaseFiles, path: string, suffix: string): readonly number[] {
+    const file = files.get(`signatures${byteStringOfText(path)}${suffix}`);
+    if (file?.kind !== "file") return [];
+    const text = byteString(file.bytes);
+    return ledger
+      .uploadsAt(path)
+      .map(({ id }) => id)
+      .filter((id) => {
+        const image = ledger.signed.get(id)?.image;
+        return image !== undefined && text.includes(byteString(fromHex(image)));
+      });
+  }
+
+  /**
+   * Returns true if the state file names this upload only as the rollback target of a canary release. Other servers
+   * hold that version.
+   */
+  function isRollbackTarget(files: DatabaseFiles, path: string, id: number): boolean {
+    const file = files.get(`signatures${byteStringOfText(path)}.state`);
+    const record = file?.kind === "file" ? decodeUploadRecord(file.bytes) : null;
+    return record?.canary !== undefined && record.state.image !== ledger.signed.get(id)?.image;
+  }
+
+  /**
+   * Returns the version recorded in a database file. If the image was signed several times, the file holds one of those
+   * signatures.
+   */
+  function versionIn(files: DatabaseFiles, path: string, suffix: string): LedgerVersion | null {
+    const file = files.get(`signatures${byteStringOfText(path)}${suffix}`);
+    const record = file?.kind === "file" ? decodeUploadRecord(file.bytes) : null;
+    return record === null ? null : versionOf(record.state);
+  }
+
+  function checkNoTornFiles({ host }: CheckedServer, files: DatabaseFiles): void {
+    for (const { name, entry } of filesOf(files)) {
+      const bytes = publishedBytes.get(`${host} ${entry.inode}`);
+      if (bytes === undefined || equalBytes(bytes, entry.bytes)) continue;
+      throw new Violation("torn_file", `${host} has a torn file in its database: ${name}`);
+    }
+  }
+
+  function checkPendingUploads({ host, key }: CheckedServer, files: DatabaseFiles): void {
+    for (const path of ledger.pathsBelow(key)) {
+      for (const id of pendingUploads.get(locationKey(host, path)) ?? []) {
+        const recorded = [".state", ".new.state"].flatMap((suffix) => uploadsNamedIn(files, path, suffix));
+        if (recorded.includes(id)) continue;
+        const pending = ledger.signed.get(id);
+        const versions = [".state", ".new.state"].flatMap((suffix) => versionIn(files, path, suffix) ?? []);
+        if (versions.some((each) => pending !== undefined && !isOlderVersion(each, pending))) continue;
+        const has = formatUploadIds(recorded);
+        throw new Violation(
+          "promise_lost",
+          `${host} accepted #${id} at ${path}, but its upload record on disk holds ${has}`,
+        );
+      }
+    }
+  }
+
+  function floorAt({ disk }: CheckedServer, path: string): LedgerVersion | null {
+    return ledger.versionOf(uploadsNamedIn(disk.tree(db), path, ".floor"));
+  }
+
+  function checkFloor(server: CheckedServer, path: string): void {
+    const before = floors.get(locationKey(server.host, path));
+    const now = floorAt(server, path);
+    if (before === undefined || (now !== null && !isOlderVersion(now, before))) return;
+    const [was, is] = [before, now].map((each) => each?.image.slice(0, 8) ?? "nothing");
+    throw new Violation("floor_lost", `${server.host} lowered the floor of ${path} from ${was} to ${is}`);
+  }
+
+  return {
+    floorAt,
+    recordedAt({ disk }, path) {
+      const files = disk.tree(db);
+      return [".state", ".new.state", ".floor"]
+        .flatMap((suffix) => uploadsNamedIn(files, path, suffix))
+        .flatMap((id) => ledger.signed.get(id)?.image ?? []);
+    },
+    isPromised({ disk }, path) {
+      const files = disk.tree(db);
+      return [".state", ".new.state"].some((suffix) => uploadsNamedIn(files, path, suffix).length > 0);
+    },
+    committed({ host }, path, image) {
+      // The image may have been signed several times and committed under any of those signatures, so assume the oldest.
+      const versions = ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id) ?? []);
+      const location = locationKey(host, path);
+      for (const each of versions.slice(0, 1)) {
+        const least = versions.reduce((a, b) => (isOlderVersion(a, b) ? a : b), each);
+        const before = floors.get(location);
+        if (before === undefined || isOlderVersion(before, least)) floors.set(location, least);
+      }
+    },
+    performed({ host, disk }, call) {
+      if (call.call === "write" || call.call === "truncate") {
+        if (disk.rootOf(call.handle) !== db) return;
+        const inode = disk.inodeOf(call.handle);
+        if (temporaryFiles.has(`${host} ${inode}`)) return;
+        for (const { name, entry } of filesOf(disk.tree(db))) {
+          if (entry.inode !== inode) continue;
+          throw new Violation("torn_file", `${host} overwrote the database file ${name} in place`);
+        }
+      }
+      if (call.call === "create_file" && !isPermanentName(call.name) && disk.rootOf(call.dir) === db) {
+        const created = disk.entryAt(call.dir, call.name);
+        if (created?.kind === "file") temporaryFiles.add(`${host} ${created.inode}`);
+      }
+      if (call.call !== "rename" || disk.rootOf(call.toDir) !== db) return;
+      const moved = disk.entryAt(call.toDir, call.to);
+      const isSingleFile = scannedHosts.has(host) && call.mode !== "exchange" && moved?.kind === "file";
+      for (const { entry } of isSingleFile ? filesOf(new Map([[call.to, moved]])) : filesOf(disk.tree(db))) {
+        const file = `${host} ${entry.inode}`;
+        temporaryFiles.delete(file);
+        if (!publishedBytes.has(file)) publishedBytes.set(file, entry.bytes);
+      }
+      scannedHosts.add(host);
+    },
+    recordAccepted(host, path, upload) {
+      const location = locationKey(host, path);
+      pendingUploads.set(location, (pendingUploads.get(location) ?? new Set()).add(upload));
+    },
+    recordAborted(host, path, image) {
+      const pendingIds = pendingUploads.get(locationKey(host, path));
+      const aborted = ledger.versionOf(
+        [...(pendingIds ?? [])].filter((id) => ledger.signed.get(id)?.image === image),
+      );
+      // The aborted upload had superseded older uploads, whose clients were notified at that time.
+      for (const id of pendingIds ?? []) {
+        const each = ledger.signed.get(id);
+        if (aborted !== null && each !== undefined && !isOlderVersion(aborted, each)) pendingIds?.delete(id);
+      }
+    },
+    checkIndexDeletion(server, image, isDownloading) {
+      const files = server.disk.tree(db);
+      for (const path of ledger.pathsBelow(server.key)) {
+        const { ids, isCorrupted } = trees.shownAt(server.host, path);
+        // A corrupted tree may match any upload to its path, so ignore it.
+        const served = isCorrupted ? [] : ids;
+        // If a fault deleted the image and no source could resupply it, only the state file refers to it. The next
+        // start fetches the index again.
+        const isGone = ids.length === 0 && trees.hasLost(server.host, path);
+        // The images may have been restored from an older backup, so trust the state file, as the server does.
+        const named = uploadsNamedIn(files, path, ".state").filter(
+          (id) => !isRollbackTarget(files, path, id),
+        );
+        const needed = isGone ? [] : named.length > 0 ? named : served;
+        const isNeeded = needed.some((id) => ledger.signed.get(id)?.image === image);
+        if (!isNeeded && !isDownloading(path, image)) continue;
+        throw new Violation(
+          "index_lost",
+          `${server.host} deleted the index ${image.slice(0, 8)}, which ${path} still needs`,
+        );
+      }
+    },
+    forget(host, path) {
+      for (const location of pendingUploads.keys()) {
+        if (path === undefined ? location.startsWith(`${host} `) : location === locationKey(host, path))
+          pendingUploads.delete(location);
+      }
+      if (path !== undefined) return;
+      for (const location of floors.keys()) if (location.startsWith(`${host} `)) floors.delete(location);
+      for (const file of publishedBytes.keys()) if (file.startsWith(`${host} `)) publishedBytes.delete(file);
+      scannedHosts.delete(host);
+    },
+    copied(from, to) {
+      for (const [location, floor] of floors)
+        if (location.startsWith(`${from} `)) floors.set(`${to}${location.slice(from.length)}`, floor);
+    },
+    crashed(server) {
+      const files = server.disk.tree(db);
+      for (const path of ledger.pathsBelow(server.key)) checkFloor(server, path);
+      if (trees.isReadable(server.host)) checkNoTornFiles(server, files);
+      checkPendingUploads(server, files);
+    },
+    recovered(server, isDownloading) {
+      const files = server.disk.tree(db);
+      for (const path of ledger.pathsBelow(server.key)) {
+        if (pathDepthOf(path) !== server.levels) continue; // the path does not match the current `num-levels`
+        const [wanted, present] = [versionIn(files, path, ".new.state"), versionIn(files, path, ".state")];
+        if (wanted === null || (present !== null && !isOlderVersion(present, wanted))) continue;
+        if (isDownloading(path, wanted.image)) continue;
+        throw new Violation(
+          "promise_lost",
+          `${server.host} did not resume its pending upload at ${path} after a restart`,
+        );
+      }
+    },
+  };
+}

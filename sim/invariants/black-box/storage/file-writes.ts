@@ -1,0 +1,110 @@
+/**
+ * Checks every file-system call of a storage routine: only uploaded bytes are written, published files never change,
+ * and mounted volumes stay untouched.
+ */
+import type { FsCall } from "../../../../kernel/storage/io/syscall-types.ts";
+import { equalBytesFast } from "../../../world/determinism/byte-interning.ts";
+import type { Checker } from "../checker.ts";
+import type { UploadLedger } from "../upload-ledger.ts";
+import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
+import { Violation } from "../violation.ts";
+
+export type FileWriteChecker = Checker<"performed"> & {
+  /** Records that a fault has corrupted an image file on this host. */
+  damaged(host: string): void;
+};
+
+/** @param intern  interns a byte array, so that equal contents are the same object */
+export function createFileWriteChecker(
+  ledger: UploadLedger,
+  trees: PublishedTreeChecker,
+  intern: (bytes: Uint8Array) => Uint8Array,
+): FileWriteChecker {
+  /**
+   * Caches the file offset at which each piece last matched an upload, because up to a thousand servers write the same
+   * block.
+   */
+  const matchedOffsets = new WeakMap<Uint8Array, number>();
+
+  /**
+   * Hosts on which a fault has corrupted image files. A download may link such a file, and copy it if it needs a
+   * different mtime, so these hosts are exempt from the write check. The commit then reads the file and rejects it.
+   * Published trees are still checked.
+   */
+  const damagedHosts = new Set<string>();
+
+  /** Fails if the written bytes belong to no uploaded file. Data corrupted in transit must never reach an image. */
+  function checkWrittenBytes(
+    { host, disk, root }: CheckedServer,
+    { handle, offset, bytes }: Extract<FsCall, { call: "write" }>,
+  ): void {
+    if (disk.rootOf(handle) !== root || bytes.length === 0 || damagedHosts.has(host)) return;
+    const piece = intern(bytes);
+    if (matchedOffsets.get(piece) === offset) return;
+    if (!isUploaded(piece, offset))
+      throw new Violation(
+        "wrong_bytes",
+        `${host} wrote ${bytes.length} bytes at offset ${offset} that belong to no uploaded file`,
+      );
+    matchedOffsets.set(piece, offset);
+  }
+
+  function isUploaded(bytes: Uint8Array, offset: number): boolean {
+    for (const { content } of ledger.uploads.values()) {
+      for (const entry of content.values()) {
+        if (entry.kind !== "file") continue;
+        if (entry.bytes[offset] !== bytes[0]) continue;
+        if (equalBytesFast(entry.bytes.subarray(offset, offset + bytes.length), bytes)) return true;
+      }
+    }
+    return false;
+  }
+
+  return {
+    damaged: (host) => void damagedHosts.add(host),
+    performed(server, call) {
+      const outside = server.disk.volumeWrite();
+      if (outside !== null)
+        throw new Violation("outside_modified", `${server.host} modified a mounted volume: ${outside}`);
+      switch (call.call) {
+        case "write":
+          checkImmutability(trees, server, call, damagedHosts.has(server.host));
+          return checkWrittenBytes(server, call);
+        case "truncate":
+        case "set_mode":
+        case "set_times":
+          return checkImmutability(trees, server, call, damagedHosts.has(server.host));
+        default:
+          return;
+      }
+    },
+  };
+}
+
+/**
+ * Fails if a call modifies a file that is or was published. Readers may have it open, and other images may share it by
+ * hard link.
+ */
+function checkImmutability(
+  trees: PublishedTreeChecker,
+  server: CheckedServer,
+  { call, handle }: Extract<FsCall, { call: "write" | "truncate" | "set_mode" | "set_times" }>,
+  isDamaged: boolean,
+): void {
+  const { host, disk, root } = server;
+  if (disk.rootOf(handle) !== root) return;
+  const inode = disk.inodeOf(handle);
+  if (inode === null || !trees.wasPublished(host, inode)) return;
+  // The image that the file was linked from is deleted. Only the new image uses the file, so it may set the mode and
+  // times.
+  const isLastLink = disk.linksOf(handle) === 1;
+  if (isLastLink && (call === "set_mode" || call === "set_times")) return;
+  // A stage whose commit was interrupted is synced again, which rewrites each block with the same bytes.
+  if (isLastLink && call === "write" && disk.hasRewritten()) return;
+  // A resumed stage may hold the last link to a file that a fault has modified. That file is no longer published, and
+  // the server cannot distinguish it from its own partial download.
+  if (isLastLink && isDamaged && !trees.isPublished(server, inode)) return;
+  // Restoring a retained image updates its mtimes. This is harmless while no published tree shares the file.
+  if (call === "set_times" && !trees.isPublished(server, inode)) return;
+  throw new Violation("image_changed", `${host} called ${call} on a file of a published image`);
+}

@@ -1,0 +1,119 @@
+/**
+ * Checks the reuse of replaced trees (spare trees) for new versions.
+ *
+ * A directory that an application holds open must never contain a second version. When the server is idle, a path has
+ * at most one spare tree, which holds only hard links. `file-mtimes.ts` detects files that wrongly reappear from an older
+ * tree, by their old mtime.
+ */
+import { equalBytes } from "../../../../kernel/core/base/text.ts";
+import type { Content, ContentEntry } from "../../../world/disk/content/generated-trees.ts";
+import { STRAY_FILE_NAME } from "../../../world/disk/content/foreign-files.ts";
+import type { Subtree } from "../../../world/disk/state/subtree-cache.ts";
+import type { Checker } from "../checker.ts";
+import { type UploadLedger, locationKey } from "../upload-ledger.ts";
+import { relativeDiskPath, type CheckedServer, type PublishedTreeChecker } from "./published-trees.ts";
+import { Violation } from "../violation.ts";
+
+export type SpareTreeChecker = Checker<"shows" | "forget"> & {
+  /** Returns the on-disk paths of the hidden trees that may remain as spare trees. Retained versions are excluded. */
+  staying(server: CheckedServer, retained: ReadonlySet<string>): ReadonlySet<string>;
+};
+
+/** Maps the inode of each directory to the upload and subdirectory that it last held, since the last power cut. */
+type DirectoryHistory = Map<number, { readonly content: Content; readonly prefix: string }>;
+
+/** @param entriesMin  the minimum number of entries for which an image gets a spare tree */
+export function createSpareTreeChecker(
+  ledger: UploadLedger,
+  trees: Pick<PublishedTreeChecker, "shownAt">,
+  entriesMin: number,
+): SpareTreeChecker {
+  const histories = new Map<string, DirectoryHistory>();
+  const contentOf = (path: string, ids: readonly number[]): Content | undefined =>
+    ledger.uploadsAt(path).find(({ id }) => ids.includes(id))?.content;
+
+  return {
+    shows(server, path, ids, afterPowerCut) {
+      const location = locationKey(server.host, path);
+      if (afterPowerCut) histories.delete(location);
+      const content = contentOf(path, ids);
+      const subtree = server.disk.subtree(server.root, relativeDiskPath(server, path));
+      if (content === undefined || subtree === null) return;
+      // A tree with a damaged file may match two different versions, so skip it.
+      if (ids.some((id) => !isEqualBelow(contentOf(path, [id]) ?? content, content, ""))) return;
+      const history: DirectoryHistory = histories.get(location) ?? new Map();
+      histories.set(location, history);
+      checkDirectoryReuse(location, history, subtree, content);
+    },
+    forget(host) {
+      for (const location of histories.keys())
+        if (location.startsWith(`${host} `)) histories.delete(location);
+    },
+    staying(server, retained) {
+      const found = new Set<string>();
+      for (const path of server.append ? [] : ledger.pathsBelow(server.key)) {
+        const content = contentOf(path, trees.shownAt(server.host, path).ids);
+        // If a fault has deleted the image, the server may not know yet and may keep its spare tree. The root counts as
+        // an entry.
+        if (content !== undefined && content.size + 1 < entriesMin) continue;
+        if (ledger.uploadsAt(path).every((each) => each.content.size + 1 < entriesMin)) continue;
+        const spare = spareOf(server, relativeDiskPath(server, path), retained);
+        if (spare !== null) found.add(spare);
+      }
+      return found;
+    },
+  };
+}
+
+function checkDirectoryReuse(
+  location: string,
+  directories: DirectoryHistory,
+  subtree: Subtree,
+  content: Content,
+): void {
+  for (const [name, inode] of subtree.directories) {
+    const prefix = name === "" ? "" : `${name}/`;
+    const before = directories.get(inode);
+    directories.set(inode, { content, prefix });
+    if (before === undefined || before.content === content) continue;
+    if (before.prefix !== prefix || !isEqualBelow(before.content, content, prefix))
+      throw new Violation(
+        "folder_changed",
+        `${location} contains ${JSON.stringify(prefix)} from another version`,
+      );
+  }
+}
+
+function isEqualBelow(one: Content, other: Content, prefix: string): boolean {
+  const names = new Set([...one.keys(), ...other.keys()].filter((name) => name.startsWith(prefix)));
+  return [...names].every((name) => isEqual(one.get(name), other.get(name)));
+}
+
+function isEqual(a: ContentEntry | undefined, b: ContentEntry | undefined): boolean {
+  if (a?.kind === "file" && b?.kind === "file")
+    return a.executable === b.executable && equalBytes(a.bytes, b.bytes);
+  if (a?.kind === "link" && b?.kind === "link") return a.target === b.target;
+  return a?.kind === b?.kind;
+}
+
+/** Returns the first hidden tree of a path in which every file is also linked from elsewhere. */
+function spareOf(
+  { disk, root }: CheckedServer,
+  inside: string,
+  retained: ReadonlySet<string>,
+): string | null {
+  const slash = inside.lastIndexOf("/");
+  const prefix = `.tmp.${inside.slice(slash + 1)}.`;
+  for (const name of disk.names(root, inside.slice(0, Math.max(0, slash)))) {
+    if (!name.startsWith(prefix) || name.slice(prefix.length).includes(".") || retained.has(name)) continue;
+    const tree = `${inside.slice(0, slash + 1)}${name}`;
+    const entries = [...(disk.subtree(root, tree)?.entries ?? [])];
+    if (
+      entries.every(
+        ([file, entry]) => entry.kind !== "file" || entry.links > 1 || file.endsWith(STRAY_FILE_NAME),
+      )
+    )
+      return tree;
+  }
+  return null;
+}

@@ -1,0 +1,125 @@
+/** Creates the white-box checkers of a run and dispatches events to them. To add a checker, append it to `CHECKER_FACTORIES`. */
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import { SECOND } from "../../world/hosts/timeline.ts";
+import { createConfirmationChecker } from "./confirmations.ts";
+import { createAccountingChecker } from "./accounting.ts";
+import { createProblemCauseChecker } from "./problem-causes.ts";
+import { createFailureCauseChecker } from "./failure-causes.ts";
+import { createMetricsChecker } from "./metrics.ts";
+import { createRetentionChecker } from "./retention.ts";
+import { createDownloadTimeChecker } from "./download-time.ts";
+import { createMembershipChecker } from "./client-membership.ts";
+import { createRelayedConfirmChecker } from "./relayed-confirmations.ts";
+import { createReleaseChecker } from "./hooks-and-canaries.ts";
+import { createDiskReserveChecker } from "./disk-reserve.ts";
+import { createReconfigurationChecker } from "./reconfiguration.ts";
+import { indexFaultCauses, type HasFault, type InspectedCluster, type WhiteBoxChecker } from "./checker.ts";
+
+const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) => WhiteBoxChecker)[] = [
+  createConfirmationChecker,
+  createAccountingChecker,
+  createProblemCauseChecker,
+  createFailureCauseChecker,
+  createMetricsChecker,
+  createRetentionChecker,
+  createDownloadTimeChecker,
+  createMembershipChecker,
+  createRelayedConfirmChecker,
+  createReleaseChecker,
+  createDiskReserveChecker,
+  createReconfigurationChecker,
+];
+
+/**
+ * The checkers are disabled in larger clusters, which are benchmarks, because the cost of polling a server grows with
+ * its number of peers.
+ */
+const SERVERS_MAX = 20;
+/**
+ * Time allowed for problems to clear. A server retries a failed disk request within one minute, and an aborted image
+ * after two.
+ */
+const SETTLE_LIMIT_MICROS = 135 * SECOND;
+const SETTLE_STEP_MICROS = 3 * SECOND;
+
+export type WhiteBoxCheckers = Required<
+  Pick<WhiteBoxChecker, "started" | "ending" | "stepped" | "reported">
+> & {
+  /**
+   * Continues the run until the checkers find no violation on these servers, and fails if one persists for too long.
+   */
+  settle(hosts: readonly Host[], when: "healed" | "rests"): void;
+};
+
+/** @param runsKernel  true if the servers run Ciruela's kernel */
+export function createWhiteBoxCheckers(cluster: InspectedCluster, runsKernel: boolean): WhiteBoxCheckers {
+  const { script, world, nodes, hostile } = cluster;
+  const has = indexFaultCauses(script);
+  const isOn = runsKernel && script.cluster.nodes <= SERVERS_MAX;
+  const checkers = isOn ? CHECKER_FACTORIES.map((create) => create(cluster, has)) : [];
+  const polledAt = new Map<string, number>();
+  const isChecked = ({ name }: Host): boolean => isOn && nodes.has(name) && !hostile.has(name);
+
+  function stepped(host: Host, event: Event, effects: readonly Effect[]): void {
+    if (!isChecked(host) || (event.kind === "datagram" && effects.length === 0)) return;
+    for (const effect of effects) {
+      if (effect.kind !== "trace") continue;
+      const { mark, fields } = effect;
+      const fieldOf = (name: string): string => String(fields[name] ?? "");
+      const traceEvent = {
+        mark,
+        fields,
+        path: fieldOf("path"),
+        image: fieldOf("image"),
+        reason: fieldOf("reason"),
+      };
+      for (const checker of checkers) checker.said?.(host, traceEvent);
+    }
+    for (const checker of checkers) checker.stepped?.(host, event, effects);
+    const now = world.timeline.now();
+    if (event.kind !== "wake" || now - (polledAt.get(host.name) ?? 0) < 0.9 * SECOND) return;
+    polledAt.set(host.name, now);
+    const state = stateOf(host);
+    if (state !== null) for (const checker of checkers) checker.polled?.(host, state);
+  }
+
+  function findViolation(hosts: readonly Host[], when: "healed" | "rests"): Error | undefined {
+    return hosts.filter(isChecked).flatMap((host) => {
+      const state = stateOf(host);
+      return state === null ? [] : checkers.flatMap((checker) => checker[when]?.(host, state) ?? []);
+    })[0];
+  }
+
+  return {
+    stepped,
+    started(host) {
+      for (const checker of checkers) checker.started?.(host);
+    },
+    ending(host) {
+      if (isChecked(host)) for (const checker of checkers) checker.ending?.(host);
+    },
+    reported(client, report) {
+      for (const checker of checkers) checker.reported?.(client, report);
+    },
+    settle(hosts, when) {
+      const until = world.timeline.now() + SETTLE_LIMIT_MICROS;
+      for (
+        let violation = findViolation(hosts, when);
+        violation !== undefined;
+        violation = findViolation(hosts, when)
+      ) {
+        if (world.timeline.now() >= until) throw violation;
+        world.runUntil(world.timeline.now() + SETTLE_STEP_MICROS);
+      }
+    },
+  };
+}
+
+/** Returns the server's state, or null unless it has finished recovery and is not stopping. */
+function stateOf(host: Host): NodeState | null {
+  const state: Partial<NodeState> | null = host.inspect();
+  return state?.runtime?.phase === "running" ? (state as NodeState) : null;
+}

@@ -1,0 +1,162 @@
+/**
+ * The interface and shared helpers of the white-box checkers, which can see the script, each server's configuration and
+ * its internal state.
+ *
+ * Black-box checkers verify that nothing forbidden happens. White-box checkers also verify that required actions do
+ * happen, and that each reported failure has a cause.
+ */
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
+import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { utf8Decode } from "../../../kernel/core/base/text.ts";
+import type { Content } from "../../world/disk/content/generated-trees.ts";
+import type { LedgerVersion } from "../black-box/upload-ledger.ts";
+import type { Oracle, CheckedServer, Violation } from "../black-box/oracle.ts";
+import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
+import { deedOf, type Script, type Verb } from "../../scenarios/script/script.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { World } from "../../world/hosts/world.ts";
+
+/**
+ * A white-box checker implements the handlers that it needs, and throws `Violation` from them. Byzantine servers are
+ * not checked.
+ */
+export type WhiteBoxChecker = Partial<{
+  /** Called when a server or client process starts. */
+  started(host: Host): void;
+  /** Called just before a server process exits. */
+  ending(host: Host): void;
+  /** Called after a server has handled an event and returned its effects. */
+  stepped(host: Host, event: Event, effects: readonly Effect[]): void;
+  /** Called for each trace event that a server logs, before `stepped` is called for the same step. */
+  said(host: Host, event: LoggedTraceEvent): void;
+  /** Called about once a second for each server that has finished recovery. */
+  polled(host: Host, state: NodeState): void;
+  /** Called for each report that a client makes to its user. */
+  reported(client: ClientSpec, report: UploaderReport): void;
+  /**
+   * Called after the faults have ended and the servers have converged. A returned violation fails the run only if it
+   * persists.
+   */
+  healed(host: Host, state: NodeState): Violation | null;
+  /** Like `healed`, but called only once the cluster is also quiescent. */
+  rests(host: Host, state: NodeState): Violation | null;
+}>;
+
+/** A trace event. `path`, `image` and `reason` are copied from `fields`, and are empty if it does not have them. */
+export type LoggedTraceEvent = {
+  readonly mark: string;
+  readonly fields: TraceFields;
+  readonly path: string;
+  readonly image: string;
+  readonly reason: string;
+};
+
+/** The parts of the cluster that white-box checkers can inspect. */
+export type InspectedCluster = {
+  readonly script: Script;
+  readonly world: World;
+  readonly oracle: Oracle;
+  readonly nodes: ReadonlyMap<string, NodeSpec>;
+  readonly checkedServers: ReadonlyMap<string, CheckedServer>;
+  readonly clients: ReadonlyMap<string, ClientSpec>;
+  readonly hostile: ReadonlySet<string>;
+  readonly signedBy: (client: string) => LedgerVersion | null;
+};
+
+/**
+ * A script verb, or a special case of one: a replaced disk (`swap`), a full disk, a cloned machine ID, or corrupted
+ * messages (`flip`).
+ */
+export type FaultCause = Verb["kind"] | "swap" | "full" | "clone" | "flip";
+
+/**
+ * Returns true if the script contains any of these causes for the host, at any time. The host `*` matches every host.
+ */
+export type HasFault = (host: string, ...causes: readonly FaultCause[]) => boolean;
+
+/** Faults after which a disk may no longer hold the data that the server wrote. */
+export const DISK_DAMAGE_CAUSES: readonly FaultCause[] = [
+  "fail",
+  "lose",
+  "rot",
+  "edit",
+  "remove",
+  "swap",
+  "put",
+];
+/**
+ * Faults after which a server may be unable to use or change its stored data. A mount hides files, but damages none.
+ */
+export const DISK_FAULT_CAUSES: readonly FaultCause[] = [...DISK_DAMAGE_CAUSES, "mount"];
+/** Faults after which a server may receive messages that no honest server sent. */
+export const FALSE_MESSAGE_CAUSES: readonly FaultCause[] = ["betray", "flip"];
+
+export function indexFaultCauses({ lines }: Script): HasFault {
+  const hosts = new Map<FaultCause, Set<string>>();
+  for (const action of lines.map(({ verb }) => deedOf(verb))) {
+    const host = "host" in action ? action.host : "*";
+    for (const cause of [action.kind, ...specialCausesOf(action)])
+      hosts.set(cause, (hosts.get(cause) ?? new Set()).add(host));
+  }
+  return (host, ...causes) =>
+    causes.some((cause) => {
+      const affected = hosts.get(cause);
+      return affected !== undefined && (host === "*" || affected.has(host) || affected.has("*"));
+    });
+}
+
+function specialCausesOf(action: Verb): readonly FaultCause[] {
+  if (action.kind === "crash") return ["weak", "ordered", "kept"].includes(action.disk) ? [] : ["swap"];
+  if (action.kind === "join" || action.kind === "start") return action.machine === null ? [] : ["clone"];
+  if (action.kind === "fail") return action.code === "no_space" ? ["full"] : [];
+  if (action.kind === "link")
+    return action.flip === undefined && action.corrupt === undefined ? [] : ["flip"];
+  return [];
+}
+
+/** Returns true if the script uses only these verbs. */
+export function usesOnlyVerbs({ lines }: Script, kinds: readonly Verb["kind"][]): boolean {
+  return lines.every(({ verb }) => kinds.includes(deedOf(verb).kind));
+}
+
+/** Returns the committed and pending images at a path in a server's catalog. Both are null for a custom protocol. */
+export function catalogImagesAt(
+  state: Partial<NodeState> | null,
+  path: string,
+): Record<"committed" | "promised", string | null> {
+  const at = path.lastIndexOf("/");
+  const entry = state?.catalog?.bases.get(path.slice(0, at) as VPath)?.entries.get(path.slice(at + 1));
+  return { committed: entry?.committed?.image ?? null, promised: entry?.pending?.image ?? null };
+}
+
+/** Returns the clients that have signed this image for the path. */
+export function signersOf(
+  { clients, signedBy }: InspectedCluster,
+  path: string,
+  image: string,
+): readonly ClientSpec[] {
+  return [...clients.values()].filter(
+    ({ name, upload }) => upload.path === path && signedBy(name)?.image === image,
+  );
+}
+
+export function contentAt({ oracle }: InspectedCluster, path: string, image: string | null): Content {
+  return (image === null ? null : oracle.clientReads.contentOf(path, image)) ?? new Map();
+}
+
+/** Returns true if the script makes the `after` hook always fail for this image. */
+export function afterHookFails(cluster: InspectedCluster, path: string, image: string | null): boolean {
+  const entry = contentAt(cluster, path, image).get("number");
+  const number = entry?.kind === "file" ? Number(utf8Decode(entry.bytes)) : NaN;
+  return cluster.script.cluster.hooks?.after?.includes(number) === true;
+}
+
+/** Reads and parses a server's status endpoint. Returns null if the server does not serve it. */
+export function readStatusPage(host: Host, path: string): unknown {
+  const body = host.station.handler.page(path);
+  return body === null ? null : JSON.parse(utf8Decode(body) ?? "null");
+}

@@ -1,0 +1,155 @@
+/**
+ * Checks receipts and confirmations. When a server confirms an image, the image must be on its disk and its `after`
+ * hook must have finished. A client may report a confirmation only if the server really sent one.
+ */
+import { parseJsonPage, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
+import { CONFIRMATION_ROUTE } from "../../../kernel/boundary/status/relay.ts";
+import { byteString, toHex } from "../../../kernel/core/base/text.ts";
+import { type DecodedFrame, cborFieldOf, readFrame } from "../black-box/network/frame-decoder.ts";
+import { Violation } from "../black-box/oracle.ts";
+import { treeAt } from "../black-box/storage/published-trees.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import {
+  catalogImagesAt,
+  type HasFault,
+  FALSE_MESSAGE_CAUSES,
+  type InspectedCluster,
+  type WhiteBoxChecker,
+} from "./checker.ts";
+
+/** State tracked for one server process. */
+type ProcessState = {
+  /**
+   * Paths that have had no tree since the process started. A tree that disappears later is ignored, because the server
+   * may not notice.
+   */
+  readonly emptyPaths: Set<string>;
+  /** The path of each pending `GetIndexAt` request, by connection and request ID. */
+  readonly indexRequests: Map<string, string>;
+};
+
+/**
+ * Size limit for the frames worth decoding. Receipts and requests without checksums are smaller, and block responses
+ * are larger.
+ */
+const FRAME_BYTES_MAX = 4_096;
+/** Offset of the image ID from the end of an index, which ends with the ID and a newline. */
+const IMAGE_ID_OFFSET = -65;
+
+export function createConfirmationChecker(
+  { script, world, oracle, checkedServers, clients }: InspectedCluster,
+  has: HasFault,
+): WhiteBoxChecker {
+  if (has("*", ...FALSE_MESSAGE_CAUSES)) return {};
+  const states = new Map<string, ProcessState>();
+  /** The images that servers have confirmed, keyed by server, path and image. */
+  const confirmed = new Set<string>();
+
+  /**
+   * The receipts that servers have sent, with the same keys. Through a relay, a 0.6.12 server can confirm an image only
+   * by its receipt.
+   */
+  const receipts = new Set<string>();
+
+  function isEmptyPath(name: string, path: string): boolean {
+    const checkedServer = checkedServers.get(name);
+    return (
+      checkedServer !== undefined &&
+      states.get(name)?.emptyPaths.has(path) === true &&
+      treeAt(checkedServer, path) === null
+    );
+  }
+
+  function checkConfirmation({ name }: Pick<Host, "name">, verb: string, path: string, image: string): void {
+    if (isEmptyPath(name, path))
+      throw new Violation("false_success", `${name} ${verb} ${path}, which is not on its disk`);
+    if (oracle.hooks.isDue(name, path, image))
+      throw new Violation("received_early", `${name} ${verb} ${path} before its after hook finished`);
+  }
+
+  function checkSentFrame(
+    host: Host,
+    { indexRequests }: ProcessState,
+    conn: number,
+    { kind, type, id, body }: DecodedFrame,
+  ): void {
+    if (type === "ReceivedImage" && cborFieldOf(body, "forwarded") !== true) {
+      const [path, image] = [cborFieldOf(body, "path"), cborFieldOf(body, "id")];
+      if (typeof path === "string" && image instanceof Uint8Array) {
+        checkConfirmation(host, "reports", path, toHex(image));
+        receipts.add(`${host.name} ${path} ${toHex(image)}`);
+      }
+    }
+    const path = kind === "response" ? indexRequests.get(`${conn} ${id}`) : undefined;
+    if (path === undefined) return;
+    indexRequests.delete(`${conn} ${id}`);
+    const data = cborFieldOf(body, "data");
+    if (!(data instanceof Uint8Array) || cborFieldOf(body, "owing") === true) return;
+    const image = byteString(data.subarray(IMAGE_ID_OFFSET, -1));
+    checkConfirmation(host, "confirms", path, image);
+    confirmed.add(`${host.name} ${path} ${image}`);
+  }
+
+  world.network.onPage((server, target, body) => {
+    const page = target.includes(CONFIRMATION_ROUTE) ? parseJsonPage(body) : null;
+    const [path, image] =
+      page === null ? [null, null] : [stringFieldOf(page, "path"), stringFieldOf(page, "image")];
+    if (path === null || image === null) return;
+    checkConfirmation(server, "confirms", path, image);
+    confirmed.add(`${server.name} ${path} ${image}`);
+  });
+
+  return {
+    started({ name }) {
+      const checkedServer = checkedServers.get(name);
+      if (checkedServer === undefined) return;
+      // Skip servers whose recovery may miss part of a failing disk, or may finish a removal later.
+      const isCertain = !has(name, "fail") && !has("*", "config") && script.cluster.clean === undefined;
+      const paths = isCertain ? Array.from(clients.values(), ({ upload }) => upload.path) : [];
+      const emptyPaths = new Set(paths.filter((path) => treeAt(checkedServer, path) === null));
+      states.set(name, { emptyPaths, indexRequests: new Map() });
+    },
+    said({ name }, { mark, path }) {
+      if (mark === "download_done") states.get(name)?.emptyPaths.delete(path);
+    },
+    stepped(host, event, effects) {
+      const state = states.get(host.name);
+      if (state === undefined) return;
+      const request = event.kind === "frame" && isShort(event.bytes) ? readFrame(event.bytes) : null;
+      const path = request?.type === "GetIndexAt" ? cborFieldOf(request.body, "path") : null;
+      if (event.kind === "frame" && request?.kind === "request" && typeof path === "string")
+        state.indexRequests.set(`${event.conn} ${request.id}`, path);
+      for (const effect of effects) {
+        if (effect.kind !== "send_frame" || (state.indexRequests.size === 0 && !isShort(effect.bytes)))
+          continue;
+        const frame = readFrame(effect.bytes);
+        if (frame !== null) checkSentFrame(host, state, effect.conn, frame);
+      }
+    },
+    polled({ name }, state) {
+      for (const path of states.get(name)?.emptyPaths ?? []) {
+        const { committed, promised } = catalogImagesAt(state, path);
+        if (committed !== null && promised === null && isEmptyPath(name, path))
+          throw new Violation(
+            "wrong_page",
+            `${name} lists ${path}, but neither has it nor is downloading it`,
+          );
+      }
+    },
+    reported({ name }, report) {
+      if (report.type !== "confirmed") return;
+      const server = world.network.endpointAt(report.host)?.name;
+      const isByReceipt =
+        report.relayedBy !== undefined && checkedServers.get(server ?? "")?.isLegacy === true;
+      if (
+        server !== undefined &&
+        !(isByReceipt ? receipts : confirmed).has(`${server} ${report.path} ${report.image}`)
+      )
+        throw new Violation("false_success", `${name} reports a confirmation that ${server} never sent`);
+    },
+  };
+}
+
+function isShort(frame: Uint8Array): boolean {
+  return frame.length <= FRAME_BYTES_MAX;
+}

@@ -1,0 +1,187 @@
+/**
+ * Checks that a change of keys or configuration takes effect immediately: an upload that starts afterwards is accepted
+ * or rejected under the new rules.
+ *
+ * The black-box checkers cannot tell which rules applied to an upload, so they allow both.
+ */
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
+import { SITE_KEY } from "../../world/network/addresses.ts";
+import { readFrame } from "../black-box/network/frame-decoder.ts";
+import { directoryKeyOf, pathDepthOf } from "../black-box/upload-ledger.ts";
+import { Violation } from "../black-box/oracle.ts";
+import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import {
+  type HasFault,
+  FALSE_MESSAGE_CAUSES,
+  signersOf,
+  type InspectedCluster,
+  type WhiteBoxChecker,
+} from "./checker.ts";
+
+/** The configuration and wall clock of every server at the time that a client started. */
+type ConfigsAtClientStart = ReadonlyMap<string, { readonly spec: NodeSpec; readonly wall: number }>;
+
+/** The directory configuration that a server process last received. */
+type ReceivedConfig = {
+  root: string | undefined;
+  /** True if no user may read the directory. */
+  isLocked: boolean;
+  /** Connections from users, and the read requests that they have sent since the directory was locked. */
+  readonly users: Set<number>;
+  readonly readRequests: Set<string>;
+};
+
+/** Tolerance for key expiry, because a server compares it with the time of its last gossip round. */
+const EXPIRY_TOLERANCE_MS = 3_000;
+
+export function createReconfigurationChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
+  if (has("*", ...FALSE_MESSAGE_CAUSES) || !has("*", "keys", "reload", "config")) return {};
+  const { world, nodes, clients, signedBy } = cluster;
+  const configsAtStart = new Map<string, ConfigsAtClientStart>();
+  const receivedConfigs = new Map<string, ReceivedConfig>();
+
+  /**
+   * Returns the rules that apply to a client's upload, or undefined if the server's configuration has changed since the
+   * client started.
+   */
+  function rulesFor({ name }: Host, client: ClientSpec): ReturnType<ConfigsAtClientStart["get"]> {
+    const then = configsAtStart.get(client.name)?.get(name);
+    return then?.spec === nodes.get(name) && !has(name, "clock") ? then : undefined;
+  }
+
+  function checkAccepted(host: Host, client: ClientSpec): void {
+    const rules = rulesFor(host, client);
+    if (rules === undefined) return;
+    const { spec, wall } = rules;
+    const { key, mode, path } = client.upload;
+    const isKeyValid = spec.keys.some(
+      (each) => each.key === key && each.uploads && wall <= (each.until ?? Infinity) + EXPIRY_TOLERANCE_MS,
+    );
+    const accepts = `${host.name} accepted the upload of ${client.name}`;
+    if (!isKeyValid) throw new Violation("unauthorised", `${accepts}, whose key is no longer valid`);
+    if ((!spec.isServing && directoryKeyOf(path) === SITE_KEY) || spec.levels !== pathDepthOf(path))
+      throw new Violation("unauthorised", `${accepts}, but has no base directory for it`);
+    if (spec.append && mode === "replace")
+      throw new Violation(
+        "append_replaced",
+        `${accepts}, which replaces an image in a directory that is now append-only`,
+      );
+  }
+
+  function checkRejected(host: Host, client: ClientSpec, reason: string): void {
+    const spec = rulesFor(host, client)?.spec;
+    if (spec === undefined || !spec.isServing || directoryKeyOf(client.upload.path) !== SITE_KEY) return;
+    const latest = Math.max(host.clock.now().wall, signedBy(client.name)?.timestamp ?? 0);
+    const isKeyValid = spec.keys.some(
+      (each) => each.key === client.upload.key && each.uploads && latest <= (each.until ?? Infinity),
+    );
+    const isWrong =
+      reason === "dir_is_append_only" ? !spec.append : reason === "signature_mismatch" && isKeyValid;
+    if (isWrong)
+      throw new Violation(
+        "wrongly_refused",
+        `${host.name} rejected ${client.name} as ${reason} under an outdated configuration`,
+      );
+  }
+
+  /** Checks that a version accepted from a peer was signed while its key was valid. */
+  function checkAcceptedFromPeer(host: Host, signers: readonly ClientSpec[], timestamp: number): void {
+    const mayBeValid = (client: ClientSpec): boolean =>
+      rulesFor(host, client)?.spec.keys.some(
+        ({ key, until }) => key === client.upload.key && timestamp <= (until ?? Infinity),
+      ) !== false;
+    if (signers.length > 0 && !signers.some(mayBeValid))
+      throw new Violation(
+        "unauthorised",
+        `${host.name} accepted a version that ${signers[0]?.name} signed with a key that is no longer valid`,
+      );
+  }
+
+  function checkRequestRoot({ name }: Host, request: DiskRequest): void {
+    const root = receivedConfigs.get(name)?.root;
+    if (
+      (request.kind === "commit" || request.kind === "remove") &&
+      root !== undefined &&
+      directoryKeyOf(request.place.path) === SITE_KEY &&
+      request.place.root !== root
+    )
+      throw new Violation(
+        "stray_entry",
+        `${name} modified ${request.place.path} at the old location of a moved base directory`,
+      );
+  }
+
+  /** Checks that a server whose directory is locked responds to users' read requests only with errors. */
+  function checkReadsDenied(
+    { name }: Host,
+    { users, readRequests }: ReceivedConfig,
+    event: Event,
+    effects: readonly Effect[],
+  ): void {
+    const request = event.kind === "frame" && users.has(event.conn) ? readFrame(event.bytes) : null;
+    if (event.kind === "frame" && request?.kind === "request" && request.type.startsWith("Get"))
+      readRequests.add(`${event.conn} ${request.id}`);
+    for (const effect of effects) {
+      const response =
+        effect.kind === "send_frame" && users.has(effect.conn) ? readFrame(effect.bytes) : null;
+      if (effect.kind !== "send_frame" || response?.kind !== "response") continue;
+      if (readRequests.delete(`${effect.conn} ${response.id}`) && response.type !== "Error")
+        throw new Violation(
+          "read_by_stranger",
+          `${name} sent a ${response.type} response to a user without read access`,
+        );
+    }
+  }
+
+  return {
+    stepped(host, event, effects) {
+      const own = receivedConfigs.get(host.name);
+      if (own === undefined) return;
+      if (event.kind === "conn_open" && event.proof?.by === "user") own.users.add(event.conn);
+      if (event.kind === "config_changed") {
+        own.root = event.directories.find(({ key }) => key === SITE_KEY)?.root;
+        own.isLocked = event.settings?.enforceDownloadKeys.includes(SITE_KEY) ?? own.isLocked;
+        if (!own.isLocked) own.readRequests.clear();
+      }
+      // Skip a starting server, which finishes recovery with the directories that it started with.
+      if (host.station.state !== "up") return;
+      for (const effect of effects) if (effect.kind === "disk") checkRequestRoot(host, effect.request);
+      const isClosed = nodes.get(host.name)?.security?.mode === "closed";
+      if (own.isLocked && own.root !== undefined && isClosed) checkReadsDenied(host, own, event, effects);
+    },
+    started({ name }) {
+      const { directories = [], settings } = nodes.get(name) ?? {};
+      const isLocked = settings?.enforceDownloadKeys.includes(SITE_KEY) === true;
+      receivedConfigs.set(name, {
+        root: directories[0]?.root,
+        isLocked,
+        users: new Set(),
+        readRequests: new Set(),
+      });
+      if (!clients.has(name)) return;
+      const wallOf = (server: string): number => world.host(server)?.clock.now().wall ?? 0;
+      configsAtStart.set(
+        name,
+        new Map(Array.from(nodes, ([server, spec]) => [server, { spec, wall: wallOf(server) }])),
+      );
+    },
+    said(host, { mark, fields, path, image, reason }) {
+      if (!mark.startsWith("upload_")) return;
+      const timestamp = Number(fields["timestamp"]);
+      const signers = signersOf(cluster, path, image);
+      if (mark === "upload_learnt")
+        return checkAcceptedFromPeer(
+          host,
+          signers.filter(({ name }) => signedBy(name)?.timestamp === timestamp),
+          timestamp,
+        );
+      const ipOf = (address: unknown): string | undefined => String(address).split(":")[0];
+      const client = signers.find(({ address }) => ipOf(address) === ipOf(fields["client"]));
+      if (client !== undefined && mark === "upload_accepted") checkAccepted(host, client);
+      if (client !== undefined && mark === "upload_refused") checkRejected(host, client, reason);
+    },
+  };
+}

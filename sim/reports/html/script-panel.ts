@@ -1,0 +1,133 @@
+/**
+ * The Script tab of the HTML report: an editor that reruns the script in the browser, and the digests that show whether
+ * the browser and Node.js computed the same run.
+ */
+import type { BrowserRunMessage } from "../recording/report-payload.ts";
+import { createReportButton } from "./timeline.ts";
+import { setChildren, h } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
+import type { EmbeddedSimulator } from "./simulator-client.ts";
+import { hasRecordedState, type ReportState, type ReportStore } from "./store.ts";
+import type { HostSelection } from "../recording/recorder.ts";
+
+export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator): HTMLElement {
+  const { embedded } = store.get();
+  if (embedded.recording.script === "")
+    return h(
+      "div",
+      { class: "panel" },
+      h("p", {}, "This is a recording of a real server, so there is no script to run."),
+    );
+  const text = h("textarea", { id: "script", spellcheck: "false", rows: 14, autocapitalize: "off" });
+  text.value = embedded.recording.script;
+  const status = h("p", { id: "status", role: "status" });
+  const runButton = createReportButton("Run in the browser", () => start(text.value, statesFor(store.get())));
+  const restoreButton = createReportButton("Restore the original script", () => {
+    text.value = embedded.recording.script;
+    store.show(embedded.recording, false);
+    verify();
+  });
+  const digests = h("dl", { class: "digests" });
+  const element = h(
+    "div",
+    { class: "panel" },
+    h(
+      "label",
+      { for: "script" },
+      "Edit the script, then run it. This page contains the kernel and the simulator.",
+    ),
+    text,
+    h("div", { class: "tools" }, runButton, restoreButton),
+    status,
+    digests,
+  );
+  store.onChange(draw);
+  store.onChange(computeMissingState);
+  verify();
+  return element;
+
+  /**
+   * Reruns the original script to check that the browser computes the same digest as Node.js. Long runs are rerun only
+   * on demand.
+   */
+  function verify(): void {
+    if (embedded.recording.whole) start(embedded.recording.script, "all");
+  }
+
+  function start(script: string, states: HostSelection): void {
+    store.set({ running: { kind: "running", steps: 0 } });
+    runner.run({ script, states }, onMessage);
+  }
+
+  /** Selects the hosts whose state to record. For a long run, that is only the selected host. */
+  function statesFor({ recording, host }: ReportState): HostSelection {
+    return recording.whole ? "all" : [host];
+  }
+
+  /** Reruns the script if the visible tab needs the state of a host that has not been recorded yet. */
+  function computeMissingState(state: ReportState): void {
+    const { recording, tab, host, running } = state;
+    if (running.kind !== "idle" || (tab !== "state" && tab !== "disk") || hasRecordedState(recording, host))
+      return;
+    start(recording.script, statesFor(state));
+  }
+
+  function onMessage(message: BrowserRunMessage): void {
+    switch (message.kind) {
+      case "progress": {
+        const { running } = store.get();
+        if (running.kind === "running") store.set({ running: { ...running, steps: message.steps } });
+        return;
+      }
+      case "done":
+        return store.show(message.recording, true);
+      case "refused":
+        return store.set({
+          running: { kind: "trouble", what: `Line ${message.line} of the script: ${message.what}` },
+        });
+      default:
+        return store.set({ running: { kind: "trouble", what: `The simulator failed: ${message.error}` } });
+    }
+  }
+
+  function draw(state: ReportState): void {
+    const { running, recording, ranHere } = state;
+    runButton.disabled = running.kind === "running";
+    status.className = running.kind === "trouble" ? "trouble" : "quiet";
+    status.textContent = statusText(state);
+    const isOriginalScript = recording.script === embedded.recording.script;
+    const browserDigest = ranHere ? recording.digest : "not run yet";
+    setChildren(
+      digests,
+      h("dt", {}, "Digest in the browser"),
+      h("dd", { id: "digest-here" }, browserDigest),
+      h("dt", {}, "Digest on Node"),
+      h("dd", { id: "digest-node" }, isOriginalScript ? embedded.digest : "only for the original script"),
+      h("dt", {}, "Equal"),
+      h("dd", { id: "digest-equal" }, describeDigestMatch(state)),
+    );
+  }
+
+  function statusText({ running, ranHere }: ReportState): string {
+    switch (running.kind) {
+      case "running":
+        return `Running: ${running.steps} events`;
+      case "trouble":
+        return running.what;
+      default:
+        return ranHere ? "Computed in this browser." : "Computed on Node.";
+    }
+  }
+}
+
+/** Describes whether the digest computed in the browser matches the one computed by Node.js. */
+function describeDigestMatch({
+  recording,
+  ranHere,
+  embedded: { recording: original, digest, mutant },
+}: ReportState): string {
+  if (!ranHere) return "not run yet";
+  if (recording.script === original.script)
+    return recording.digest === digest ? "yes, identical" : "NO: the runs differ";
+  const mutantFlag = mutant === null ? "" : ` --mutant ${mutant.name}`;
+  return `the script was edited: compare with the digest of npm run sim -- run FILE${mutantFlag}`;
+}

@@ -1,0 +1,76 @@
+/** Starts the simulator that is embedded in the HTML report, and sends it scripts to run, one at a time. */
+import type { BrowserRunRequest, BrowserRunMessage } from "../recording/report-payload.ts";
+
+export type EmbeddedSimulator = {
+  run(request: BrowserRunRequest, onMessage: (heard: BrowserRunMessage) => void): void;
+};
+type RunFunction = (request: BrowserRunRequest, onMessage: (heard: BrowserRunMessage) => void) => void;
+
+/** @param source the JavaScript source of the bundled simulator */
+export function createEmbeddedSimulator(source: string): EmbeddedSimulator {
+  const url = URL.createObjectURL(new Blob([source], { type: "text/javascript" }));
+  let worker: Worker | null = null;
+  let queue: Promise<void> = Promise.resolve();
+
+  function runInWorker(
+    request: BrowserRunRequest,
+    onMessage: (heard: BrowserRunMessage) => void,
+  ): Promise<void> {
+    return new Promise((done, fail) => {
+      const running = (worker ??= new Worker(url));
+      const listeners = new AbortController();
+      const { signal } = listeners;
+      running.addEventListener("error", (event) => fail(new Error(event.message)), { signal });
+      running.addEventListener(
+        "message",
+        ({ data }: MessageEvent<BrowserRunMessage>) => {
+          onMessage(data);
+          if (data.kind === "progress") return;
+          listeners.abort();
+          done();
+        },
+        { signal },
+      );
+      running.postMessage(request, []);
+    });
+  }
+
+  async function runOnMainThread(
+    request: BrowserRunRequest,
+    onMessage: (heard: BrowserRunMessage) => void,
+  ): Promise<void> {
+    const globals = globalThis as { ciruelaRun?: RunFunction };
+    if (globals.ciruelaRun === undefined) {
+      await new Promise((done, fail) => {
+        const script = document.createElement("script");
+        script.addEventListener("load", done);
+        script.addEventListener("error", () => fail(new Error("the simulator failed to load")));
+        script.src = url;
+        document.head.append(script);
+      });
+    }
+    globals.ciruelaRun?.(request, onMessage);
+  }
+
+  async function runWithFallback(
+    request: BrowserRunRequest,
+    onMessage: (heard: BrowserRunMessage) => void,
+  ): Promise<void> {
+    try {
+      await runInWorker(request, onMessage);
+    } catch {
+      worker = null; // some browsers do not start workers for file: URLs
+      try {
+        await runOnMainThread(request, onMessage);
+      } catch (error) {
+        onMessage({ kind: "failed", error: error instanceof Error ? error.message : String(error) });
+      }
+    }
+  }
+
+  return {
+    run(request, onMessage) {
+      queue = queue.then(() => runWithFallback(request, onMessage));
+    },
+  };
+}

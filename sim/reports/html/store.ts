@@ -1,0 +1,144 @@
+/** The state store of the HTML report. After a change, it notifies all panels at most once per animation frame. */
+import type { ReportPayload } from "../recording/report-payload.ts";
+import type { RunRecording } from "../recording/run-recording.ts";
+import {
+  chooseLanes,
+  type DetailLevel,
+  defaultDetailLevel,
+  type DiagramRow,
+  buildDiagramRows,
+} from "../trace/diagram-rows.ts";
+
+export const REPORT_TABS = ["cause", "state", "disk", "blocks", "script"] as const;
+export type ReportTab = (typeof REPORT_TABS)[number];
+
+export type BrowserRunStatus =
+  | { readonly kind: "idle" }
+  | { readonly kind: "running"; readonly steps: number }
+  | { readonly kind: "trouble"; readonly what: string };
+
+export type ReportState = {
+  readonly embedded: ReportPayload;
+  /** The run on display: either the embedded one, or one that was computed in the browser. */
+  readonly recording: RunRecording;
+  /** True if the displayed run was computed in this browser. */
+  readonly ranHere: boolean;
+  readonly running: BrowserRunStatus;
+  /** Index of the selected entry. `before` is the index of the previously selected one. */
+  readonly chosen: number;
+  readonly before: number;
+  readonly level: DetailLevel;
+  /** The host patterns that the user typed. If it is empty, hosts are chosen by their relevance to the run. */
+  readonly wanted: readonly string[];
+  readonly host: string;
+  readonly tab: ReportTab;
+};
+
+export type ReportStore = {
+  get(): ReportState;
+  set(change: Partial<ReportState>): void;
+  /** Selects an entry, and also the host at which it happened. */
+  choose(entry: number): void;
+  show(recording: RunRecording, ranHere: boolean): void;
+  onChange(draw: (state: ReportState) => void): void;
+  rows(): readonly DiagramRow[];
+};
+
+export function createReportStore(embedded: ReportPayload): ReportStore {
+  const { recording } = embedded;
+  const listeners: ((state: ReportState) => void)[] = [];
+  let state: ReportState = {
+    embedded,
+    recording,
+    ranHere: false,
+    running: { kind: "idle" },
+    chosen: initialEntry(recording),
+    before: Math.max(0, initialEntry(recording) - 1),
+    level: defaultDetailLevel(recording),
+    wanted: [],
+    host: hostOf(recording, initialEntry(recording)),
+    tab: recording.failure === null ? "state" : "cause",
+  };
+  let isRendered = true;
+  let rows: {
+    readonly of: RunRecording;
+    readonly level: DetailLevel;
+    readonly rows: readonly DiagramRow[];
+  } | null = null;
+
+  function set(change: Partial<ReportState>): void {
+    state = { ...state, ...change };
+    if (!isRendered) return;
+    isRendered = false;
+    requestAnimationFrame(() => {
+      isRendered = true;
+      for (const draw of listeners) draw(state);
+    });
+  }
+
+  return {
+    get: () => state,
+    set,
+    choose(entry) {
+      const last = state.recording.entries.length - 1;
+      const chosen = Math.min(Math.max(0, entry), last);
+      if (chosen === state.chosen) return;
+      set({ before: state.chosen, chosen, host: state.recording.entries[chosen]?.host ?? state.host });
+    },
+    show(next, ranHere) {
+      const last = state.recording;
+      const same = next.digest === last.digest && next.script === last.script;
+      // A long run's state is recomputed one host at a time, so merge the new hosts with those that we already have.
+      const mergedStates = {
+        states: { ...last.states, ...next.states },
+        disks: { ...last.disks, ...next.disks },
+        whole: last.whole || next.whole,
+      };
+      const chosen = same ? state.chosen : initialEntry(next);
+      set({
+        recording: same ? { ...last, ...mergedStates } : next,
+        ranHere,
+        running: { kind: "idle" },
+        ...(same
+          ? {}
+          : {
+              chosen,
+              before: Math.max(0, chosen - 1),
+              level: defaultDetailLevel(next),
+              host: hostOf(next, chosen),
+            }),
+      });
+    },
+    onChange(draw) {
+      listeners.push(draw);
+      draw(state);
+    },
+    rows() {
+      const { recording: of, level } = state;
+      if (rows?.of !== of || rows.level !== level) rows = { of, level, rows: buildDiagramRows(of, level) };
+      return rows.rows;
+    },
+  };
+}
+
+/** Returns true if the recording contains the state of this host. */
+export function hasRecordedState({ whole, states }: RunRecording, host: string): boolean {
+  return whole || states[host] !== undefined;
+}
+
+/** Returns the entry that is selected initially: the failing event, or the last entry if the run passed. */
+function initialEntry({ failing, entries }: RunRecording): number {
+  return failing ?? entries.length - 1;
+}
+
+function hostOf({ entries, hosts, failure }: RunRecording, at: number): string {
+  return entries[at]?.host ?? failure?.host ?? hosts[0] ?? "";
+}
+
+export function visibleLanes(
+  { recording, wanted }: ReportState,
+  rows: readonly DiagramRow[],
+  maxLanes: number,
+): readonly string[] {
+  return chooseLanes(recording, rows, maxLanes, wanted);
+}

@@ -1,0 +1,87 @@
+/**
+ * Identifies the upload, file and block to which transferred bytes belong. It matches them against the contents that
+ * the script uploads, rather than relying on message metadata.
+ */
+import { contentOf } from "../../world/disk/content/generated-trees.ts";
+import type { Script } from "../../scenarios/script/script.ts";
+
+export type BlockName = { readonly image: string; readonly block: string };
+export type BlockIdentifier = {
+  /**
+   * Splits consecutive blocks and identifies each one. From the first unrecognised byte, the remainder is one piece
+   * with a null name.
+   */
+  of(bytes: Uint8Array): readonly { readonly name: BlockName | null; readonly length: number }[];
+};
+
+const BLOCK_BYTES = 32_768;
+const FNV_OFFSET = 0x811c9dc5;
+const FNV_PRIME = 0x01000193;
+
+export function createBlockIdentifier({ lines }: Pick<Script, "lines">): BlockIdentifier {
+  const names = new Map<string, { readonly images: Set<string>; readonly block: string }>();
+  const lengths = new Set<number>();
+  for (const { verb } of lines) {
+    if (verb.kind !== "upload") continue;
+    for (const [path, entry] of contentOf(verb.content, verb.files, verb.bytes)) {
+      if (entry.kind !== "file") continue;
+      for (let at = 0; at < entry.bytes.length; at += BLOCK_BYTES) {
+        const key = fingerprint(entry.bytes.subarray(at, at + BLOCK_BYTES));
+        const entryForKey = names.get(key) ?? {
+          images: new Set<string>(),
+          block: `${path} ${at / BLOCK_BYTES}`,
+        };
+        entryForKey.images.add(`${verb.path} #${verb.content}`);
+        names.set(key, entryForKey);
+        lengths.add(Math.min(BLOCK_BYTES, entry.bytes.length - at));
+      }
+    }
+  }
+  return {
+    of(bytes) {
+      const blocks: { readonly name: BlockName | null; readonly length: number }[] = [];
+      for (let at = 0; at < bytes.length; ) {
+        const block = longestPrefixBlock(bytes.subarray(at, at + BLOCK_BYTES)) ?? {
+          name: null,
+          length: bytes.length - at,
+        };
+        blocks.push(block);
+        at += block.length;
+      }
+      return blocks;
+    },
+  };
+
+  /** Returns the longest known block that is a prefix of `bytes`, or null. */
+  function longestPrefixBlock(
+    bytes: Uint8Array,
+  ): { readonly name: BlockName; readonly length: number } | null {
+    let hash = FNV_OFFSET;
+    let longest: { readonly name: BlockName; readonly length: number } | null = null;
+    for (let at = 0; at < bytes.length; at++) {
+      hash = fnvStep(hash, bytes[at] as number);
+      const found = lengths.has(at + 1) ? names.get(fingerprintKey(at + 1, hash)) : undefined;
+      if (found === undefined) continue;
+      longest = { name: { image: [...found.images].join(", "), block: found.block }, length: at + 1 };
+    }
+    return longest;
+  }
+}
+
+/**
+ * Returns the length and the FNV-1a hash of a block, which is enough to distinguish the few hundred blocks of one
+ * script.
+ */
+function fingerprint(bytes: Uint8Array): string {
+  let hash = FNV_OFFSET;
+  for (const byte of bytes) hash = fnvStep(hash, byte);
+  return fingerprintKey(bytes.length, hash);
+}
+
+function fnvStep(hash: number, byte: number): number {
+  return Math.imul(hash ^ byte, FNV_PRIME);
+}
+
+function fingerprintKey(length: number, hash: number): string {
+  return `${length} ${hash >>> 0}`;
+}

@@ -1,0 +1,28 @@
+/** The data that is embedded in an HTML report, and the messages between the report and its embedded simulator. */
+import type { HostSelection } from "./recorder.ts";
+import type { RunRecording } from "./run-recording.ts";
+
+export type ReportPayload = {
+  readonly recording: RunRecording;
+  /** The name of the run: a seed such as `seed 7`, or the name of a script. */
+  readonly name: string;
+  /** The digest that Node.js computed for this script in a separate run. */
+  readonly digest: string;
+  /** The mutant that is applied to the report's kernel, or null if the kernel is unmodified. */
+  readonly mutant: {
+    readonly name: string;
+    readonly file: string;
+    readonly before: string;
+    readonly after: string;
+  } | null;
+};
+
+/** A request from the report to its embedded simulator to run a script. */
+export type BrowserRunRequest = { readonly script: string; readonly states: HostSelection };
+export type BrowserRunMessage =
+  | { readonly kind: "progress"; readonly steps: number }
+  | { readonly kind: "done"; readonly recording: RunRecording }
+  /** The script is invalid. `line` counts from 1, and `what` describes the error. */
+  | { readonly kind: "refused"; readonly line: number; readonly what: string }
+  /** The simulator itself threw an error. */
+  | { readonly kind: "failed"; readonly error: string };

@@ -1,0 +1,221 @@
+/**
+ * Runs one script and reports the result. On request, it runs the script twice to check determinism, and shrinks it if
+ * it violates an invariant.
+ *
+ * The report is plain data, because it is sent between processes. Many of its field names also appear in result files.
+ */
+import type { Crypto } from "../../world/determinism/cached-crypto.ts";
+import { countOccurrences } from "./counters.ts";
+import { describeFirstDivergence, SHUFFLE_SEED } from "./divergence.ts";
+import { type RunFailure, type RunOutcome, runScript } from "../run.ts";
+import type { ProtocolUnderTest } from "../protocols/protocol-interface.ts";
+import type { CoverageCounts } from "../faults/fault-coverage.ts";
+import { printScript, type Script } from "../../scenarios/script/script.ts";
+import { shrinkScript } from "./shrink.ts";
+import type { TrafficTotals } from "../../experiments/performance/traffic.ts";
+import { formatTraceStep, type TraceListener } from "../../world/determinism/trace.ts";
+import type { RunRecording } from "../../reports/recording/run-recording.ts";
+
+export type RunReport = {
+  readonly digest: string;
+  readonly steps: number;
+  /** Simulated duration of the run, in microseconds. */
+  readonly time: number;
+  /** Number of paths exempt from the convergence check because faults made their newest version unavailable. */
+  readonly excused: number;
+  /** Number of exempt paths, by reason. */
+  readonly excuses: CoverageCounts;
+  /** Simulated microseconds from the end of the faults to convergence, or null if the cluster never converged. */
+  readonly convergedAfter: number | null;
+  /** Number of occurrences of each trace event, and of each rare situation that the simulator observed. */
+  readonly marks: Readonly<Record<string, number>>;
+  /** Number of faults that took effect, by kind. `cells` breaks them down by the phase that the server was in. */
+  readonly faults: CoverageCounts;
+  readonly cells: CoverageCounts;
+  /** Bytes sent. `efficiencies` holds the ratio of minimum to actual time for each upload over rate-limited links. */
+  readonly traffic: TrafficTotals;
+  readonly efficiencies: readonly number[];
+  /** True if there was enough traffic before the first fault for the run to count towards the failure rate. */
+  readonly isValid: boolean;
+  /** Script lines that had no effect. */
+  readonly idle: readonly string[];
+  /** Simulated microseconds, summed over all servers. */
+  readonly serverTime: number;
+  readonly script: string;
+  /** Present only if a custom protocol (`--cast`) was tested. */
+  readonly own?: CustomProtocolChecks;
+  /** Datagram and byte counts, present only if `CheckOptions.sent` was set. */
+  readonly sent?: SentTotals;
+  /** Digest of the events before the time `CheckOptions.past`. */
+  readonly past?: string;
+  readonly trace?: readonly string[];
+  readonly story?: readonly string[];
+  readonly recording?: RunRecording;
+  /** The invariant violation or nondeterminism that was found, or null if the run passed. */
+  readonly trouble: CheckFailure | null;
+};
+
+/** The checks that ran on a custom protocol. `promises` lists the names of the invariants that it exports. */
+export type CustomProtocolChecks = { readonly promises: readonly string[]; readonly hasUploads: boolean };
+
+/** Number of datagrams sent, and total bytes of datagrams and frames, including those that were lost. */
+export type SentTotals = { readonly datagrams: number; readonly bytes: number };
+
+export type CheckFailure =
+  | {
+      readonly kind: "violation";
+      readonly failure: RunFailure;
+      /** The last events before the violation, formatted for display. */
+      readonly events: readonly string[];
+      /** A smaller script that violates the same invariant, or null if none was found. */
+      readonly shrunk: string | null;
+    }
+  /**
+   * `again` is the digest of the second run. `where` describes the first differing event, if the difference is
+   * reproducible.
+   */
+  | { readonly kind: "nondeterminism"; readonly again: string; readonly where: string | null };
+
+export type CheckOptions = {
+  readonly crypto: Crypto;
+  /** Runs the script twice, and compares the effects and the states of the two runs. */
+  readonly twice: boolean;
+  /** Set to false to skip hashing the trace, which saves a sixth of the time. Ignored if `twice` is set. */
+  readonly hashed?: boolean;
+  /** Maximum number of runs to spend on shrinking a failing script. */
+  readonly shrinkRunsMax: number;
+  readonly sent?: boolean;
+  /** Requests the digest of all events before this simulated time, in microseconds. */
+  readonly past?: number;
+};
+
+function customProtocolChecksOf({ own, speaks }: ProtocolUnderTest): Pick<RunReport, "own"> {
+  if (own === undefined || speaks) return {};
+  const promises = (["check", "atEnd"] as const).filter((name) => own[name] !== undefined);
+  return { own: { promises, hasUploads: own.hasUploads } };
+}
+
+const EVENTS_SHOWN = 12;
+
+export function checkScript(script: Script, cast: ProtocolUnderTest, options: CheckOptions): RunReport {
+  const { crypto, twice, shrinkRunsMax, hashed = true } = options;
+  const counted = !hashed && !twice;
+  const marks: Record<string, number> = {};
+  const states = createStateChecksum();
+  const meter = createTrafficMeter();
+  let past: string | null = null;
+  const outcome = runScript(script, cast, {
+    crypto,
+    counted,
+    reader: {
+      ...(twice ? states.reader : {}),
+      ...(options.sent === true ? meter.reader : {}),
+    },
+    built(world) {
+      if (options.past !== undefined) world.timeline.at(options.past, () => (past = world.digest()));
+    },
+    marked: (_, mark) => {
+      marks[mark] = (marks[mark] ?? 0) + 1;
+    },
+  });
+  // A failure report needs the last events and the digest, so repeat the run with hashing enabled.
+  if (counted && outcome.failure !== null) return checkScript(script, cast, { ...options, hashed: true });
+  const { digest, steps, time, convergedAfter } = outcome;
+  return {
+    digest,
+    steps,
+    time,
+    convergedAfter,
+    excused: outcome.excused.length,
+    excuses: countOccurrences(outcome.excused.map(({ why }) => why)),
+    faults: outcome.faults,
+    cells: outcome.cells,
+    traffic: outcome.traffic,
+    efficiencies: outcome.efficiencies,
+    isValid: outcome.isValid,
+    idle: outcome.idle,
+    serverTime: time * outcome.servers,
+    marks: cast.speaks ? { ...marks, ...outcome.sights } : marks,
+    ...customProtocolChecksOf(cast),
+    script: printScript(script),
+    ...(options.sent === true ? { sent: meter.sent() } : {}),
+    ...(past === null ? {} : { past }),
+    trouble:
+      (twice ? checkDeterminism(script, cast, crypto, digest, states.sum()) : null) ??
+      reportViolation(outcome),
+  };
+
+  function reportViolation({ failure, world }: RunOutcome): CheckFailure | null {
+    if (failure === null) return null;
+    const events = world.trace.recent().slice(-EVENTS_SHOWN).map(formatTraceStep);
+    const fails = (smaller: Script): boolean =>
+      runScript(smaller, cast, { crypto, counted: true }).failure?.code === failure.code;
+    const smaller = shrinkScript(script, fails, shrinkRunsMax);
+    const shrunk = smaller === script ? null : printScript(smaller);
+    return { kind: "violation", failure, events, shrunk };
+  }
+}
+
+/**
+ * Runs the script again and returns a failure if the two runs differ. The second run shares no caches with the first,
+ * which exposes state that leaks between runs. It also creates the servers in a different order.
+ */
+function checkDeterminism(
+  script: Script,
+  cast: ProtocolUnderTest,
+  first: Crypto,
+  digest: string,
+  sum: number,
+): CheckFailure | null {
+  const crypto = first.afresh();
+  const states = createStateChecksum();
+  const secondDigest = runScript(script, cast, {
+    crypto,
+    shuffle: SHUFFLE_SEED,
+    reader: states.reader,
+  }).digest;
+  if (secondDigest === digest && states.sum() === sum) return null;
+  return {
+    kind: "nondeterminism",
+    again: secondDigest,
+    where: describeFirstDivergence(script, cast, crypto),
+  };
+}
+
+/**
+ * Number of events between state samples. Sampling suffices, because a divergence persists in the state or appears in
+ * an effect.
+ */
+const STATE_SAMPLE_INTERVAL = 4;
+
+/** Returns a trace reader that folds periodic samples of the state machines' state into one checksum. */
+function createStateChecksum(): { readonly reader: TraceListener; sum(): number } {
+  let sum = 0;
+  let events = 0;
+  return {
+    reader: {
+      state(digest) {
+        events += 1;
+        if (events % STATE_SAMPLE_INTERVAL === 0) sum = (Math.imul(sum, 31) + digest()) >>> 0;
+      },
+    },
+    sum: () => sum,
+  };
+}
+
+function createTrafficMeter(): { readonly reader: TraceListener; sent(): SentTotals } {
+  let datagrams = 0;
+  let bytes = 0;
+  return {
+    reader: {
+      moment({ effects }) {
+        for (const effect of effects) {
+          if (effect.kind !== "send_datagram" && effect.kind !== "send_frame") continue;
+          if (effect.kind === "send_datagram") datagrams += 1;
+          bytes += effect.bytes.length;
+        }
+      },
+    },
+    sent: () => ({ datagrams, bytes }),
+  };
+}

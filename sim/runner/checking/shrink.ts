@@ -1,0 +1,159 @@
+/**
+ * Shrinks a failing script to a smaller one that fails in the same way. It removes lines, first in large chunks and
+ * then individually, then removes servers, then simplifies each line. It repeats these steps until none succeeds.
+ */
+import { LIMIT_NAMES } from "../../scenarios/generators/features/limit-overrides.ts";
+import {
+  type ScriptAction,
+  DEFAULT_DEADLINE_MICROS,
+  type Line,
+  type Script,
+  type Verb,
+} from "../../scenarios/script/script.ts";
+import { MILLISECOND } from "../../world/hosts/timeline.ts";
+
+/**
+ * @param fails returns true if a candidate script still fails in the same way; called at most `runsMax` times
+ * @returns a failing script from which no single line can be removed, unless `runsMax` was reached first
+ */
+export function shrinkScript(script: Script, fails: (smaller: Script) => boolean, runsMax: number): Script {
+  let best = script;
+  let runs = 0;
+  const acceptIfFailing = (smaller: Script): boolean => {
+    if (runs >= runsMax) return false;
+    runs += 1;
+    if (!fails(smaller)) return false;
+    best = smaller;
+    return true;
+  };
+
+  /** Tries to remove each chunk of `size` lines. Returns true if any chunk was removed. */
+  function removeChunks(size: number): boolean {
+    let hasShrunk = false;
+    let from = 0;
+    while (from < best.lines.length) {
+      const lines = best.lines.filter((_, at) => at < from || at >= from + size);
+      if (acceptIfFailing({ ...best, lines })) hasShrunk = true;
+      else from += size;
+    }
+    return hasShrunk;
+  }
+
+  function removeServers(): boolean {
+    let hasShrunk = false;
+    while (best.cluster.nodes > 1) {
+      if (!acceptIfFailing({ ...best, cluster: { ...best.cluster, nodes: best.cluster.nodes - 1 } })) break;
+      hasShrunk = true;
+    }
+    return hasShrunk;
+  }
+
+  function removeTurnOption(): void {
+    const { turn, ...cluster } = best.cluster;
+    if (turn !== undefined) acceptIfFailing({ ...best, cluster });
+  }
+
+  /** Tries to restore the default limits, first all at once and then one at a time. */
+  function restoreDefaultLimits(): void {
+    const { limits, ...cluster } = best.cluster;
+    if (limits === undefined || acceptIfFailing({ ...best, cluster })) return;
+    for (const name of LIMIT_NAMES) {
+      const { [name]: value, ...others } = best.cluster.limits ?? {};
+      if (value !== undefined) acceptIfFailing({ ...best, cluster: { ...cluster, limits: others } });
+    }
+  }
+
+  /** Replaces each line with the first of its simpler variants that still fails. Returns true if any line changed. */
+  function simplifyLines(): boolean {
+    let hasShrunk = false;
+    for (let at = 0; at < best.lines.length; at++) {
+      const line = best.lines[at];
+      if (line === undefined) break;
+      for (const form of simplerVariants(line)) {
+        const lines = best.lines
+          .map((each, position) => (position === at ? form : each))
+          .toSorted((a, b) => a.at - b.at);
+        if (!acceptIfFailing({ ...best, lines })) continue;
+        hasShrunk = true;
+        break;
+      }
+    }
+    return hasShrunk;
+  }
+
+  removeTurnOption();
+  restoreDefaultLimits();
+  for (let size = Math.ceil(best.lines.length / 2); size > 1; size = Math.ceil(size / 2)) removeChunks(size);
+  // Repeat until nothing changes, because removing a server or simplifying a line can make other lines unnecessary.
+  for (let hasShrunk = true; hasShrunk; ) {
+    while (removeChunks(1));
+    const removedServer = removeServers();
+    hasShrunk = simplifyLines() || removedServer;
+  }
+  return best;
+}
+
+function simplerVariants({ at, verb }: Line): readonly Line[] {
+  const forms: Line[] = simplerVerbs(verb).map((each) => ({ at, verb: each }));
+  const rounded = Math.floor(at / (100 * MILLISECOND)) * 100 * MILLISECOND;
+  if (rounded !== at) forms.push({ at: rounded, verb });
+  return forms;
+}
+
+function simplerVerbs(verb: Verb): readonly Verb[] {
+  if (verb.kind === "config" || verb.kind === "run") return [];
+  if (verb.kind !== "when") return simplerActions(verb);
+  const { nth, call, delay, deed: action } = verb;
+  return [
+    ...(nth > 1 ? [{ ...verb, nth: nth - 1 }] : []),
+    ...(call === null ? [] : [{ ...verb, call: null }]),
+    ...(delay > 0 ? [{ ...verb, delay: 0 }] : []),
+    ...simplerActions(action).map((each) => ({ ...verb, deed: each })),
+  ];
+}
+
+function simplerActions(verb: ScriptAction): readonly ScriptAction[] {
+  switch (verb.kind) {
+    case "upload": {
+      const out: ScriptAction[] = [];
+      if (verb.to.length > 1) for (const to of verb.to) out.push({ ...verb, to: [to] });
+      if (verb.skew !== 0) out.push({ ...verb, skew: 0 });
+      if (verb.old !== null) out.push({ ...verb, old: null });
+      out.push(...withoutEachOption(verb, "back", "isPart", "looks"));
+      if (verb.files > 0) out.push({ ...verb, files: verb.files >> 1 });
+      if (verb.bytes > 200) out.push({ ...verb, bytes: 200 });
+      if (verb.bytes > 65_536) out.push({ ...verb, bytes: verb.bytes >> 1 });
+      return out;
+    }
+    case "read": {
+      const out: ScriptAction[] = [];
+      if (verb.from.length > 1) for (const from of verb.from) out.push({ ...verb, from: [from] });
+      if (verb.isSigned) out.push({ ...verb, isSigned: false });
+      out.push(...withoutEachOption(verb, "key"));
+      if (!verb.asksOthers) out.push({ ...verb, asksOthers: true });
+      if (verb.deadline !== DEFAULT_DEADLINE_MICROS) out.push({ ...verb, deadline: DEFAULT_DEADLINE_MICROS });
+      return out;
+    }
+    case "fail":
+      return verb.count > 1 ? [{ ...verb, count: 1 }] : [];
+    case "clock":
+      return verb.drift === 0 || verb.step === 0 ? [] : [{ ...verb, drift: 0 }];
+    case "join":
+      return verb.peers.length > 1 ? verb.peers.map((peer) => ({ ...verb, peers: [peer] })) : [];
+    case "betray":
+      return verb.how.length > 1 ? verb.how.map((how) => ({ ...verb, how: [how] })) : [];
+    default:
+      return [];
+  }
+}
+
+/** Returns one copy of `verb` for each of the given options that it has, with that option removed. */
+function withoutEachOption<Of extends ScriptAction>(
+  verb: Of,
+  ...options: readonly (keyof Of)[]
+): readonly Of[] {
+  return options.flatMap((option) => {
+    const { [option]: value, ...remaining } = verb;
+    return value === undefined ? [] : [remaining as Of];
+  });
+}

@@ -1,0 +1,281 @@
+/**
+ * Derives from a script how long the servers may take to converge after the last fault, and which checks do not apply
+ * to it.
+ */
+import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
+import { NON_UTF8_CONTENT_MIN } from "../../world/disk/content/generated-trees.ts";
+import { roundsToConverge } from "../../invariants/black-box/oracle.ts";
+import { deedOf, type Line, type Verb } from "../../scenarios/script/script.ts";
+import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import type { SimulatedCluster } from "../cluster/cluster.ts";
+import { hasConflictingUploads } from "../faults/heal.ts";
+
+/**
+ * Time limits (in microseconds) and exemptions for one script. Each is documented at its implementation in
+ * `allowancesOf`.
+ */
+export type ConvergenceAllowances = Record<"isOperated" | "isMixed", boolean> &
+  Record<"isStable" | "isCalm" | "isNeverQuiet", () => boolean> &
+  Record<"rounds" | "patience" | "unchecked" | "latest" | "slowest" | "slowestBound", () => number> &
+  Record<"unheard", (host: string) => number>;
+
+const ASSUMED_BITS_PER_SECOND = 10_000_000; // bits per second assumed for a link without a bandwidth limit
+const UNLISTED_POLL_MICROS = 10 * SECOND; // polling interval of a server that no peer lists, and that therefore gets no gossip
+const BYZANTINE_RETRY_MICROS = 40 * SECOND; // allows for repeated requests to a Byzantine server, with growing backoff
+export const ABANDON_MICROS = 125 * SECOND; // a download without a source is aborted after two minutes without a block
+const RETRY_BACKOFF_MICROS = 120 * SECOND; // backoff before retrying an image whose atomic switch failed
+/** Disk error codes after which a download backs off for at most as long as the error has persisted. */
+const BLOCKING_ERROR_CODES: readonly string[] = ["read_only", "not_permitted"];
+const STALE_PACKET_MICROS = 30 * SECOND; // duplicate packets delayed by more than this prevent quiescence
+const SATURATED_BITS_PER_SECOND = 100_000; // gossip alone saturates a link this slow
+const UNRESPONSIVE_PEER_MICROS = 35 * SECOND; // allows for three requests to a server that never responds
+export const HOOK_DRAIN_MICROS = 15 * SECOND; // allows for hooks that started before the faults ended, which run a few at a time
+const RESCAN_MIN_MICROS = 9 * SECOND; // minimum delay before a server rescans a directory that it could not read
+
+export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
+  const { script, world, nodes, clients } = cluster;
+  const { gossipIntervalMs, requestMs } = { ...DEFAULT_LIMITS, ...script.cluster.limits };
+  const actions = script.lines.map(({ verb }) => deedOf(verb));
+  const has = (...kinds: readonly Verb["kind"][]): boolean =>
+    actions.some(({ kind }) => kinds.includes(kind));
+  /** True if the script changes a server's configuration or keys, so it may accept different images than its peers. */
+  const isReconfigured = has("reload", "keys");
+  /**
+   * True if some servers have no check hook, so they may replace the version that the others need with a rejected one.
+   */
+  const hasMixedHooks =
+    script.cluster.hooks !== undefined &&
+    script.lines.some(
+      ({ verb }) => verb.kind === "config" && (verb.isHookless === true || verb.old === true),
+    );
+
+  /** Returns the time that gossip may need to reach every server. */
+  function gossipTime(): number {
+    return roundsToConverge(nodes.size, 1) * Math.max(SECOND, gossipIntervalMs * MILLISECOND);
+  }
+
+  /** Returns the extra convergence time needed for the timeouts and backoffs that outlast the script's faults. */
+  function faultRecoveryTime(): number {
+    const listed = everyoneIsListed() ? 0 : UNLISTED_POLL_MICROS;
+    const flips = actions.some((verb) => verb.kind === "link" && (verb.flip?.hits ?? 0) > 0);
+    const byzantineDelay = cluster.hostile.size === 0 && !flips ? 0 : BYZANTINE_RETRY_MICROS; // a corrupted block looks like a Byzantine source
+    // Half-open or stalled connections and corrupted frames leave requests without a response until they time out.
+    const hasHungConnections = has("halve", "stall");
+    const hanging = Math.max(0, cluster.hangsUntil - world.timeline.now());
+    const broken = script.cluster.core === undefined ? 0 : UNRESPONSIVE_PEER_MICROS;
+    // While a listed server is down, its peers cannot know whether it supports non-UTF-8 names, so they reject the
+    // image and back off.
+    const isRefused = (verb: Verb): boolean =>
+      verb.kind === "upload"
+        ? verb.content >= NON_UTF8_CONTENT_MIN
+        : verb.kind === "fail" && verb.code === "unsupported";
+    const refused = actions.some(isRefused) ? RETRY_BACKOFF_MICROS : 0;
+    // In append-only mode, an incomplete image without a source blocks its path until the download is aborted.
+    const isAppendOnly = actions.some((action) => "append" in action && action.append === true);
+    const losesImages = actions.some(destroysImages);
+    const abandonDelay =
+      isAppendOnly ||
+      (script.cluster.append && (losesImages || cluster.hasDataLoss || cluster.hostile.size > 0))
+        ? ABANDON_MICROS
+        : 0;
+    const steps = actions.reduce(
+      (most, verb) => Math.max(most, verb.kind === "upload" ? (verb.canary?.length ?? 0) : 0),
+      0,
+    );
+    return (
+      listed +
+      steps * gossipTime() +
+      (flips || hasHungConnections ? requestMs * MILLISECOND : 0) +
+      byzantineDelay +
+      hanging +
+      broken +
+      (script.cluster.hooks === undefined ? 0 : HOOK_DRAIN_MICROS) +
+      Math.max(refused, abandonDelay, diskErrorBackoff(), hookBackoff(), rescanBackoff(), abortBackoff())
+    );
+  }
+
+  /**
+   * Returns the rescan backoff for an unreadable directory, which may be as long as the directory has been unreadable.
+   */
+  function rescanBackoff(): number {
+    const since = world.timeline.now() - cluster.unreadableSince;
+    return since < 0 ? 0 : Math.max(RESCAN_MIN_MICROS, since);
+  }
+
+  /**
+   * Returns the retry backoff that applies if the script shortens `abandonMs`, because servers may then have aborted a
+   * download early.
+   */
+  function abortBackoff(): number {
+    const { abandonMs = Infinity } = script.cluster.limits ?? {};
+    return world.timeline.now() < abandonMs * MILLISECOND ? 0 : RETRY_BACKOFF_MICROS;
+  }
+
+  /** Returns the remaining backoff for a version whose check hook timed out. */
+  function hookBackoff(): number {
+    return Math.max(0, cluster.hookFailedAt + RETRY_BACKOFF_MICROS - world.timeline.now());
+  }
+
+  /**
+   * Returns the backoff after a disk has rejected writes, which may last as long as the time since the first such
+   * fault. An additional signature for an existing image gets the maximum backoff.
+   */
+  function diskErrorBackoff(): number {
+    const first = script.lines.find(isBlockingDiskFault);
+    if (first === undefined) return 0;
+    const uploadKeys = [...clients.values()].map(({ upload }) => `${upload.path} ${upload.content}`);
+    const isSignedAgain = new Set(uploadKeys).size < uploadKeys.length;
+    return isSignedAgain
+      ? RETRY_BACKOFF_MICROS
+      : Math.min(RETRY_BACKOFF_MICROS, world.timeline.now() - first.at);
+  }
+
+  function isBlockingDiskFault({ verb }: Line): boolean {
+    const action = deedOf(verb);
+    return action.kind === "fail" && BLOCKING_ERROR_CODES.includes(action.code);
+  }
+
+  /**
+   * Returns true if membership and configuration never change, so no client waits for a server that is absent or
+   * unidentifiable.
+   */
+  function hasStableMembership(): boolean {
+    return !isReconfigured && !has("leave", "peers", "names", "config") && !actions.some(isClone);
+  }
+
+  function isClone(verb: Verb): boolean {
+    return (verb.kind === "join" || verb.kind === "start") && verb.machine !== null;
+  }
+
+  /** Returns true if the script has no faults, so the stricter fault-free checks apply. */
+  function isFaultFree(): boolean {
+    // Auto-clean may remove an image before it reaches every server.
+    if (script.cluster.clean !== undefined) return false;
+    const refused = script.cluster.hooks?.check ?? [];
+    return script.lines.every(
+      ({ at, verb }) =>
+        (verb.kind === "secure" && at === 0) ||
+        verb.kind === "disable" ||
+        verb.kind === "read" ||
+        verb.kind === "look" ||
+        verb.kind === "record" ||
+        // A client that needs only a few confirmations does not wait for every server.
+        (verb.kind === "upload" &&
+          !refused.includes(verb.content) &&
+          // If a canary release fails, its pre-signed rollback wins, and that version has no client.
+          (verb.canary === undefined || script.cluster.hooks?.after?.includes(verb.content) !== true) &&
+          verb.key === "known" &&
+          verb.skew === 0 &&
+          typeof verb.confirm !== "number"),
+    );
+  }
+
+  /**
+   * Returns true if the action deletes images or replaces a disk, so peers may wait for blocks that no longer exist.
+   */
+  function destroysImages(verb: Verb): boolean {
+    return (
+      verb.kind === "remove" || (verb.kind === "crash" && !["weak", "ordered", "kept"].includes(verb.disk))
+    );
+  }
+
+  /**
+   * Returns true if the cluster may never become quiescent. Append-only conflicts and differing configurations keep the
+   * digests different, and very late packets or congested links keep delivering stale gossip.
+   */
+  function isNeverQuiescent(): boolean {
+    if (duplicateDelayMax() > STALE_PACKET_MICROS || slowestLinkBits() < SATURATED_BITS_PER_SECOND)
+      return true;
+    if (isReconfigured || has("config")) return true;
+    // A server permanently rejects a version whose files were modified during its check hook.
+    const isEdited = has("edit");
+    if (isEdited && script.cluster.hooks?.check != null) return true;
+    if (cluster.oracle.hooks.wasMisled() || cluster.oracle.hasAbandonedFirstRelease()) return true;
+    // If a disk error blocks only a new signature, the listings differ for the whole of the maximum backoff.
+    if (isSignedAgain() && script.lines.some(isBlockingDiskFault)) return true;
+    // Listings keep differing if servers retain different images, or disagree about the age of an image.
+    if (script.cluster.clean !== undefined && (isSignedAgain() || has("keep", "clock"))) return true;
+    return script.cluster.append && (hasConflictingUploads(cluster) || isBlockedByForeignDirectory());
+  }
+
+  /**
+   * Returns true if another program creates a directory at an upload's path, which an append-only server never
+   * replaces.
+   */
+  function isBlockedByForeignDirectory(): boolean {
+    const paths = new Set([...clients.values()].map(({ upload }) => upload.path));
+    return actions.some((verb) => verb.kind === "put" && paths.has(verb.path));
+  }
+
+  /**
+   * Returns true if an image is signed twice. It then looks new to a server that has already removed it, but old to the
+   * others.
+   */
+  function isSignedAgain(): boolean {
+    const all = script.lines.flatMap(({ at, verb }) => {
+      const action = deedOf(verb);
+      return action.kind === "upload" ? [{ ...action, signed: at + action.skew }] : [];
+    });
+    return all.some((a) =>
+      all.some(
+        (b) =>
+          a.path === b.path &&
+          a.content === b.content &&
+          (a.signed < b.signed || (a !== b && b.looks === true)),
+      ),
+    );
+  }
+
+  /** Returns the maximum delay of a duplicated packet. */
+  function duplicateDelayMax(): number {
+    return script.lines.reduce(
+      (late, { verb }) => Math.max(late, (verb.kind === "link" && verb.late) || 0),
+      0,
+    );
+  }
+
+  function everyoneIsListed(): boolean {
+    return [...nodes.keys()].every((name) => cluster.left.has(name) || isListed(name));
+  }
+
+  function isListed(host: string): boolean {
+    return [...nodes.values()].some(
+      ({ name, peers }) => !cluster.left.has(name) && peers.some((peer) => peer.name === host),
+    );
+  }
+
+  /** Returns the number of peers that an unlisted server greets in every round, because none of them responds. */
+  function unresponsivePeers(host: string): number {
+    return isListed(host) ? 0 : (nodes.get(host)?.peers.length ?? 0);
+  }
+
+  /** Returns the bandwidth of the slowest link, in bits per second. */
+  function slowestLinkBits(): number {
+    const lanes = world.hosts().flatMap(({ station: endpoint }) => [endpoint.up, endpoint.down]);
+    return lanes.reduce((least, lane) => Math.min(least, lane.bitsPerSecond), ASSUMED_BITS_PER_SECOND);
+  }
+
+  /** Returns the lower of the configured upload and download limits, in bits per second. */
+  function lowestRateLimitBits(): number {
+    const { uploadRate = Infinity, downloadRate = Infinity } = script.cluster;
+    return 8 * Math.min(uploadRate, downloadRate);
+  }
+
+  const times = {
+    rounds: gossipTime,
+    patience: faultRecoveryTime,
+    unchecked: hookBackoff,
+    latest: duplicateDelayMax,
+    slowest: slowestLinkBits,
+    slowestBound: lowestRateLimitBits,
+  };
+  return {
+    ...times,
+    isOperated: isReconfigured,
+    isMixed: hasMixedHooks,
+    isStable: hasStableMembership,
+    isCalm: isFaultFree,
+    isNeverQuiet: isNeverQuiescent,
+    unheard: unresponsivePeers,
+  };
+}

@@ -1,0 +1,17 @@
+/** Recognises scripts without server or network faults, to which stricter checks apply. */
+import { deedOf, type Script } from "../../scenarios/script/script.ts";
+
+const NON_FAULT_VERBS = ["upload", "read", "look", "record", "disable", "run"];
+
+/**
+ * Returns true if the only faults are slow or crashing clients. Scripts with auto-clean or an index memory limit, which
+ * can delay images, are excluded.
+ */
+export function hasOnlyClientFaults({ cluster, lines }: Script): boolean {
+  if (cluster.limits?.downloadIndexBytesMax !== undefined || cluster.clean !== undefined) return false;
+  return lines.every(({ verb }) => {
+    const action = deedOf(verb);
+    const isClientFault = (action.kind === "crash" || action.kind === "rate") && action.host.startsWith("c");
+    return isClientFault || NON_FAULT_VERBS.includes(action.kind);
+  });
+}

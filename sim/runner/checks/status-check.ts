@@ -1,0 +1,63 @@
+/**
+ * Implements the `look` verb, which reads the status pages of a running server and checks them against its real state.
+ */
+import type { Health } from "../../../kernel/server/monitoring/status/status.ts";
+import { readStatusPage } from "../../invariants/white-box/checker.ts";
+import type { SimulatedCluster } from "../cluster/cluster.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import { Violation } from "../../invariants/black-box/oracle.ts";
+import { SECOND } from "../../world/hosts/timeline.ts";
+
+/** Disk requests that change the set of images. */
+const IMAGE_CHANGING_REQUESTS = ["recover", "adopt", "put_promise", "commit", "remove", "abort"];
+/** A status error counts only if it persists this long, because the pages may briefly lag behind the disk. */
+const RECHECK_MICROS = 2 * SECOND;
+
+/** Checks a server's status pages. Returns false if the server is not serving them. */
+export function checkStatusPages(cluster: SimulatedCluster, host: Host): boolean {
+  const { world, script } = cluster;
+  if (host.station.handler.page("/status/") === null) return false;
+  readAllPages(host);
+  const error = findPageError(cluster, host);
+  if (error === null || script.cluster.turn !== undefined) return true;
+  const process = host.machine();
+  world.timeline.after(RECHECK_MICROS, () => {
+    if (host.machine() === process && findPageError(cluster, host) === error)
+      throw new Violation("wrong_page", error);
+  });
+  return true;
+}
+
+/** Checks that every endpoint listed on the index page can be read. */
+function readAllPages(host: Host): void {
+  const { pages } = readStatusPage(host, "/") as { readonly pages: readonly string[] };
+  const missing = pages.find(
+    (path) => !/^\/(list-dir|history)\//.test(path) && readStatusPage(host, path) === null,
+  );
+  if (missing !== undefined)
+    throw new Violation("wrong_page", `${host.name} lists the endpoint ${missing}, but does not serve it`);
+}
+
+function findPageError(
+  { oracle, checkedServers, nodes, hasDataLoss, hostile, faults }: SimulatedCluster,
+  host: Host,
+): string | null {
+  const [server, spec] = [checkedServers.get(host.name), nodes.get(host.name)];
+  if (server === undefined || spec === undefined || hasDataLoss || hostile.has(host.name)) return null;
+  if (host.state() !== "running") return null;
+  const health = findReadinessError(host);
+  if (health !== null) return health;
+  // After a failed disk call, the server may not know whether a rename took effect.
+  const hasFailed = (faults.get(host.name) ?? []).some(({ left, count }) => left < count);
+  const isStable = !hasFailed && !IMAGE_CHANGING_REQUESTS.some((kind) => host.requests().has(kind as never));
+  const keys = [...(spec.beside ?? []), ...spec.directories].map(({ key }) => key);
+  return oracle.findStatusPageError(server, keys, isStable, (path) => readStatusPage(host, path));
+}
+
+/** Checks that the readiness probe succeeds exactly while the server accepts connections and is not stopping. */
+function findReadinessError(host: Host): string | null {
+  const { ok, reason } = readStatusPage(host, "/readyz") as Health;
+  const isOpen = host.station.state === "up";
+  if (ok === isOpen || (isOpen && reason === "the server is stopping")) return null;
+  return `${host.name} ${isOpen ? "accepts" : "refuses"} connections, but its readiness probe reports: ${reason}`;
+}

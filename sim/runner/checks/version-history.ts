@@ -1,0 +1,95 @@
+/** Reads the current, retained and rejected versions from servers, and passes them to the history and hook checkers. */
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
+import { historyPagePath } from "../../../kernel/boundary/status/status-page-parser.ts";
+import type { HistoryPage } from "../../../kernel/server/monitoring/status/status.ts";
+import { catalogImagesAt, readStatusPage } from "../../invariants/white-box/checker.ts";
+import type { RetainedVersionRow } from "../../invariants/black-box/retention/version-history.ts";
+import { type Oracle, type CheckedServer, Violation } from "../../invariants/black-box/oracle.ts";
+import { deedOf, type Script } from "../../scenarios/script/script.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { World } from "../../world/hosts/world.ts";
+import type { ClientSpec, NodeSpec } from "../protocols/protocol-interface.ts";
+
+type Cluster = {
+  readonly script: Script;
+  readonly world: World;
+  readonly oracle: Oracle;
+  readonly nodes: ReadonlyMap<string, NodeSpec>;
+  readonly clients: ReadonlyMap<string, ClientSpec>;
+  readonly checkedServers: ReadonlyMap<string, CheckedServer>;
+};
+
+/** Returns the committed image at a path, or null if there is none. */
+export function committedImageAt(
+  { world }: Pick<Cluster, "world">,
+  host: string,
+  path: string,
+): string | null {
+  return catalogImagesAt(world.host(host)?.inspect() ?? null, path).committed;
+}
+
+/** Returns true if a complete download on this host is waiting for its check hook or for canary servers. */
+export function hasHeldDownload(host: Host): boolean {
+  const state: Partial<NodeState> | null = host.inspect();
+  return [...(state?.downloads?.running.values() ?? [])].some(({ phase }) => phase.kind === "held");
+}
+
+/** Records the retained versions when a process exits, so that the next process can be compared with them. */
+export function recordHistoryAtExit(cluster: Cluster, host: Host): void {
+  // Skip a process that has not finished recovery, because it does not know its history yet.
+  if (!cluster.nodes.has(host.name) || host.station.state === "closed") return;
+  const isClear = host.requests().size === 0 && cluster.checkedServers.get(host.name)?.isChanged === false;
+  cluster.oracle.histories.recordExit(host.name, isClear ? retainedVersionsOf(cluster, host) : null);
+}
+
+export function checkHistoryAfterRecovery(cluster: Cluster, host: Host): void {
+  // A server that was reconfigured while it was down correctly omits the versions of paths that it no longer serves.
+  if (cluster.checkedServers.get(host.name)?.isChanged === true) return;
+  cluster.oracle.histories.recovered(host.name, retainedVersionsOf(cluster, host));
+}
+
+/**
+ * Checks the retained versions of quiescent servers, and that each version rejected by a hook is reported as a problem.
+ */
+export function checkVersionHistories(cluster: Cluster, checkedServers: readonly CheckedServer[]): void {
+  const { oracle, script, world } = cluster;
+  // A server that runs out of disk space deletes retained versions.
+  const limitsDiskSpace = script.lines.some(({ verb }) => deedOf(verb).kind === "space");
+  for (const server of checkedServers) {
+    const host = world.host(server.host);
+    if (host === undefined || host.state() !== "running") continue;
+    if (
+      !limitsDiskSpace &&
+      !server.isChanged &&
+      server.clean === null &&
+      retainsVersions(cluster, server.host)
+    )
+      oracle.histories.checkQuiescent(server, retainedVersionsOf(cluster, host));
+    const { problems } = readStatusPage(host, "/status/") as {
+      readonly problems: readonly { about: string }[];
+    };
+    const isReported = (path: string): boolean => problems.some(({ about }) => about === `hooks of ${path}`);
+    const unreported = oracle.hooks.rejectedPaths(server).find((path) => !isReported(path));
+    if (unreported !== undefined)
+      throw new Violation(
+        "refusal_untold",
+        `${server.host} rejected a version of ${unreported}, but reports no problem`,
+      );
+  }
+}
+
+function retainsVersions({ nodes }: Cluster, host: string): boolean {
+  return (nodes.get(host)?.settings?.everywhere.keepVersions ?? 0) > 0;
+}
+
+function retainedVersionsOf(cluster: Cluster, host: Host): readonly RetainedVersionRow[] {
+  if (!retainsVersions(cluster, host.name)) return [];
+  const paths = new Set([...cluster.clients.values()].map(({ upload }) => upload.path));
+  return [...paths].flatMap((path) => {
+    const page = readStatusPage(host, historyPagePath(path as VPath)) as HistoryPage | null;
+    return (page?.versions ?? []).flatMap(({ image, state, taken_back }) =>
+      state === "kept" ? [{ path, image, isRolledBack: taken_back }] : [],
+    );
+  });
+}

@@ -1,0 +1,135 @@
+/**
+ * Checks when uploading clients exit. A client must exit soon after a connected server supersedes its version, and a
+ * rollback must not fail merely because one server missed the version that it replaces.
+ */
+import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
+import { isOlderVersion, type LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
+import { Violation } from "../../invariants/black-box/oracle.ts";
+import { deedOf, type Script } from "../../scenarios/script/script.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import { SECOND } from "../../world/hosts/timeline.ts";
+import type { World } from "../../world/hosts/world.ts";
+import { committedImageAt } from "../checks/version-history.ts";
+import type { ClientSpec, NodeSpec } from "../protocols/protocol-interface.ts";
+
+/** The parts of the cluster state that these checks need. */
+type Cluster = {
+  readonly script: Script;
+  readonly world: World;
+  readonly nodes: ReadonlyMap<string, NodeSpec>;
+  readonly clients: ReadonlyMap<string, ClientSpec>;
+  readonly hostile: ReadonlySet<string>;
+  readonly damaged: ReadonlySet<string>;
+  readonly refused: ReadonlyMap<string, string>;
+  readonly givenUp: Set<string>;
+  readonly disturbedAt: ReadonlyMap<string, number>;
+  readonly signedBy: (client: string) => LedgerVersion | null;
+};
+
+/**
+ * A client waits 3 s for other servers to report, and then 2 s for a survey that explains why they are missing the
+ * image.
+ */
+const EXIT_LIMIT_MICROS = 6 * SECOND;
+
+/**
+ * Handles a server's trace event. If it supersedes a connected client's version, checks later that the client has
+ * exited.
+ */
+export function checkSupersededClientsExit(
+  cluster: Cluster,
+  server: Host,
+  mark: string,
+  fields: TraceFields,
+): void {
+  const { clients, world, hostile, script, disturbedAt } = cluster;
+  const downloadKey = (image: unknown): string => `${server.name} ${String(fields["path"])} ${String(image)}`;
+  if (mark === "download_started") cluster.givenUp.delete(downloadKey(fields["image"]));
+  if (!["download_done", "download_superseded", "download_aborted"].includes(mark)) return;
+  if (mark === "download_aborted" && fields["reason"] !== "canary_failed")
+    return void cluster.givenUp.add(downloadKey(fields["image"]));
+  if (hostile.size > 0) return;
+  const since = world.timeline.now();
+  for (const spec of clients.values()) {
+    const client = world.host(spec.name);
+    if (client === undefined || !isSuperseded(cluster, spec, mark, fields)) continue;
+    // The server has already reported the abort, so the client is waiting for other servers.
+    if (cluster.givenUp.has(downloadKey(cluster.signedBy(spec.name)?.image))) continue;
+    const process = client.machine();
+    const isStillConnected = (): boolean =>
+      client.state() === "running" &&
+      client.machine() === process &&
+      server.state() === "running" &&
+      !cluster.damaged.has(spec.name) &&
+      world.links.areConnected(client.station, server.station);
+    const isUndisturbed = ({ name }: Host): boolean => (disturbedAt.get(name) ?? -1) < since;
+    if (!isStillConnected()) continue;
+    // Allow for the data that is already queued on the server's uplink.
+    const queue = Math.max(0, Math.ceil(server.station.up.freeAt) - since);
+    world.timeline.after(EXIT_LIMIT_MICROS + longestDelay(script) + queue, () => {
+      if (!isStillConnected() || !isUndisturbed(client) || !isUndisturbed(server)) return;
+      throw new Violation(
+        "end_untold",
+        `#${spec.id} was superseded on ${server.name}, but its client is still waiting`,
+      );
+    });
+  }
+}
+
+/**
+ * Checks that a client whose rollback failed had tried every reachable server that holds the version to be replaced.
+ */
+export function checkFailedRollback(cluster: Cluster, { name, upload, known, oldImage }: ClientSpec): void {
+  const { clients, disturbedAt, hostile, nodes, refused, signedBy, world } = cluster;
+  const client = world.host(name);
+  const rejections = [...refused].filter(([key]) => key.startsWith(`${name} `));
+  const own = signedBy(name)?.timestamp ?? 0;
+  const isLast = [...clients.values()].every(
+    (each) => each.upload.path !== upload.path || (signedBy(each.name)?.timestamp ?? 0) <= own,
+  );
+  if (known === null || oldImage === null || client === undefined || disturbedAt.has(name)) return;
+  if (!isLast || hostile.size > 0 || rejections.length === 0) return;
+  if (rejections.some(([, reason]) => reason !== "replace_doesnt_match_index")) return;
+  const [missed] = [...nodes.keys()]
+    .flatMap((each) => world.host(each) ?? [])
+    .filter(
+      ({ name: server, station: endpoint }) =>
+        endpoint.state === "up" &&
+        committedImageAt(cluster, server, upload.path) === oldImage &&
+        !refused.has(`${name} ${endpoint.address}`) &&
+        world.network.reaches(client.station, endpoint, "large") &&
+        world.network.reaches(endpoint, client.station, "large"),
+    );
+  if (missed !== undefined)
+    throw new Violation(
+      "gave_up_early",
+      `${name} gave up, although ${missed.name} has the version that it wants to replace`,
+    );
+}
+
+function isSuperseded(
+  { clients, signedBy }: Cluster,
+  { name, upload }: ClientSpec,
+  mark: string,
+  { path, image, timestamp }: TraceFields,
+): boolean {
+  const own = signedBy(name);
+  if (own === null || upload.path !== path) return false;
+  // If the image has several signatures, the trace event does not identify the one that lost.
+  const isOnlyUploader = [...clients.values()].every(
+    (each) => each.name === name || each.upload.path !== path || signedBy(each.name)?.image !== image,
+  );
+  if (mark !== "download_done") return own.image === image && isOnlyUploader;
+  // Another image does not end an append, because each server keeps the image that it received first.
+  if (upload.mode === "append") return false;
+  return own.image !== image && isOlderVersion(own, { image: String(image), timestamp: Number(timestamp) });
+}
+
+/** Returns the longest round-trip delay that the script configures. */
+function longestDelay({ lines }: Script): number {
+  return lines.reduce((longest, { verb }) => {
+    const action = deedOf(verb);
+    if (action.kind !== "link") return longest;
+    return Math.max(longest, 2 * ((action.delay?.max ?? 0) + (action.long ?? 0)));
+  }, 0);
+}

@@ -1,0 +1,207 @@
+/**
+ * Implements the `upload` verb: creates a client on its own host, with a source tree, and registers the upload with the
+ * oracle.
+ */
+import { featuresWithout } from "../../../kernel/core/features/feature.ts";
+import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
+import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
+import { startSwitchingSource } from "./changing-source.ts";
+import { type SimulatedCluster, secretOf } from "../cluster/cluster.ts";
+import { committedImageAt } from "../checks/version-history.ts";
+import { installDiskErrorHook } from "../faults/disk-errors.ts";
+import {
+  updateTreeInPlace,
+  type Content,
+  contentBlocks,
+  contentBytes,
+  contentOf,
+  writeStaleScanCaches,
+  writeGeneratedTree,
+} from "../../world/disk/content/generated-trees.ts";
+import { type PartialUpload, buildPartialUpload } from "../../world/disk/content/partial-upload.ts";
+import type { UploadVerb } from "../../scenarios/script/script.ts";
+import type { ProtocolUnderTest, ClientSpec } from "../protocols/protocol-interface.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import { MILLISECOND } from "../../world/hosts/timeline.ts";
+
+const SOURCE_ROOT = "/home/source" as RootName;
+/** Offset added to an upload's ID to form the ID of its pre-signed rollback. */
+export const ROLLBACK_ID_OFFSET = 100_000;
+type RollbackTarget = { readonly upload: UploadVerb; readonly image: string };
+
+const NO_IMAGE = "0".repeat(64); // an ID that matches no image
+
+function contentOfUpload({
+  content,
+  files,
+  bytes,
+  isEmpty,
+}: Omit<UploadVerb, "isEmpty"> & { readonly isEmpty?: true | undefined }): Content {
+  return isEmpty === true ? new Map() : contentOf(content, files, bytes);
+}
+
+/** Returns a client that uploaded the image from files. A rollback's client does not know the content. */
+function originalUploaderOf(
+  { clients, signedBy }: SimulatedCluster,
+  image: string | null | undefined,
+): ClientSpec | undefined {
+  return [...clients.values()].find(
+    ({ name, known }) => known === null && signedBy(name)?.image === (image ?? ""),
+  );
+}
+
+/**
+ * Builds a canary plan. The rollback to the current image is registered as an extra upload, which only servers perform.
+ */
+function canaryPlanOf(
+  cluster: SimulatedCluster,
+  { path, key, to }: UploadVerb,
+  steps: readonly (readonly string[])[],
+  id: number,
+): NonNullable<ClientSpec["canary"]> {
+  const { oracle } = cluster;
+  const rollbackId = ROLLBACK_ID_OFFSET + id;
+  const candidates = [...to, ...cluster.nodes.keys()];
+  const present =
+    candidates.map((name) => committedImageAt(cluster, name, path)).find((image) => image !== null) ?? null;
+  const before = originalUploaderOf(cluster, present);
+  oracle.expectCanary(id, steps, before === undefined);
+  if (before !== undefined)
+    oracle.expectUpload({
+      id: rollbackId,
+      path,
+      content: contentOfUpload(before.upload),
+      key,
+      mode: "replace",
+      old: null,
+    });
+  const machines = steps.map((hosts) => hosts.map((name) => cluster.nodes.get(name)?.machine ?? ""));
+  return { steps: machines, before: before === undefined ? null : present, retreat: rollbackId };
+}
+
+/**
+ * Returns the image and original upload that a rollback restores. Like a user, the client can only name a version that
+ * a server lists.
+ */
+function rollbackTargetOf(cluster: SimulatedCluster, { path, back, to }: UploadVerb): RollbackTarget | null {
+  if (back === undefined) return null;
+  const image = cluster.signedBy(back)?.image;
+  const upload = originalUploaderOf(cluster, image)?.upload;
+  if (upload === undefined || image === undefined) return null;
+  const isListed = to.some((host) => {
+    const state: Partial<NodeState> | null = cluster.world.host(host)?.inspect() ?? null;
+    const retained = state?.history?.retained.get(path as VPath) ?? [];
+    return (
+      retained.some(({ version }) => version.image === image) ||
+      committedImageAt(cluster, host, path) === image
+    );
+  });
+  return isListed ? { upload, image } : null;
+}
+
+/** Returns the changed blocks for a partial upload, such as a mount makes, or null for a full upload. */
+function partOfUpload(
+  cluster: SimulatedCluster,
+  { old, isPart, caches }: UploadVerb,
+  content: Content,
+): PartialUpload | null {
+  const before = old === null ? undefined : cluster.clients.get(old);
+  if (isPart === undefined || caches === true || before === undefined || before.known !== null) return null;
+  return buildPartialUpload(content, contentOfUpload(before.upload));
+}
+
+function changingSourceOf(
+  cluster: SimulatedCluster,
+  host: Host,
+  verb: UploadVerb,
+  final: Content,
+): ReturnType<typeof startSwitchingSource> | null {
+  const { other, files, bytes, switches = 1, every = 10 } = verb;
+  if (other === undefined) return null;
+  const change = (from: Content, to: Content): void => {
+    host.disk.setFaultHook(null); // the script's disk faults apply only to the client's own calls
+    updateTreeInPlace(host.disk, SOURCE_ROOT, from, to);
+    installDiskErrorHook(cluster, host);
+  };
+  return startSwitchingSource({
+    client: host.name,
+    final,
+    other: contentOf(other, files, bytes),
+    switches,
+    every,
+    change,
+  });
+}
+
+/** Starts an upload. Each upload runs on its own host, so a script may use one client name twice. */
+export function startUpload(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  verb: UploadVerb,
+  given?: Content,
+): void {
+  const rollback = protocol.speaks ? rollbackTargetOf(cluster, verb) : null;
+  // Custom protocols never get empty uploads, because they have no check for them.
+  const written = protocol.speaks ? (rollback?.upload ?? verb) : { ...verb, isEmpty: undefined };
+  const content = given ?? contentOfUpload(written);
+  const { world, clients, oracle } = cluster;
+  const id = clients.size + 1;
+  const name = world.host(verb.client) !== undefined ? `${verb.client}x${id}` : verb.client;
+  cluster.bytes += contentBytes(content);
+  cluster.deliveries.expect(id, contentBlocks(content));
+  const { path, key, mode } = verb;
+  const oldImage = verb.old === null ? null : (cluster.signedBy(verb.old)?.image ?? NO_IMAGE);
+  oracle.expectUpload({ id, path, content, key, mode, old: oldImage });
+  const stopped = verb.stops === undefined ? null : cluster.signedBy(verb.stops);
+  const part = protocol.speaks && rollback === null ? partOfUpload(cluster, verb, content) : null;
+  const canary = verb.canary === undefined ? {} : { canary: canaryPlanOf(cluster, verb, verb.canary, id) };
+  for (const to of verb.to) {
+    const target = world.host(to);
+    if (target?.station.state === "up" || target?.station.state === "paused")
+      cluster.coverage.hit("upload", target);
+  }
+  const spec: ClientSpec = {
+    name,
+    address: `10.98.0.${id}:0` as Address,
+    db: DB_ROOT,
+    source: SOURCE_ROOT,
+    id,
+    upload: verb,
+    servers: verb.to.map(addressOf),
+    secret: secretOf(cluster.script, verb.key),
+    oldImage,
+    ...canary,
+    known: rollback?.image ?? null,
+    ...(rollback === null || stopped === null ? {} : { takesBack: stopped.timestamp }),
+    part,
+    isSecond: cluster.script.cluster.limits?.watchesPerConnMax === 1,
+    features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
+  };
+  const previous = [...clients.values()].findLast(({ upload }) => upload.client === verb.client)?.name ?? "";
+  clients.set(name, spec);
+  const host = world.addHost({
+    name,
+    address: spec.address,
+    listens: false,
+    disk: "weak",
+    boot: (start) => wrap?.(protocol.client(spec, start), start.crypto) ?? protocol.client(spec, start),
+  });
+  host.disk.makeRoot(DB_ROOT);
+  host.disk.makeRoot(SOURCE_ROOT);
+  const before = verb.caches === true ? clients.get(previous) : undefined;
+  const disk = world.host(previous)?.disk.snapshot();
+  if (before === undefined || disk === undefined) {
+    writeGeneratedTree(host.disk, SOURCE_ROOT, part?.files ?? content);
+    if (verb.caches === true) writeStaleScanCaches(host.disk, DB_ROOT);
+  } else {
+    host.disk.continue(disk);
+    updateTreeInPlace(host.disk, SOURCE_ROOT, contentOfUpload(before.upload), content);
+  }
+  const isScanned = protocol.speaks && part === null && rollback === null;
+  const wrap = isScanned ? changingSourceOf(cluster, host, verb, content) : null;
+  installDiskErrorHook(cluster, host);
+  host.clock.stepWall(Math.round(verb.skew / MILLISECOND));
+  host.start();
+}

@@ -1,0 +1,59 @@
+/** Changes the peer file, keep list or keys of a server during a run, and notifies both the server and the checkers. */
+import { keepListEvents, formatKeepList } from "../../scenarios/script/keep-lists.ts";
+import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
+import type { ScriptAction } from "../../scenarios/script/script.ts";
+import { checkedServerOf } from "./server-expectations.ts";
+import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
+import { IMAGES_ROOT } from "../../world/network/addresses.ts";
+import type { SimulatedCluster } from "./cluster.ts";
+
+/** Replaces the rule for a signing key, or removes it if `rule` is null. */
+export function withKeyRule(
+  rules: readonly SigningKeyRule[],
+  key: SigningKey,
+  rule: SigningKeyRule | null,
+): readonly SigningKeyRule[] {
+  const others = rules.filter((each) => each.key !== key);
+  return rule === null ? others : [...others, rule];
+}
+
+/** Updates the checkers' view of a server to match its new configuration. */
+export function updateCheckedServer({ checkedServers, world }: SimulatedCluster, spec: NodeSpec): void {
+  const host = world.host(spec.name);
+  const server = host === undefined ? null : checkedServerOf(spec, host, checkedServers.get(spec.name));
+  if (server !== null) checkedServers.set(spec.name, server);
+}
+
+/** A host name that does not resolve. */
+export const UNRESOLVABLE_NAME = "n9999";
+
+/** Replaces the peer file of a server. */
+export function setPeers(cluster: SimulatedCluster, name: string, listed: NodeSpec["peers"]): boolean {
+  const peers = listed.filter((peer) => peer.name !== UNRESOLVABLE_NAME);
+  const spec = cluster.nodes.get(name);
+  if (spec === undefined) return false;
+  if (!cluster.peerFiles.has(name)) cluster.peerFiles.set(name, spec.peers);
+  cluster.nodes.set(name, { ...spec, peers });
+  const addresses = peers.map(({ address }) => address);
+  cluster.oracle.listed(name, addresses);
+  const errors =
+    peers.length < listed.length ? [{ name: UNRESOLVABLE_NAME, what: "the name leads to no address" }] : [];
+  cluster.world.host(name)?.feed({ kind: "peers_resolved", peers, troubles: errors });
+  return true;
+}
+
+/** Replaces the keep list of a server. Returns false if the server has no keep list. */
+export function setKeepList(
+  cluster: SimulatedCluster,
+  name: string,
+  { paths, form }: Extract<ScriptAction, { kind: "keep" }>,
+): boolean {
+  const spec = cluster.nodes.get(name);
+  if (spec?.clean?.list !== true) return false;
+  // Skip lists with a path of the wrong depth, because such an entry makes the server suspend all removals.
+  if (paths?.some((path) => path.split("/").length !== spec.levels + 2) === true) return false;
+  const updated = { ...spec, keepList: paths === null ? null : formatKeepList(paths, form, IMAGES_ROOT) };
+  cluster.nodes.set(name, updated);
+  for (const event of keepListEvents(updated)) cluster.world.host(name)?.feed(event);
+  return true;
+}

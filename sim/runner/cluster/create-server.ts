@@ -1,0 +1,142 @@
+/** Creates the servers of a script, each with its initial configuration, peer file and disks. */
+import { DEFAULT_SETTINGS, type Hook, type ServerSettings } from "../../../kernel/boundary/config.ts";
+import { byHookEvent, type HookEvent } from "../../../kernel/core/model/hook-events.ts";
+import { featuresWithout } from "../../../kernel/core/features/feature.ts";
+import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { addressOf, DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { HookRules } from "../../scenarios/script/hook-rules.ts";
+import { SIGNING_KEYS, type SigningKey } from "../../scenarios/script/operator-verbs.ts";
+import { simulateHook } from "./simulated-hooks.ts";
+import type { ConfigVerb, Script } from "../../scenarios/script/script.ts";
+import { scriptedSecurityOf } from "./security-config.ts";
+import type { ProtocolUnderTest, SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
+import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import { withKeyRule, updateCheckedServer } from "./config-changes.ts";
+import { installDiskErrorHook } from "../faults/disk-errors.ts";
+import type { SimulatedCluster } from "./cluster.ts";
+
+const IMAGES_DEVICE = 2; // a separate file system, so syncing the images does not sync the database
+const CASE_INSENSITIVE_NAMES = { fold: (name: string) => name.toLowerCase(), bytesMax: 255 };
+const HOOK_TIMEOUT_MICROS = 60 * SECOND;
+/** The keys that may upload unless a `config` line overrides them. */
+const TRUSTED_KEYS: readonly SigningKey[] = SIGNING_KEYS.filter((key) => key !== "stranger");
+
+export function addNode(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  name: string,
+  peers: readonly string[],
+  machine: string | null = null,
+): Host {
+  const { script, world } = cluster;
+  const overrides = configOf(script, name);
+  const append = overrides?.append ?? script.cluster.append;
+  const levels = overrides?.levels ?? script.cluster.levels;
+  const keys = overrides?.keys ?? TRUSTED_KEYS;
+  const clean = overrides?.clean ?? script.cluster.clean ?? "no";
+  const rules = clean === "no" ? null : clean;
+  const isHookless = !protocol.speaks || overrides?.old === true || overrides?.isHookless === true; // custom protocols have no hooks
+  const hooks = isHookless ? null : (script.cluster.hooks ?? null);
+  const spec: NodeSpec = {
+    name,
+    address: addressOf(name),
+    machine: machineOf(machine ?? name),
+    db: DB_ROOT,
+    directories: [{ key: SITE_KEY, root: IMAGES_ROOT }],
+    beside: otherDirectoriesOf(script, name),
+    levels,
+    append,
+    isServing: true,
+    clean: rules,
+    keepList: rules?.list === true ? "" : null,
+    peers: peerFileOf(name, peers),
+    keys: [...cluster.commonKeys].reduce<readonly SigningKeyRule[]>(
+      (rules, [key, rule]) => withKeyRule(rules, key, rule),
+      keys.map((key) => ({ key, publicKey: cluster.publicKeyOf(key), until: null, uploads: true })),
+    ),
+    space: [],
+    isOld: overrides?.old === true,
+    folds: overrides?.folds === true,
+    features: overrides?.old === true ? [] : featuresWithout(cluster.disabled.get(name) ?? []),
+    settings: settingsOf(script.cluster, name, hooks),
+    hooks,
+    limits: script.cluster.limits ?? {},
+    security: scriptedSecurityOf(cluster.securityChanges, name, overrides?.old === true),
+  };
+  cluster.nodes.set(name, spec);
+  cluster.oracle.listed(name, peers.map(addressOf));
+  const host = world.addHost({
+    name,
+    address: addressOf(name),
+    listens: true,
+    disk: script.cluster.disk,
+    boot: (start) => protocol.node(cluster.nodes.get(name) as NodeSpec, start),
+    commandOf: (run, prng) => simulateHook(cluster, name, run, prng),
+  });
+  host.disk.makeRoot(DB_ROOT);
+  host.disk.makeRoot(IMAGES_ROOT, IMAGES_DEVICE);
+  if (spec.folds === true) host.disk.setNames(IMAGES_ROOT, CASE_INSENSITIVE_NAMES);
+  for (const { root } of spec.beside ?? []) host.disk.makeRoot(root, IMAGES_DEVICE);
+  installDiskErrorHook(cluster, host);
+  updateCheckedServer(cluster, spec);
+  return host;
+}
+
+/**
+ * Returns the server's additional directories. Their names are long, so that the full list does not fit in one packet.
+ */
+function otherDirectoriesOf({ cluster: { beside = 0 } }: Script, name: string): NodeSpec["directories"] {
+  const count = Math.max(0, beside - (Number(name.slice(1)) % 2));
+  return Array.from({ length: count }, (_, at) => {
+    const key = `beside-${String(at).padStart(4, "0")}-${"long".repeat(12)}`;
+    return { key, root: `/srv/${key}` as RootName };
+  });
+}
+
+export function settingsOf(
+  { zones, versions = 0, uploadRate, downloadRate }: Script["cluster"],
+  name: string,
+  hooks: HookRules | null,
+): ServerSettings {
+  const timeoutMs = (hooks?.timeout ?? HOOK_TIMEOUT_MICROS) / MILLISECOND;
+  const hookOf = (event: HookEvent): Hook | null =>
+    hooks === null || hooks[event] === null ? null : { command: [event], timeoutMs };
+  return {
+    ...DEFAULT_SETTINGS,
+    everywhere: { ...byHookEvent(hookOf), keepVersions: versions },
+    zone: zoneOf(zones, name),
+    uploadRate: uploadRate ?? null,
+    downloadRate: downloadRate ?? null,
+  };
+}
+
+export function zoneOf(zones: number | undefined, name: string): string | null {
+  return zones === undefined ? null : `zone${Number(/\d+$/.exec(name)?.[0] ?? "0") % zones}`;
+}
+
+/** Returns the script's `config` line for a server, if there is one. */
+function configOf({ lines }: Script, name: string): ConfigVerb | undefined {
+  return lines.map(({ verb }) => verb).find((verb) => verb.kind === "config" && verb.host === name) as
+    | ConfigVerb
+    | undefined;
+}
+
+export function peerFileOf(name: string, peers: readonly string[]): NodeSpec["peers"] {
+  return peers.filter((peer) => peer !== name).map(entryOf);
+}
+
+/** Shares peer entries between peer files, because a run may have a thousand files of a thousand entries each. */
+const peerEntries = new Map<string, NodeSpec["peers"][number]>();
+
+function entryOf(name: string): NodeSpec["peers"][number] {
+  const known = peerEntries.get(name) ?? { name, address: addressOf(name) };
+  peerEntries.set(name, known);
+  return known;
+}
+
+export function machineOf(name: string): string {
+  const stream = keyedPrng("machine", name);
+  return Array.from({ length: 4 }, () => nextUint32(stream).toString(16).padStart(8, "0")).join("");
+}

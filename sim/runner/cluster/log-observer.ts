@@ -1,0 +1,236 @@
+/**
+ * Observes the trace events and reports of servers and clients, attributes each to an upload, and passes it to the
+ * oracle.
+ */
+import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { FUTURE_SIGNATURE_MAX_MS } from "../../invariants/black-box/replication/convergence.ts";
+import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
+import {
+  type UploadObservation,
+  type Oracle,
+  type CheckedServer,
+  Violation,
+} from "../../invariants/black-box/oracle.ts";
+import { deedOf, type Script } from "../../scenarios/script/script.ts";
+import type { DeliveryTracker } from "../../experiments/performance/traffic.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { World } from "../../world/hosts/world.ts";
+import type {
+  ProtocolUnderTest,
+  ClientSpec,
+  RunLookup,
+  NodeSpec,
+  MachineOutput,
+} from "../protocols/protocol-interface.ts";
+import type { FaultCoverage } from "../faults/fault-coverage.ts";
+
+/** The parts of the cluster state that the observer needs. */
+type Cluster = {
+  readonly script: Script;
+  readonly world: World;
+  readonly oracle: Oracle;
+  readonly coverage: FaultCoverage;
+  readonly deliveries: DeliveryTracker;
+  readonly clients: ReadonlyMap<string, ClientSpec>;
+  readonly checkedServers: ReadonlyMap<string, CheckedServer>;
+  readonly hostile: ReadonlySet<string>;
+  readonly damaged: ReadonlySet<string>;
+  readonly clockSteppedAt: ReadonlyMap<string, number>;
+  readonly refused: Map<string, string>;
+  readonly spuriouslyRejected: Set<string>;
+};
+
+export type LogObserver = {
+  /** The version that each client has signed, by client name. */
+  readonly signed: ReadonlyMap<string, LedgerVersion>;
+  /** Handles a trace event from a server or client. */
+  logged(cluster: Cluster, host: Host, output: Extract<MachineOutput, { kind: "mark" }>): void;
+  /** Handles a report from a client to its user. */
+  reported(cluster: Cluster, host: Host, report: UploaderReport): void;
+  /** Records that a fault has hit this client. */
+  disturbed(client: string): void;
+  /** Records that some message was corrupted in transit. */
+  recordCorruptMessage(): void;
+};
+
+/** A client whose clock is behind the current version signs up to this many milliseconds after that version. */
+const SUPERSEDE_GAP_MS = 2;
+
+/** Verbs that can change the membership that servers see, or the images that they accept. */
+const MEMBERSHIP_VERBS: readonly string[] = [
+  "join",
+  "leave",
+  "peers",
+  "names",
+  "config",
+  "reload",
+  "keys",
+  "start",
+];
+
+/** @param nodes  the servers of the run by name, including those that join later */
+export function createLogObserver(
+  protocol: ProtocolUnderTest,
+  nodes: ReadonlyMap<string, NodeSpec>,
+): LogObserver {
+  const faultyClients = new Set<string>();
+  const signed = new Map<string, LedgerVersion>();
+  const uploadsBySignature = new Map<string, number[]>();
+  const signedAt = new Map<number, number>();
+  const versions = new Map<number, { readonly at: string; readonly image: string }>();
+  /** The signature timestamps so far, by path and signing key. */
+  const timestampsByKey = new Map<string, readonly number[]>();
+  let isFlipped = false;
+  /** By server, path and timestamp: the image that the server accepted last. */
+  const acceptedImages = new Map<string, Map<string, string>>();
+
+  const lookup: RunLookup = {
+    uploadsOf: (path, image, timestamp) => uploadsBySignature.get(`${path} ${image} ${timestamp}`) ?? [],
+    hostOfMachine(machine) {
+      const found = [...nodes.values()].filter((spec) => spec.machine === machine);
+      // A cloned machine ID does not identify a single host.
+      return found.length === 1 ? (found[0]?.name ?? null) : null;
+    },
+    hostOfAddress: (address) => [...nodes.values()].find((spec) => spec.address === address)?.name ?? null,
+  };
+
+  function observeOutput(cluster: Cluster, host: Host, output: MachineOutput): void {
+    const spec = nodes.get(host.name) ?? cluster.clients.get(host.name);
+    if (spec === undefined) return;
+    for (const observation of protocol.observe(spec, output, lookup)) observe(cluster, observation, host);
+  }
+
+  /** Returns true if the server has already accepted a different image with the same path and timestamp. */
+  function hasTimestampTie(upload: number, host: string): boolean {
+    const mine = versions.get(upload);
+    const accepted = acceptedImages.get(host) ?? new Map<string, string>();
+    acceptedImages.set(host, accepted);
+    if (mine === undefined) return false;
+    const before = accepted.get(mine.at);
+    accepted.set(mine.at, mine.image);
+    return before !== undefined && before !== mine.image;
+  }
+
+  /**
+   * Returns how many servers must confirm an upload. With `--confirm all`, the number is certain only if the membership
+   * never changes.
+   */
+  function requiredConfirmations(
+    { lines }: Script,
+    { upload: { confirm = 0 } }: ClientSpec,
+  ): { readonly hosts: readonly string[]; readonly count: number } {
+    const hosts = [...nodes.keys()];
+    if (confirm !== "all") return { hosts, count: confirm };
+    const hasStableMembership = !lines.some(({ verb }) => MEMBERSHIP_VERBS.includes(deedOf(verb).kind));
+    return { hosts, count: hasStableMembership ? hosts.length : 1 };
+  }
+
+  function recordSignature(
+    cluster: Cluster,
+    observation: Extract<UploadObservation, { kind: "signed" }>,
+    wall: number,
+  ): void {
+    const { clients, deliveries, oracle, checkedServers, coverage, world } = cluster;
+    signedAt.set(observation.upload, world.timeline.now());
+    deliveries.signed(observation.upload, world.timeline.now());
+    const spec = [...clients.values()].find(
+      (each) => each.id === observation.upload || each.canary?.retreat === observation.upload,
+    );
+    if (spec?.id === observation.upload) signed.set(spec.name, observation);
+    if (protocol.speaks && isEmptyReplace(spec))
+      throw new Violation("empty_signed", `${spec?.name} signed an image without files`);
+    // A client trusts only its own key, so only its own earlier signatures justify a timestamp in the future.
+    const own = `${spec?.upload.path} ${spec?.upload.key}`;
+    const before = timestampsByKey.get(own) ?? [];
+    timestampsByKey.set(own, [...before, observation.timestamp]);
+    const isAfterOwn = before.some(
+      (time) => observation.timestamp > time && observation.timestamp <= time + SUPERSEDE_GAP_MS,
+    );
+    if (observation.timestamp > wall + FUTURE_SIGNATURE_MAX_MS + SUPERSEDE_GAP_MS && !isAfterOwn)
+      throw new Violation(
+        "signed_ahead",
+        `${spec?.name} signed ${observation.timestamp - wall} ms ahead of its clock`,
+      );
+    const counts = (time: number): boolean =>
+      time <= observation.timestamp + FUTURE_SIGNATURE_MAX_MS - SUPERSEDE_GAP_MS || before.includes(time);
+    // Until the first fault, every server responds to the client's query for the current version.
+    if (spec?.upload.looks === true && coverage.trafficBeforeFault() === null)
+      for (const to of spec.upload.to) {
+        const server = checkedServers.get(to);
+        const { path } = spec.upload;
+        if (server !== undefined)
+          oracle.clientReads.signed(
+            spec.name,
+            server,
+            path,
+            observation.timestamp,
+            world.timeline.now(),
+            counts,
+          );
+      }
+    const name = `${spec?.upload.path} ${observation.image} ${observation.timestamp}`;
+    versions.set(observation.upload, {
+      at: `${spec?.upload.path} ${observation.timestamp}`,
+      image: observation.image,
+    });
+    uploadsBySignature.set(name, [...(uploadsBySignature.get(name) ?? []), observation.upload]);
+  }
+
+  function observe(cluster: Cluster, observation: UploadObservation, host: Host): void {
+    const { clients, deliveries, hostile, oracle, checkedServers, clockSteppedAt, coverage, world } = cluster;
+    if (observation.kind === "signed") recordSignature(cluster, observation, host.clock.now().wall);
+    // If the clock was stepped after the signature, the server may have validated the timestamp against the earlier
+    // time.
+    const isClockUnchanged = (clockSteppedAt.get(host.name) ?? 0) <= (signedAt.get(observation.upload) ?? 0);
+    if (observation.kind === "accepted" && hasTimestampTie(observation.upload, observation.host))
+      coverage.countRareEvent("equal_timestamps_met");
+    if (observation.kind === "accepted" && observation.fresh === true && isClockUnchanged) {
+      oracle.checkNotFromFuture(
+        observation.upload,
+        host.name,
+        host.clock.now().wall + FUTURE_SIGNATURE_MAX_MS,
+      );
+    }
+    const server =
+      observation.kind === "acknowledged" && clients.has(host.name)
+        ? checkedServers.get(observation.host)
+        : undefined;
+    if (server !== undefined && !isFlipped && hostile.size === 0)
+      oracle.hooks.checkReceipt(server, observation.upload);
+    if (observation.kind === "acknowledged")
+      deliveries.reported(observation.upload, observation.host, world.timeline.now());
+    // Acceptances and receipts from a Byzantine server guarantee nothing.
+    if ("host" in observation && hostile.has(observation.host)) return;
+    oracle.observe(observation);
+  }
+
+  return {
+    signed,
+    logged: observeOutput,
+    reported(cluster, host, report) {
+      const { clients, damaged, spuriouslyRejected, oracle, refused, script, checkedServers } = cluster;
+      observeOutput(cluster, host, { kind: "report", report });
+      const client = clients.get(host.name);
+      if (report.type === "rejected") refused.set(`${host.name} ${report.host}`, report.reason);
+      if (report.type === "rejected" && damaged.has(host.name)) spuriouslyRejected.add(host.name);
+      const isHealthy = !faultyClients.has(host.name) && !damaged.has(host.name);
+      if (report.type === "error" && isHealthy && !(isEmptyReplace(client) && report.code === SOURCE_EMPTY))
+        throw new Violation("source_blamed", `${host.name} reports ${report.code} of ${report.detail}`);
+      if (client !== undefined)
+        oracle.reported(
+          client.id,
+          report,
+          (name) => checkedServers.get(name),
+          requiredConfirmations(script, client),
+        );
+    },
+    disturbed: (client) => void faultyClients.add(client),
+    recordCorruptMessage: () => void (isFlipped = true),
+  };
+}
+
+/** Returns true if the client must refuse its upload, because it would replace an image with an empty directory. */
+function isEmptyReplace(client: ClientSpec | undefined): boolean {
+  return client?.upload.isEmpty === true && client.upload.mode === "replace";
+}

@@ -1,0 +1,262 @@
+/**
+ * Makes a server Byzantine. It runs the real state machine, while this module alters, replays or delays its traffic.
+ *
+ *   blocks       flips bits in the blocks that it sends
+ *   index        sends indexes that name files outside the image, repeat entries, are empty or are truncated
+ *   gossip       resends other servers' packets from its own address: unchanged, corrupted, or under its own machine ID
+ *   replay       resends frames that it has received, on any connection
+ *   slow         sends every frame nine seconds late
+ *   silent       accepts connections but sends nothing
+ *   equivocate   keeps sending stale gossip to half of its peers, and sends listings in reverse order
+ */
+import { randomBelow, type Prng } from "../../../kernel/core/base/prng.ts";
+import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
+import { cborFieldOf, readFrame } from "../../invariants/black-box/network/frame-decoder.ts";
+import type { Host, TrafficInterceptor } from "../../world/hosts/host-types.ts";
+import type { ByzantineBehaviour } from "../../scenarios/script/script.ts";
+import { SECOND } from "../../world/hosts/timeline.ts";
+import type { World } from "../../world/hosts/world.ts";
+
+const SLOW_DELAY_MICROS = 9 * SECOND;
+/** Offset of the machine ID in a packet, after the CBOR map header, the key `machine_id` and the byte string header. */
+const MACHINE_ID_OFFSET = 13;
+const MACHINE_ID_BYTES = 16;
+const CAPTURED_MAX = 50; // number of captured messages to store for replay
+const DATAGRAMS_MAX = 1_000; // per second
+
+export function makeByzantine(
+  host: Host,
+  behaviours: readonly ByzantineBehaviour[],
+  { draws, links, network, timeline }: World,
+): void {
+  const packets: Uint8Array[] = [];
+  const frames: Uint8Array[] = [];
+  const earlyPackets: Uint8Array[] = [];
+  const conns = new Set<ConnId>();
+  const draw = (about: string) => draws.next("lie", host.name, about);
+
+  function flipBit(bytes: Uint8Array, about: string): Uint8Array {
+    const copy = bytes.slice();
+    const stream = draw(about);
+    const half = copy.length >> 1;
+    const at = half + randomBelow(stream, Math.max(1, copy.length - half));
+    copy[at] = (copy[at] ?? 0) ^ (1 << randomBelow(stream, 8));
+    return copy;
+  }
+
+  /** Corrupts a response that contains blocks or an index. Other frames are returned unchanged. */
+  function corruptResponse(bytes: Uint8Array): Uint8Array {
+    if (!behaviours.includes("blocks") && !behaviours.includes("index")) return bytes;
+    const frame = readFrame(bytes);
+    const data = frame?.kind === "response" ? cborFieldOf(frame.body, "data") : null;
+    if (frame === null || !(data instanceof Uint8Array)) return bytes;
+    const isBlock = frame.type.startsWith("GetBlock");
+    if (!behaviours.includes(isBlock ? "blocks" : "index")) return bytes;
+    if (isBlock) return withData(bytes, data, flipBit(data, "block"));
+    if (cborFieldOf(frame.body, "difference") === true)
+      return withData(bytes, data, corruptDelta(data, draw("index")));
+    const isLast = data.byteOffset + data.length === bytes.byteOffset + bytes.length;
+    return withData(bytes, data, isLast ? corruptIndex(data, draw("index")) : withPathTraversal(data));
+  }
+
+  let currentSecond = 0;
+  let sent = 0;
+  const tamper: TrafficInterceptor = {
+    datagramIn(bytes) {
+      const hasPacket = bytes.length > MACHINE_ID_OFFSET + MACHINE_ID_BYTES; // an encrypted datagram may contain only a number
+      if (hasPacket && behaviours.includes("gossip") && packets.length < CAPTURED_MAX)
+        packets.push(bytes.slice());
+    },
+    frameIn(conn, bytes) {
+      conns.add(conn);
+      if (behaviours.includes("replay") && frames.length < CAPTURED_MAX) frames.push(bytes.slice());
+    },
+    datagramOut(bytes, to, sealed) {
+      if (behaviours.includes("silent") || isOverRateLimit()) return;
+      if (behaviours.includes("equivocate") && earlyPackets.length < CAPTURED_MAX)
+        earlyPackets.push(bytes.slice());
+      const stalePacket = earlyPackets[randomBelow(draw("told"), Math.max(1, earlyPackets.length))];
+      if (stalePacket !== undefined && receivesStaleGossip(to))
+        return network.send(host.station, to, stalePacket, sealed);
+      const stream = draw("datagram");
+      const old = packets[randomBelow(stream, Math.max(1, packets.length))];
+      if (old !== undefined && randomBelow(stream, 2) === 0) {
+        const variant = randomBelow(stream, 3);
+        network.send(
+          host.station,
+          to,
+          variant === 0
+            ? old
+            : variant === 1
+              ? flipBit(old, "packet")
+              : withIndefiniteKey(withOwnMachineId(old, bytes)),
+          sealed,
+        );
+      }
+      network.send(host.station, to, bytes, sealed);
+    },
+    frameOut(honest, conn, sent) {
+      if (behaviours.includes("silent")) return;
+      const bytes = corruptResponse(behaviours.includes("equivocate") ? reverseListing(honest) : honest);
+      const { incarnation } = host.station;
+      const send = (): void => {
+        if (host.station.incarnation === incarnation) links.send(host.station, conn, bytes, sent);
+      };
+      if (behaviours.includes("slow")) timeline.after(SLOW_DELAY_MICROS, send);
+      else send();
+      const old = frames[randomBelow(draw("frame"), Math.max(1, frames.length))];
+      if (old !== undefined && conns.has(conn)) links.send(host.station, conn, old);
+    },
+  };
+  host.setTamper(tamper);
+
+  /**
+   * Rate-limits outgoing datagrams. Each replayed packet causes a response that triggers more replays, so the traffic
+   * would grow without limit.
+   */
+  function isOverRateLimit(): boolean {
+    const second = Math.floor(timeline.now() / SECOND);
+    if (second !== currentSecond) sent = 0;
+    currentSecond = second;
+    sent += 1;
+    return sent > DATAGRAMS_MAX;
+  }
+}
+
+/** Reverses the entries of a listing response. Honest servers send them sorted by name. */
+function reverseListing(frame: Uint8Array): Uint8Array {
+  const isListing = readFrame(frame)?.type === "GetBaseDir" && frame[1] === RESPONSE;
+  const dirs = frame.findIndex((_, at) => DIRS_KEY.every((byte, offset) => frame[at + offset] === byte));
+  const count = (frame[dirs + DIRS_KEY.length] ?? 0) - CBOR_MAP;
+  if (!isListing || dirs < 0 || count < 2 || count > CBOR_INLINE_MAX) return frame;
+  const copy = frame.slice();
+  let at = frame.length;
+  for (let from = dirs + DIRS_KEY.length + 1; from < frame.length; ) {
+    const end = endOfItem(frame, endOfItem(frame, from));
+    at -= end - from;
+    copy.set(frame.subarray(from, end), at);
+    from = end;
+  }
+  return copy;
+}
+
+const RESPONSE = 2;
+const DIRS_KEY = [0x64, 0x64, 0x69, 0x72, 0x73]; // the CBOR text string "dirs"
+const CBOR_MAP = 0xa0;
+const CBOR_INLINE_MAX = 23; // largest value that fits in the first byte of a CBOR item
+
+/** Returns the offset just past the definite-length CBOR item at `at`. */
+function endOfItem(bytes: Uint8Array, at: number): number {
+  const head = bytes[at] ?? 0;
+  const [major, info] = [head >> 5, head & 31];
+  const width = info <= CBOR_INLINE_MAX ? 0 : 2 ** (info - CBOR_INLINE_MAX - 1);
+  let value = width === 0 ? info : 0;
+  for (const byte of bytes.subarray(at + 1, at + 1 + width)) value = value * 256 + byte;
+  let end = at + 1 + width;
+  if (major === 2 || major === 3) return end + value;
+  const items = major === 4 ? value : major === 5 ? 2 * value : 0;
+  for (let each = 0; each < items; each++) end = endOfItem(bytes, end);
+  return end;
+}
+
+/**
+ * Returns a copy of the frame with `other` in place of `data`, a view into the frame. Their lengths may differ only if
+ * `data` is the last item.
+ */
+function withData(frame: Uint8Array, data: Uint8Array, other: Uint8Array): Uint8Array {
+  const start = data.byteOffset - frame.byteOffset;
+  if (data.length === other.length) {
+    const copy = frame.slice();
+    copy.set(other, start);
+    return copy;
+  }
+  const heads = [1, 2, 3, 5].filter((bytes) => lengthAt(frame, start - bytes, bytes) === data.length);
+  const head = start - (heads.at(-1) ?? 1);
+  const copy = new Uint8Array(head + LENGTH_BYTES_MAX + other.length);
+  copy.set(frame.subarray(0, head));
+  copy[head] = 0x5a; // CBOR header of a byte string with a 4-byte length
+  new DataView(copy.buffer).setUint32(head + 1, other.length);
+  copy.set(other, head + LENGTH_BYTES_MAX);
+  return copy;
+}
+
+const LENGTH_BYTES_MAX = 5;
+
+/**
+ * Decodes the length from a CBOR byte string header of the given size. Returns -1 if there is no such header at `at`.
+ */
+function lengthAt(frame: Uint8Array, at: number, bytes: number): number {
+  const first = frame[at] ?? 0;
+  if (bytes === 1) return first >> 5 === 2 && (first & 31) < 24 ? first & 31 : -1;
+  if (first !== 0x58 + Math.log2(bytes - 1)) return -1;
+  let length = 0;
+  for (let next = 1; next < bytes; next++) length = length * 256 + (frame[at + next] ?? 0);
+  return length;
+}
+
+/** Returns a copy of another server's packet that carries this server's machine ID. */
+function withOwnMachineId(another: Uint8Array, own: Uint8Array): Uint8Array {
+  const copy = another.slice();
+  copy.set(own.subarray(MACHINE_ID_OFFSET, MACHINE_ID_OFFSET + MACHINE_ID_BYTES), MACHINE_ID_OFFSET);
+  return copy;
+}
+
+/** Re-encodes the packet's `machine_id` key as an indefinite-length CBOR string. */
+function withIndefiniteKey(packet: Uint8Array): Uint8Array {
+  const end = MACHINE_ID_OFFSET - 1; // end offset of the `machine_id` key
+  const copy = new Uint8Array(packet.length + 2);
+  copy.set(packet.subarray(0, 1));
+  copy[1] = 0x7f;
+  copy.set(packet.subarray(1, end), 2);
+  copy[end + 1] = 0xff;
+  copy.set(packet.subarray(end), end + 2);
+  return copy;
+}
+
+/** Selects the half of all addresses that receive stale gossip. */
+function receivesStaleGossip(to: Address): boolean {
+  return /[13579]:/.test(to);
+}
+
+/**
+ * Corrupts an index delta without changing its length: it goes out of bounds, repeats the older index, or has one
+ * flipped bit.
+ */
+function corruptDelta(honest: Uint8Array, stream: Prng): Uint8Array {
+  const copy = honest.slice();
+  const variant = randomBelow(stream, 3);
+  if (variant === 0) return copy.fill(0xff, 4, 8);
+  if (variant === 1) return copy.map((_, at) => (at % 8 === 4 ? 0x80 : 0));
+  const at = randomBelow(stream, copy.length);
+  return copy.fill((copy[at] ?? 0) ^ 1, at, at + 1);
+}
+
+function corruptIndex(text: Uint8Array, stream: Prng): Uint8Array {
+  const lines = text.lastIndexOf(0x0a, text.length - 2);
+  switch (randomBelow(stream, 4)) {
+    case 0:
+      return withPathTraversal(text);
+    case 1:
+      return text.subarray(0, randomBelow(stream, text.length));
+    case 2:
+      return new Uint8Array(0);
+    default: {
+      // Duplicate every entry before the footer.
+      const twice = new Uint8Array(text.length + Math.max(0, lines));
+      twice.set(text.subarray(0, Math.max(0, lines)));
+      twice.set(text, Math.max(0, lines));
+      return twice;
+    }
+  }
+}
+
+/**
+ * Overwrites the start of a path in the index with `/../`. The length stays the same, so only the hash reveals the
+ * change.
+ */
+function withPathTraversal(text: Uint8Array): Uint8Array {
+  const copy = text.slice();
+  const at = copy.findIndex((byte, start) => byte === 0x0a && copy[start + 1] === 0x2f);
+  if (at >= 0 && at + 6 < copy.length) copy.set([0x2f, 0x2e, 0x2e, 0x2f], at + 1);
+  return copy;
+}

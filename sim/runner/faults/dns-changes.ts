@@ -1,0 +1,97 @@
+/**
+ * Simulates DNS changes for the names in a peer file: a name may resolve to both an IPv4 and an IPv6 address, or
+ * temporarily to none.
+ *
+ * The affected servers resolve their peers' names periodically, as the daemon does.
+ */
+import type { Address } from "../../../kernel/core/model/ids.ts";
+import {
+  forceResolveAll,
+  createPeerList,
+  dueNames,
+  recordResolution,
+  takePeerListUpdate,
+  type PeerList,
+  setPeerNames,
+} from "../../../kernel/gossip/peer-list.ts";
+import { addressOf } from "../../world/network/addresses.ts";
+import type { SimulatedCluster, PeerNames } from "../cluster/cluster.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { NameResolution } from "../../scenarios/script/operator-verbs.ts";
+import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+
+const RESOLVE_INTERVAL_MICROS = 2 * SECOND;
+const RESOLVE_LATENCY_MICROS = 10 * MILLISECOND;
+
+/** Changes how one name resolves on a server. Returns false if the name is not in the server's peer file. */
+export function setNameResolution(
+  cluster: SimulatedCluster,
+  host: Host,
+  name: string,
+  resolution: NameResolution,
+): boolean {
+  const spec = cluster.nodes.get(host.name);
+  if (cluster.healed || spec?.peers.some((peer) => peer.name === name) !== true) return false;
+  if (resolution === "both") addIpv6Address(cluster, name);
+  const known = cluster.peerNames.get(host.name);
+  const names = known ?? { list: createPeerList(), resolutions: new Map<string, NameResolution>() };
+  names.resolutions.set(name, resolution);
+  forceResolveAll(names.list);
+  cluster.coverage.hit("peers", host);
+  if (known !== undefined) return true;
+  cluster.peerNames.set(host.name, names);
+  const texts = [...new Set(spec.peers.map((peer) => peer.name))];
+  setPeerNames(
+    names.list,
+    texts.map((text) => ({ text, name: addressOf(text) })),
+    host.clock.now().mono,
+  );
+  tick(cluster, host, names);
+  return true;
+}
+
+function tick(cluster: SimulatedCluster, host: Host, { list, resolutions }: PeerNames): void {
+  const { world } = cluster;
+  if (cluster.healed) return;
+  for (const { text } of dueNames(list, host.clock.now().mono))
+    world.timeline.after(RESOLVE_LATENCY_MICROS, () => {
+      recordResolution(list, text, addressesOf(text, resolutions.get(text) ?? "one"), host.clock.now().mono);
+      notifyResolvedPeers(cluster, host, list);
+    });
+  world.timeline.after(RESOLVE_INTERVAL_MICROS, () => tick(cluster, host, { list, resolutions }));
+}
+
+/**
+ * Sends the resolved peers to the server. The original peer file is saved, so that it can be restored when the faults
+ * end.
+ */
+function notifyResolvedPeers(cluster: SimulatedCluster, host: Host, list: PeerList): void {
+  const spec = cluster.nodes.get(host.name);
+  const isResolving = [...list.resolutions.values()].some(({ isResolving }) => isResolving);
+  const update = cluster.healed || isResolving ? null : takePeerListUpdate(list, host.clock.now().mono);
+  if (spec === undefined || update === null) return;
+  if (!cluster.peerFiles.has(host.name)) cluster.peerFiles.set(host.name, spec.peers);
+  cluster.nodes.set(host.name, { ...spec, peers: update.peers });
+  cluster.oracle.listed(
+    host.name,
+    update.peers.map(({ address }) => address),
+  );
+  host.feed({ kind: "peers_resolved", ...update });
+}
+
+function addressesOf(name: string, resolution: NameResolution): readonly Address[] {
+  if (resolution === "none") return [];
+  return resolution === "one" ? [addressOf(name)] : [addressOf(name), ipv6AddressOf(name)];
+}
+
+function ipv6AddressOf(name: string): Address {
+  return addressOf(name).replace(
+    /^([\d.]+):/,
+    (_, ip: string) => `[fd00::${ip.split(".").join(":")}]:`,
+  ) as Address;
+}
+
+function addIpv6Address({ world }: SimulatedCluster, name: string): void {
+  const endpoint = world.host(name)?.station;
+  if (endpoint !== undefined) world.network.addAddress(endpoint, ipv6AddressOf(name));
+}

@@ -1,0 +1,120 @@
+/**
+ * Ends the fault phase of a run. All core servers and clients recover, and so do the links between them.
+ *
+ * Servers outside the core stay broken, and Byzantine servers stay Byzantine.
+ */
+import { type SimulatedCluster, isCore } from "../cluster/cluster.ts";
+import { peerFileOf } from "../cluster/create-server.ts";
+import { setPeers } from "../cluster/config-changes.ts";
+import { leaveCluster } from "./perform-action.ts";
+import { FAULT_FREE_LINK, type NetworkEndpoint, TRAFFIC_KINDS } from "../../world/network/network.ts";
+import { healSecurity } from "./security-changes.ts";
+import { restoreFreeSpace } from "./operator-actions.ts";
+import { unmountVolumes } from "./volume-mounts.ts";
+import { deedOf } from "../../scenarios/script/script.ts";
+
+const CLOCK_ERROR_MS_MAX = 150_000; // the operator corrects a clock that is further off than this
+
+export function healCluster(cluster: SimulatedCluster): void {
+  const { world, nodes, clients, readers, script } = cluster;
+  const others = [...clients.keys(), ...readers.names()];
+  const shouldHeal = (name: string): boolean => others.includes(name) || isCore(script, name);
+  world.trace.note("heal all");
+  healLinks(cluster, shouldHeal);
+  cluster.healed = true;
+  for (const name of cluster.faults.keys()) if (shouldHeal(name)) cluster.faults.delete(name);
+  for (const host of clonesIn(cluster)) leaveCluster(cluster, host);
+  healPeerFiles(cluster, shouldHeal);
+  healSecurity(cluster);
+  for (const name of [...nodes.keys(), ...others]) {
+    const host = world.host(name);
+    if (host === undefined || !shouldHeal(name)) continue;
+    host.resume();
+    host.setSlowness(1);
+    host.unhang();
+    restoreFreeSpace(cluster, host);
+    unmountVolumes(cluster, host);
+    host.station.stalledUntil = 0;
+    if (!nodes.has(name) || cluster.left.has(name)) continue;
+    const error = host.clock.errorMs();
+    if (Math.abs(error) > CLOCK_ERROR_MS_MAX) {
+      host.clock.stepWall(-error);
+      cluster.oracle.clockSet(name, -error, world.timeline.now());
+    }
+    if (cluster.withDeletedImages.has(name)) host.crash("kept"); // a restart makes the server detect its deleted images
+    host.start();
+  }
+}
+
+function healLinks({ world, script }: SimulatedCluster, shouldHeal: (name: string) => boolean): void {
+  const { network } = world;
+  const { loss, burst, dup, flip, corrupt, mtu, tail } = FAULT_FREE_LINK;
+  const faultFreeRule = { loss, burst, dup, flip, corrupt, mtu, tail };
+  const endpoints = world.hosts().map(({ station: endpoint }) => endpoint);
+  const pairs = endpoints.flatMap((from) => endpoints.map((to) => [from, to] as const));
+  const isHealed = (from: NetworkEndpoint, to: NetworkEndpoint): boolean =>
+    shouldHeal(from.name) && shouldHeal(to.name);
+  const cuts = TRAFFIC_KINDS.map((traffic) => ({
+    what: traffic,
+    ways: pairs
+      .filter(([from, to]) => !isHealed(from, to) && !network.reaches(from, to, traffic))
+      .map(([from, to]) => [from.name, to.name] as const),
+  }));
+  network.heal([["*", "*"]]);
+  for (const { what: traffic, ways: directions } of cuts) network.cut(directions, traffic);
+  if (script.cluster.core === undefined) network.addRule("*", "*", faultFreeRule);
+  else
+    for (const [from, to] of pairs)
+      if (isHealed(from, to)) network.addRule(from.name, to.name, faultFreeRule);
+}
+
+function healPeerFiles(cluster: SimulatedCluster, shouldHeal: (name: string) => boolean): void {
+  const { nodes, left, script } = cluster;
+  for (const [name, peers] of cluster.peerFiles) {
+    if (!shouldHeal(name)) continue;
+    setPeers(
+      cluster,
+      name,
+      peers.filter((peer) => !left.has(peer.name)),
+    );
+  }
+  // Make every server list all the others if the current peer files could prevent convergence. A server cannot get an
+  // image if all its peers are Byzantine, have lost their copies, keep a conflicting image or have left. Likewise, no
+  // server contacts the holder of the last copy unless a peer file lists it.
+  const members = [...nodes.keys()].filter((name) => !left.has(name));
+  const hasIsolatedServer = members.some(
+    (name) => !nodes.get(name)?.peers.some((peer) => members.includes(peer.name)),
+  );
+  const differing =
+    script.lines.some(({ verb }) => ["config", "reload", "keys"].includes(deedOf(verb).kind)) ||
+    script.cluster.core !== undefined;
+  const hasForeign = script.lines.some(({ verb }) => deedOf(verb).kind === "put");
+  const conflicts = script.cluster.append && (hasConflictingUploads(cluster) || hasForeign);
+  if (
+    cluster.hostile.size > 0 ||
+    cluster.hasDataLoss ||
+    differing ||
+    conflicts ||
+    (hasIsolatedServer && members.length > 1)
+  ) {
+    for (const name of members) if (shouldHeal(name)) setPeers(cluster, name, peerFileOf(name, members));
+  }
+}
+
+/** Returns true if two uploads target the same path. */
+export function hasConflictingUploads({ clients }: SimulatedCluster): boolean {
+  const paths = [...clients.values()].map(({ upload }) => upload.path);
+  return new Set(paths).size < paths.length;
+}
+
+/** Returns the servers that duplicate the machine ID of an earlier server. */
+function clonesIn({ nodes, world, left }: SimulatedCluster) {
+  const seen = new Set<string>();
+  const clones = [];
+  for (const { name, machine } of nodes.values()) {
+    const host = world.host(name);
+    if (seen.has(machine) && host !== undefined && !left.has(name)) clones.push(host);
+    seen.add(machine);
+  }
+  return clones;
+}

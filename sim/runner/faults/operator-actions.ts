@@ -1,0 +1,225 @@
+/**
+ * Executes the operator actions that `life.ts` defines, such as reloading the configuration, changing keys or mounting
+ * a volume.
+ */
+import { unreachable } from "../../../kernel/core/base/assert.ts";
+import type { ServerSettings } from "../../../kernel/boundary/config.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import { WALL_ZERO_MS } from "../../world/hosts/clock.ts";
+import type { SimulatedCluster } from "../cluster/cluster.ts";
+import { IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
+import { updateCheckedServer, withKeyRule } from "../cluster/config-changes.ts";
+import { settingsOf } from "../cluster/create-server.ts";
+import { installDiskErrorHook } from "./disk-errors.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import { movedRootName } from "../../world/disk/calls/file-system-calls.ts";
+import { createForeignDirectory } from "../../world/disk/content/foreign-files.ts";
+import type { Address } from "../../../kernel/core/model/ids.ts";
+import { byteStringOfText } from "../../../kernel/core/base/text.ts";
+import { keepListEvents } from "../../scenarios/script/keep-lists.ts";
+import type { OperatorVerb } from "../../scenarios/script/operator-verbs.ts";
+import { checkStatusPages } from "../checks/status-check.ts";
+import { startReplayAttack } from "./replay-attacker.ts";
+import { setNameResolution } from "./dns-changes.ts";
+import { changeSecurity } from "./security-changes.ts";
+import { mountVolume, unmountVolumes } from "./volume-mounts.ts";
+import type { ProtocolUnderTest, SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
+import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+
+const MIB = 2 ** 20;
+const DISK_BYTES = 100 * 1024 * MIB;
+const SPACE_POLL_MICROS = 5 * SECOND; // interval between free space reports to a server
+
+/** Executes one operator action on a server. Returns false if it had no effect. */
+export function performOperatorAction(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  host: Host,
+  verb: OperatorVerb,
+): boolean {
+  const spec = cluster.nodes.get(host.name);
+  if (spec === undefined || protocol.told === undefined) return false;
+  switch (verb.kind) {
+    case "reload": {
+      const { directory, append, levels, clean, hooks, versions, readers, isBroken = false } = verb;
+      const why = isBroken ? "configs/site.yaml: line 1: not understood" : null;
+      host.feed({ kind: "files_kept", files: "configuration", why });
+      if (isBroken) return true;
+      const rules = clean === null ? spec.clean : clean === "no" ? null : clean;
+      const hookSettings = hooks === undefined ? {} : hookSettingsOf(cluster, spec, hooks);
+      if (hookSettings === null) return false;
+      const settings = hookSettings.settings ?? spec.settings;
+      return applyConfig(cluster, protocol, host, {
+        ...spec,
+        ...hookSettings,
+        ...(settings === undefined ? {} : { settings: withSettings(settings, versions, readers) }),
+        directories: verb.isMoved === true ? spec.directories.map(withMovedRoot) : spec.directories,
+        isServing: directory ?? spec.isServing,
+        append: append ?? spec.append,
+        levels: levels ?? spec.levels,
+        clean: rules,
+        keepList: rules?.list === true ? (spec.keepList ?? "") : null,
+      });
+    }
+    case "keys": {
+      const keys = withKeyRule(spec.keys, verb.key, ruleOf(cluster, verb));
+      return applyConfig(cluster, protocol, host, { ...spec, keys });
+    }
+    case "put":
+      return putForeignDirectory(cluster, host, verb.path);
+    case "space": {
+      cluster.coverage.hit("space", host);
+      const root = verb.place === "images" ? (spec.directories[0]?.root ?? IMAGES_ROOT) : null;
+      // A new identity tells the server that a different file system, with the same contents, is mounted there.
+      const identity = `with ${verb.free} MiB`;
+      const space = { root, totalBytes: DISK_BYTES, freeBytes: verb.free * MIB, identity };
+      cluster.nodes.set(host.name, {
+        ...spec,
+        space: [...spec.space.filter((each) => each.root !== root), space],
+      });
+      reportFreeSpace(cluster, host);
+      return true;
+    }
+    case "mount":
+      return mountVolume(cluster, host, verb);
+    case "unmount":
+      return unmountVolumes(cluster, host);
+    case "look":
+      return checkStatusPages(cluster, host);
+    case "names":
+      return setNameResolution(cluster, host, verb.name, verb.leads);
+    case "record":
+      return host.record();
+    case "secure":
+      return changeSecurity(cluster, verb);
+    case "deceive":
+      cluster.coverage.hit("deceive", host);
+      startReplayAttack(cluster.world, host, verb.lasting, () => cluster.healed);
+      return true;
+    case "speak":
+      host.station.sourceAddress =
+        verb.address === 0 ? host.station.address : otherAddress(host, verb.address);
+      // The server also receives at its new source address.
+      cluster.world.network.addAddress(host.station, host.station.sourceAddress);
+      cluster.coverage.hit("speak", host);
+      return true;
+    default:
+      return unreachable(verb);
+  }
+}
+
+/**
+ * Applies the `versions` and `readers` options. Simulated directories have no `download-keys`, so enforcing them locks
+ * out all users.
+ */
+function withSettings(settings: ServerSettings, versions?: number, hasReaders?: boolean): ServerSettings {
+  const { everywhere, enforceDownloadKeys: before } = settings;
+  const enforceDownloadKeys = hasReaders === undefined ? before : hasReaders ? [] : [SITE_KEY];
+  const keepVersions = versions ?? everywhere.keepVersions;
+  return { ...settings, enforceDownloadKeys, everywhere: { ...everywhere, keepVersions } };
+}
+
+function withMovedRoot({ key, root }: NodeSpec["directories"][number]): NodeSpec["directories"][number] {
+  return { key, root: movedRootName(root) };
+}
+
+/**
+ * Returns the settings that enable or disable hooks on a server, or null if the cluster has no hooks or the server
+ * emulates 0.6.12.
+ */
+function hookSettingsOf(
+  { script }: SimulatedCluster,
+  { name, isOld: isLegacy }: NodeSpec,
+  hasHooks: boolean,
+): Pick<NodeSpec, "hooks" | "settings"> | null {
+  if (script.cluster.hooks === undefined || isLegacy === true) return null;
+  const hooks = hasHooks ? script.cluster.hooks : null;
+  return { hooks, settings: settingsOf(script.cluster, name, hooks) };
+}
+
+/** Returns an alternative address for a host, which no peer file lists. */
+function otherAddress({ station: { address } }: Host, nth: number): Address {
+  return address.replace(/^10\.0\./, `10.${200 + nth}.`) as Address;
+}
+
+/** Changes a signing key on all servers, including those that join later. */
+export function changeKeys(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  verb: Extract<OperatorVerb, { kind: "keys" }>,
+): boolean {
+  cluster.commonKeys.set(verb.key, ruleOf(cluster, verb));
+  const hosts = [...cluster.nodes.keys()].flatMap((name) => cluster.world.host(name) ?? []);
+  return hosts
+    .map((host) => performOperatorAction(cluster, protocol, host, { ...verb, host: host.name }))
+    .includes(true);
+}
+
+/** Restores a server's free disk space when the faults end. */
+export function restoreFreeSpace(cluster: SimulatedCluster, host: Host): void {
+  const spec = cluster.nodes.get(host.name);
+  if (spec === undefined || spec.space.length === 0) return;
+  const space = spec.space.map((each) => ({ ...each, freeBytes: each.totalBytes }));
+  cluster.nodes.set(host.name, { ...spec, space });
+  host.feed({ kind: "space", places: space });
+}
+
+/**
+ * Reports free space periodically for the whole run, as the daemon does, because a download that waits for space needs
+ * a later measurement.
+ */
+function reportFreeSpace(cluster: SimulatedCluster, host: Host): void {
+  const volumes = cluster.nodes.get(host.name)?.space ?? [];
+  if (volumes.length === 0) return;
+  if (!cluster.healed) cluster.oracle.disturbed(host.name); // low disk space is a valid reason to reject an upload
+  const frozen = host.isFrozen() ? ({ isFrozen: true } as const) : {};
+  host.feed({ kind: "space", places: volumes.map((volume) => ({ ...volume, ...frozen })) });
+  cluster.world.timeline.after(SPACE_POLL_MICROS, () => reportFreeSpace(cluster, host));
+}
+
+/** Applies a new configuration to a server: a running process is notified, and later processes start with it. */
+function applyConfig(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  host: Host,
+  spec: NodeSpec,
+): boolean {
+  const before = cluster.nodes.get(host.name);
+  cluster.coverage.hit(before?.keys === spec.keys ? "reload" : "keys", host);
+  cluster.nodes.set(host.name, spec);
+  updateCheckedServer(cluster, spec);
+  const server = cluster.checkedServers.get(host.name);
+  if (server !== undefined && before?.hooks !== spec.hooks) cluster.oracle.hooks.recordReconfigured(server);
+  const events: readonly Event[] = [...(protocol.told?.(spec) ?? []), ...keepListEvents(spec)];
+  for (const event of events) host.feed(event);
+  return true;
+}
+
+function ruleOf(
+  { world, publicKeyOf }: SimulatedCluster,
+  { key, term }: Extract<OperatorVerb, { kind: "keys" }>,
+): SigningKeyRule | null {
+  if (term === "no") return null;
+  const rule = { key, publicKey: publicKeyOf(key), until: null, uploads: true };
+  if (term === "yes") return rule;
+  const end = term === "retired" ? world.timeline.now() : term;
+  return { ...rule, until: WALL_ZERO_MS + Math.floor(end / MILLISECOND), uploads: term !== "retired" };
+}
+
+/** Creates a foreign directory at an image path, unless the path is occupied or a commit is running. */
+function putForeignDirectory(cluster: SimulatedCluster, host: Host, path: string): boolean {
+  const server = cluster.checkedServers.get(host.name);
+  const inside = byteStringOfText(path.slice(SITE_KEY.length + 2));
+  if (
+    server === undefined ||
+    host.requests().has("commit") ||
+    host.disk.subtree(IMAGES_ROOT, inside) !== null
+  )
+    return false;
+  host.disk.setFaultHook(null);
+  createForeignDirectory(host.disk, IMAGES_ROOT, inside, host.name, path);
+  installDiskErrorHook(cluster, host);
+  cluster.coverage.hit("put", host);
+  cluster.oracle.recordForeignDirectory(server, path);
+  return true;
+}

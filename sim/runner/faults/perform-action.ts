@@ -1,0 +1,414 @@
+/** Executes the actions of a script, most of which inject a fault into the cluster. */
+import { unreachable } from "../../../kernel/core/base/assert.ts";
+import { featuresWithout } from "../../../kernel/core/features/feature.ts";
+import { randomBelow, keyedPrng } from "../../../kernel/core/base/prng.ts";
+import { createStrayFile } from "../../world/disk/content/foreign-files.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { byteStringOfText } from "../../../kernel/core/base/text.ts";
+import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
+import { makeByzantine } from "./byzantine-server.ts";
+import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
+import type { SimulatedCluster } from "../cluster/cluster.ts";
+import { hasHeldDownload } from "../checks/version-history.ts";
+import { setKeepList, setPeers } from "../cluster/config-changes.ts";
+import { changeSecurity } from "./security-changes.ts";
+import { startUpload } from "../clients/uploading-clients.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { LinkRule, HostPairs } from "../../world/network/network.ts";
+import type { DiskImage } from "../../world/disk/disk.ts";
+import { isOperatorVerb, type DiskLocation } from "../../scenarios/script/operator-verbs.ts";
+import { changeKeys, performOperatorAction } from "./operator-actions.ts";
+import type { ScriptAction, LinkFields, Verb, WhenVerb } from "../../scenarios/script/script.ts";
+import type { ProtocolUnderTest } from "../protocols/protocol-interface.ts";
+import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+
+const HOUR_MICROS = 3_600 * SECOND;
+const YEAR_MICROS = 8_766 * HOUR_MICROS;
+
+/** Executes one action. Returns false if it had no effect, for example because its target does not exist. */
+export function performAction(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  verb: Exclude<Verb, WhenVerb>,
+): boolean {
+  const { world, nodes, coverage } = cluster;
+  const { network, links } = world;
+  switch (verb.kind) {
+    case "run":
+      return true;
+    case "upload":
+      startUpload(cluster, protocol, verb);
+      return true;
+    case "read":
+      return cluster.readers.start(cluster, protocol, verb);
+    case "link":
+      network.addRule(verb.from, verb.to, ruleOf(verb));
+      return true;
+    case "cut":
+    case "heal": {
+      const { from, to, oneWay, only } = verb;
+      return network[verb.kind](oneWay ? [[from, to]] : bothDirections(from, to), only) > 0;
+    }
+    case "reset":
+    case "halve": {
+      const ended = links[verb.kind === "halve" ? "makeHalfOpen" : "reset"](verb.from, verb.to);
+      const at = [verb.from, verb.to]
+        .map((name) => world.host(name))
+        .find((host) => host?.state() !== "down");
+      if (ended > 0) coverage.hit(verb.kind, at ?? null);
+      return ended > 0;
+    }
+    case "flap":
+      return flap(cluster, verb);
+    case "split":
+      return split(cluster, verb);
+    case "join":
+      return join(cluster, protocol, verb);
+    case "config":
+      return nodes.has(verb.host); // the configuration was applied when the server was created
+    case "disable":
+      return disable(cluster, verb);
+    case "fail": {
+      // Record the fault by name, because it may target a client that has not started yet.
+      const known = cluster.faults.get(verb.host) ?? [];
+      const { call, code, count } = verb;
+      cluster.faults.set(verb.host, [...known, { call, code, count, left: count }]);
+      return true;
+    }
+    default:
+      break;
+  }
+  if ((verb.kind === "crash" || verb.kind === "start") && verb.host === "*")
+    return applyToAllServers(cluster, verb);
+  if (verb.kind === "keep" && verb.host === "*")
+    return [...nodes.keys()].map((name) => changeKeepList(cluster, { ...verb, host: name })).includes(true);
+  if (verb.kind === "keys" && verb.host === "*") return changeKeys(cluster, protocol, verb);
+  if (verb.kind === "secure" && verb.host === "*") return changeSecurity(cluster, verb);
+  const host = world.host(verb.host);
+  // The script line that created the host was removed, for example by the shrinker.
+  if (host === undefined) return false;
+  if (isOperatorVerb(verb)) return performOperatorAction(cluster, protocol, host, verb);
+  const recordHit = (): void => coverage.hit(verb.kind, host);
+  switch (verb.kind) {
+    case "rate":
+      host.station.up.bitsPerSecond = verb.up === 0 ? Infinity : verb.up * 1_000;
+      host.station.down.bitsPerSecond = verb.down === 0 ? Infinity : verb.down * 1_000;
+      recordHit();
+      return true;
+    case "crash":
+      return crash(cluster, host, verb.disk, verb.only);
+    case "save":
+      cluster.diskSnapshots.set(host.name, host.disk.snapshot());
+      return nodes.has(host.name);
+    case "start":
+      // Only servers can be started. A client that has exited stays down.
+      if (!nodes.has(verb.host) || cluster.left.has(verb.host) || host.state() !== "down") return false;
+      if (verb.machine !== null) changeMachineId(cluster, host, verb.machine);
+      host.start();
+      return true;
+    case "leave":
+      return leaveCluster(cluster, host);
+    case "peers":
+      recordHit();
+      return setPeers(cluster, verb.host, peerFileOf(verb.host, verb.peers));
+    case "keep":
+      return changeKeepList(cluster, verb);
+    case "pause": {
+      if (host.state() !== "running") return false;
+      recordHit();
+      host.pause();
+      return true;
+    }
+    case "resume": {
+      if (host.state() !== "paused") return false;
+      host.resume();
+      return true;
+    }
+    case "restart":
+      if (host.state() !== "running" || !nodes.has(host.name)) return false;
+      recordHit();
+      host.feed({ kind: "stop" });
+      return true;
+    case "stall":
+      if (host.state() === "down") return false;
+      recordHit();
+      host.station.stalledUntil = world.timeline.now() + verb.lasting;
+      return true;
+    case "clock":
+      recordHit();
+      if (Math.abs(verb.step) >= YEAR_MICROS) coverage.countRareEvent("clock_stepped_years");
+      else if (Math.abs(verb.step) >= HOUR_MICROS) coverage.countRareEvent("clock_stepped_hours");
+      cluster.clockSteppedAt.set(host.name, world.timeline.now());
+      cluster.oracle.clockSet(host.name, Math.round(verb.step / MILLISECOND), world.timeline.now());
+      host.clock.stepWall(Math.round(verb.step / MILLISECOND));
+      host.clock.setDrift(verb.drift);
+      return true;
+    case "slow":
+      recordHit();
+      host.setSlowness(verb.factor);
+      return true;
+    case "hang":
+      host.hang(verb.call, verb.lasting, () => {
+        recordHit();
+        cluster.hangsUntil = Math.max(cluster.hangsUntil, world.timeline.now() + verb.lasting);
+      });
+      return true;
+    case "freeze": {
+      const until = world.timeline.now() + verb.lasting;
+      host.freeze(until, () => {
+        recordHit();
+        cluster.hangsUntil = Math.max(cluster.hangsUntil, until);
+      });
+      return true;
+    }
+    case "lose":
+      recordHit();
+      cluster.oracle.disturbed(host.name);
+      host.disk.loseWrites(verb.isTold);
+      return true;
+    case "rot":
+    case "edit":
+      return corruptFile(cluster, host, verb);
+    case "litter":
+      return addStrayFile(host, verb.nth);
+    case "remove":
+      return deleteImage(cluster, host, verb.path);
+    case "betray":
+      recordHit();
+      cluster.hostile.add(host.name);
+      cluster.oracle.allowCorruptMessages();
+      makeByzantine(host, verb.how, world);
+      return true;
+    default:
+      return unreachable(verb);
+  }
+}
+
+function changeKeepList(cluster: SimulatedCluster, verb: Extract<ScriptAction, { kind: "keep" }>): boolean {
+  const { host } = verb;
+  if (!setKeepList(cluster, host, verb)) return false;
+  cluster.coverage.hit("keep", cluster.world.host(host) ?? null);
+  return true;
+}
+
+function applyToAllServers(
+  cluster: SimulatedCluster,
+  verb: Extract<ScriptAction, { kind: "crash" | "start" }>,
+): boolean {
+  let hadEffect = false;
+  for (const host of cluster.nodes.keys()) {
+    const known = cluster.world.host(host);
+    if (verb.kind === "crash" && known !== undefined && known.state() !== "down") {
+      cluster.coverage.hit("mass_crash", known);
+      hadEffect = crash(cluster, known, verb.disk) || hadEffect;
+    } else if (verb.kind === "start" && known?.state() === "down" && !cluster.left.has(host)) {
+      known.start();
+      hadEffect = true;
+    }
+  }
+  return hadEffect;
+}
+
+/** Gives a server a new machine ID, and leaves its disk unchanged. */
+function changeMachineId(cluster: SimulatedCluster, host: Host, machine: string): void {
+  const spec = cluster.nodes.get(host.name);
+  if (spec === undefined) return;
+  cluster.coverage.hit("machine", host);
+  cluster.coverage.countRareEvent("machine_changed");
+  cluster.nodes.set(host.name, { ...spec, machine: machineOf(machine) });
+}
+
+/** Disables protocol features on a host. A running process keeps its features until it restarts. */
+function disable(
+  { disabled, nodes }: SimulatedCluster,
+  { host, features }: Extract<ScriptAction, { kind: "disable" }>,
+): boolean {
+  disabled.set(host, features);
+  const spec = nodes.get(host);
+  if (spec !== undefined) nodes.set(host, { ...spec, features: featuresWithout(features) });
+  return true;
+}
+
+/** Alternately cuts and heals a link, until the action's duration or the fault phase ends. */
+function flap(cluster: SimulatedCluster, verb: Extract<ScriptAction, { kind: "flap" }>): boolean {
+  const { world, coverage } = cluster;
+  const { network, timeline } = world;
+  const { from, to, every } = verb;
+  const ends = timeline.now() + verb.lasting;
+  const toggle = (isCut: boolean): void => {
+    if (cluster.healed) return;
+    const over = timeline.now() >= ends;
+    network[isCut || over ? "heal" : "cut"](bothDirections(from, to));
+    if (!isCut && !over) coverage.hit("flap", world.host(from === "*" ? to : from) ?? null);
+    if (!over) timeline.after(every, () => toggle(!isCut));
+  };
+  toggle(false);
+  return true;
+}
+
+function bothDirections(a: string, b: string): HostPairs {
+  return [
+    [a, b],
+    [b, a],
+  ];
+}
+
+function split(
+  { world, coverage, nodes }: SimulatedCluster,
+  { from, to }: Extract<ScriptAction, { kind: "split" }>,
+): boolean {
+  const { network } = world;
+  const done = network.cut(from.flatMap((a) => to.flatMap((b) => bothDirections(a, b)))) > 0;
+  const named = new Set([...from, ...to]);
+  const whole = [...nodes.keys()].every((name) => named.has(name));
+  for (const name of done ? from : []) coverage.hit(whole ? "split" : "partial", world.host(name) ?? null);
+  return done;
+}
+
+function join(
+  cluster: SimulatedCluster,
+  protocol: ProtocolUnderTest,
+  verb: Extract<ScriptAction, { kind: "join" }>,
+): boolean {
+  const { world, left, nodes } = cluster;
+  const known = world.host(verb.host);
+  if (known === undefined) {
+    const host = addNode(cluster, protocol, verb.host, verb.peers, verb.machine);
+    cluster.coverage.hit(verb.machine === null ? "join" : "clone", host);
+    host.start();
+    return true;
+  }
+  if (!left.delete(verb.host)) return false;
+  for (const { name, peers } of nodes.values()) {
+    if (name === verb.host) setPeers(cluster, name, peerFileOf(name, verb.peers));
+    else setPeers(cluster, name, [...peers, ...peerFileOf(name, [verb.host])]);
+  }
+  cluster.coverage.hit("rejoin", known);
+  known.start();
+  return true;
+}
+
+/** Stops a server and removes it from every peer file. */
+export function leaveCluster(cluster: SimulatedCluster, host: Host): boolean {
+  const { nodes, checkedServers, oracle, left } = cluster;
+  const server = checkedServers.get(host.name);
+  if (server === undefined || left.has(host.name)) return false;
+  cluster.coverage.hit("leave", host);
+  left.add(host.name);
+  oracle.forget(server);
+  host.crash("kept");
+  for (const { name, peers } of nodes.values()) {
+    if (peers.some((peer) => peer.name === host.name)) {
+      setPeers(
+        cluster,
+        name,
+        peers.filter((peer) => peer.name !== host.name),
+      );
+    }
+  }
+  return true;
+}
+
+function crash(cluster: SimulatedCluster, host: Host, how: string, only?: DiskLocation): boolean {
+  const { world, diskSnapshots, nodes, coverage } = cluster;
+  if (how === "weak" || how === "ordered" || how === "kept") {
+    if (host.state() === "down") return false;
+    coverage.hit(`crash_${how}`, host);
+    host.crash(how);
+    return true;
+  }
+  if (!nodes.has(host.name)) return false;
+  const other = world.host(how);
+  const whole =
+    how === "empty" ? null : how === "old" ? diskSnapshots.get(host.name) : other?.disk.snapshot();
+  if (whole === undefined) return false;
+  const disk =
+    only === undefined
+      ? whole
+      : withRootReplaced(host.disk.snapshot(), only === "images" ? IMAGES_ROOT : DB_ROOT, whole);
+  coverage.hit(how === "empty" || how === "old" ? `disk_${how}` : "disk_copied", host);
+  host.crash({ disk, name: how });
+  cluster.hasDataLoss = true;
+  return true;
+}
+
+/** Returns a copy of a disk image in which only one root is replaced. */
+function withRootReplaced(current: DiskImage, root: RootName, from: DiskImage | null): DiskImage {
+  const disk = new Map(current);
+  const other = from?.get(root);
+  if (other === undefined) disk.delete(root);
+  else disk.set(root, other);
+  return disk;
+}
+
+/**
+ * Corrupts or edits a file. It does nothing during a commit, because no server could detect damage between verifying a
+ * stage and switching to it.
+ */
+function corruptFile(
+  cluster: SimulatedCluster,
+  host: Host,
+  verb: Extract<ScriptAction, { kind: "rot" | "edit" }>,
+): boolean {
+  const server = cluster.checkedServers.get(host.name);
+  if (server === undefined || host.requests().has("commit")) return false;
+  if (verb.kind === "rot" && verb.place === "images" && hasHeldDownload(host)) return false;
+  const root = verb.place === "images" ? IMAGES_ROOT : DB_ROOT;
+  const stream = keyedPrng(String(cluster.script.seed), verb.kind, host.name, String(verb.nth));
+  const only = verb.place === "images" ? "" : "indexes/";
+  const path = host.disk.damage(root, verb.nth, (limit) => randomBelow(stream, limit), verb.kind, only);
+  if (path === null) return false;
+  cluster.coverage.hit(verb.kind, host);
+  cluster.hasDataLoss = true;
+  if (verb.place === "images") cluster.oracle.damaged(server, path);
+  else cluster.oracle.indexDamaged(server);
+  return true;
+}
+
+/**
+ * Adds a stray file to a replaced tree. It does nothing while the tree is being reused, because a file added just
+ * before a rename would enter the new version.
+ */
+function addStrayFile(host: Host, nth: number): boolean {
+  const requests = host.requests();
+  if (requests.has("prepare_stage") || requests.has("commit") || requests.has("keep_version")) return false;
+  return createStrayFile(host.disk, IMAGES_ROOT, DB_ROOT, nth);
+}
+
+function deleteImage(cluster: SimulatedCluster, host: Host, path: string): boolean {
+  const server = cluster.checkedServers.get(host.name);
+  const inside = byteStringOfText(path.slice(SITE_KEY.length + 2));
+  if (server === undefined || host.requests().has("commit") || !host.disk.deleteTree(IMAGES_ROOT, inside))
+    return false;
+  cluster.coverage.hit("remove", host);
+  cluster.withDeletedImages.add(host.name);
+  cluster.hasDataLoss = true;
+  cluster.oracle.forget(server, path);
+  return true;
+}
+
+function ruleOf({
+  loss,
+  burst,
+  dup,
+  flip,
+  corrupt,
+  mtu,
+  late,
+  tail,
+  long,
+  delay,
+}: LinkFields): Partial<LinkRule> {
+  return {
+    ...(loss === undefined ? {} : { loss }),
+    ...(burst === undefined ? {} : { burst }),
+    ...(dup === undefined ? {} : { dup }),
+    ...(flip === undefined ? {} : { flip }),
+    ...(corrupt === undefined ? {} : { corrupt }),
+    ...(mtu === undefined ? {} : { mtu }),
+    ...(late === undefined ? {} : { late }),
+    ...(tail === undefined ? {} : { tail }),
+    ...(long === undefined ? {} : { long }),
+    ...(delay === undefined ? {} : { delayMin: delay.min, delayMax: delay.max }),
+  };
+}

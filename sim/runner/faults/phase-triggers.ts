@@ -1,0 +1,115 @@
+/**
+ * Implements `when` lines, which perform an action when a server enters a protocol phase. Faults at fixed times would
+ * rarely hit the short phases.
+ *
+ *   armed --nth entry--> in phase --kth disk call, if specified--> due --delay--> done
+ *
+ * If the server is already in the phase when the trigger is armed, that counts as an entry. The action runs between two
+ * disk calls, and never after the faults have ended.
+ */
+import type { FsCall } from "../../../kernel/storage/io/syscall-types.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
+import { type Phase, phaseOfRequest } from "../../scenarios/script/server-phases.ts";
+import type { WhenPhase, WhenVerb } from "../../scenarios/script/script.ts";
+import type { Timeline } from "../../world/hosts/timeline.ts";
+
+export type PhaseTriggers = {
+  /** Arms a trigger. `text` identifies it in the list of triggers that never fired. */
+  arm(verb: WhenVerb, text: string, act: () => void): void;
+  /** Re-evaluates a host's triggers, because its phase may have changed. */
+  changed(host: string): void;
+  /** Counts a file-system call that a host made for a disk request of the given kind. */
+  performed(host: string, call: FsCall["call"], request: DiskRequest["kind"]): void;
+  /** Returns the number of triggers that have not fired yet. */
+  waiting(): number;
+  /** Cancels the remaining triggers, and returns their texts in the order in which they were armed. */
+  disarm(): readonly string[];
+};
+
+type ArmedTrigger = {
+  readonly verb: WhenVerb;
+  readonly text: string;
+  readonly act: () => void;
+  inside: boolean;
+  entries: number;
+  calls: number;
+};
+
+export function createTriggers(
+  timeline: Timeline,
+  phasesAt: (host: string) => ReadonlySet<WhenPhase>,
+): PhaseTriggers {
+  let waiting: ArmedTrigger[] = [];
+  const armed = new Map<string, ArmedTrigger[]>();
+
+  function isInside({ verb }: ArmedTrigger): boolean {
+    const phases = phasesAt(verb.host);
+    return verb.phase === "running" ? phases.size > 0 && !phases.has("down") : phases.has(verb.phase);
+  }
+
+  function updateTrigger(trigger: ArmedTrigger): void {
+    const inside = isInside(trigger);
+    if (inside && !trigger.inside) {
+      trigger.entries += 1;
+      if (trigger.verb.call === null && trigger.entries === trigger.verb.nth) fire(trigger);
+    }
+    trigger.inside = inside;
+  }
+
+  function fire(trigger: ArmedTrigger): void {
+    const { host, delay } = trigger.verb;
+    armed.set(
+      host,
+      (armed.get(host) ?? []).filter((other) => other !== trigger),
+    );
+    timeline.after(delay, () => {
+      if (!waiting.includes(trigger)) return;
+      waiting = waiting.filter((other) => other !== trigger);
+      trigger.act();
+    });
+  }
+
+  return {
+    arm(verb, text, act) {
+      const trigger: ArmedTrigger = { verb, text, act, inside: false, entries: 0, calls: 0 };
+      waiting.push(trigger);
+      armed.set(verb.host, [...(armed.get(verb.host) ?? []), trigger]);
+      updateTrigger(trigger);
+    },
+    changed(host) {
+      if (armed.size === 0) return;
+      for (const trigger of armed.get(host) ?? []) updateTrigger(trigger);
+    },
+    performed(host, call, request) {
+      if (armed.size === 0) return;
+      for (const trigger of armed.get(host) ?? []) {
+        const { call: wanted, nth, phase } = trigger.verb;
+        if (wanted === null || !trigger.inside || trigger.entries < nth) continue;
+        if (wanted.name !== "*" && wanted.name !== call) continue;
+        if (PHASES_WITH_REQUESTS.has(phase) && phaseOfRequest(request) !== phase) continue;
+        trigger.calls += 1;
+        if (trigger.calls === wanted.nth) fire(trigger);
+      }
+    },
+    waiting: () => waiting.length,
+    disarm() {
+      const unfired = waiting.map(({ text }) => text);
+      waiting = [];
+      armed.clear();
+      return unfired;
+    },
+  };
+}
+
+/** Phases in which only the calls of the phase's own disk requests count. In other phases, every call counts. */
+const PHASES_WITH_REQUESTS: ReadonlySet<string> = new Set<Phase>([
+  "recovering",
+  "promising",
+  "indexing",
+  "preparing",
+  "committing",
+  "cleaning",
+  "removing",
+  "collecting",
+  "serving",
+]);

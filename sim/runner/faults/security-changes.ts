@@ -1,0 +1,49 @@
+/** Implements the `changeSecurity` verb, which changes the cluster keys and security mode of servers as an operator would. */
+import { OPEN_SECURITY, type Security } from "../../../kernel/boundary/security-mode.ts";
+import type { SecureVerb } from "../../scenarios/script/operator-verbs.ts";
+import type { SimulatedCluster } from "../cluster/cluster.ts";
+import { scriptedSecurityOf } from "../cluster/security-config.ts";
+
+export function changeSecurity(cluster: SimulatedCluster, verb: SecureVerb): boolean {
+  cluster.securityChanges.push(verb);
+  const names = verb.host === "*" ? [...cluster.nodes.keys()] : [verb.host];
+  return names.map((name) => applySecurity(cluster, name)).includes(true);
+}
+
+/** Applies the current security settings to a server. Returns false if there is no such server. */
+function applySecurity(cluster: SimulatedCluster, name: string): boolean {
+  const spec = cluster.nodes.get(name);
+  const host = cluster.world.host(name);
+  if (spec === undefined || host === undefined) return false;
+  const security = scriptedSecurityOf(cluster.securityChanges, name, spec.isOld === true);
+  if (isSame(security, spec.security ?? OPEN_SECURITY)) return true;
+  cluster.nodes.set(name, { ...spec, security });
+  cluster.coverage.hit("secure", host);
+  if (host.state() === "down") return true;
+  host.station.secrets.security = security;
+  host.feed({ kind: "security_changed", security });
+  return true;
+}
+
+function isSame(a: Security, b: Security): boolean {
+  return a.mode === b.mode && a.follows === b.follows && a.keys.join() === b.keys.join();
+}
+
+/**
+ * Applies the last `changeSecurity` action to all servers if any two have incompatible settings, because they could never
+ * converge.
+ */
+export function healSecurity(cluster: SimulatedCluster): void {
+  const last = cluster.securityChanges.at(-1);
+  if (last === undefined) return;
+  const all = [...cluster.nodes.values()].map(({ security = OPEN_SECURITY }) => security);
+  if (all.every((a) => all.every((b) => isCompatible(a, b)))) return;
+  // The operator sets an explicit mode. Only a new server without one follows its peers.
+  const { follows: _, ...explicit } = last;
+  changeSecurity(cluster, { ...explicit, host: "*" });
+}
+
+function isCompatible(a: Security, b: Security): boolean {
+  if (a.mode === "open" || b.mode === "open") return a.mode === b.mode;
+  return a.keys[0] !== undefined && b.keys.includes(a.keys[0]);
+}

@@ -1,0 +1,303 @@
+/**
+ * Ciruela's kernel as the protocol under test: composes servers, uploaders and storage routines in the same way as
+ * production does.
+ */
+import {
+  type Config,
+  DEFAULT_LIMITS,
+  DEFAULT_SETTINGS,
+  type DirectoryConfig,
+  directoryConfig,
+  type KeyRing,
+  type Limits,
+} from "../../../kernel/boundary/config.ts";
+import { ROLLBACK_OFFSET_MS } from "../../../kernel/reconciliation/version.ts";
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import { formatFeaturesHeader } from "../../../kernel/core/features/handshake-header.ts";
+import type { ImageId, MachineId, Now, VPath } from "../../../kernel/core/model/ids.ts";
+import * as node from "../../../kernel/server/dispatch/step.ts";
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import type { FileName } from "../../../kernel/storage/io/syscall-types.ts";
+import { routineFor } from "../../../kernel/storage/request-table.ts";
+import { createHttpHandler } from "../cluster/http-handler.ts";
+import { asLegacyStatusPage, asLegacyDiskRequest, lacksEndpoint } from "../cluster/legacy-server.ts";
+import { renderEndpoint } from "../cluster/status-endpoints.ts";
+import { utf8Encode } from "../../../kernel/core/base/text.ts";
+import * as uploader from "../../../kernel/client/upload/uploader.ts";
+import type { Process, Start } from "../../world/hosts/host-types.ts";
+import { keepListEvents } from "../../scenarios/script/keep-lists.ts";
+import type { UploadObservation } from "../../invariants/black-box/oracle.ts";
+import { readerProcess } from "../clients/reader-process.ts";
+import { makeRecordable } from "../replay/recorded-server.ts";
+import { UNORDERED_FIELDS } from "../../../kernel/server/state/comparison-fields.ts";
+import type { Crypto } from "../../world/determinism/cached-crypto.ts";
+import type { PartialUpload } from "../../world/disk/content/partial-upload.ts";
+import type {
+  ProtocolUnderTest,
+  ClientSpec,
+  RunLookup,
+  NodeSpec,
+  MachineOutput,
+} from "./protocol-interface.ts";
+import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import { OPEN_SECURITY } from "../../../kernel/boundary/security-mode.ts";
+
+/** The kernel with its default limits, as the protocol under test (the "cast"). */
+export const kernelCast: ProtocolUnderTest = kernelProtocolWith({});
+
+/** Returns the kernel protocol with server limits that override those in the script. */
+export function kernelProtocolWith(limits: Partial<Limits>): ProtocolUnderTest {
+  return {
+    speaks: true,
+    node: (spec, start) => nodeProcess(spec, start, { ...DEFAULT_LIMITS, ...spec.limits, ...limits }),
+    client: clientProcess,
+    reader: readerProcess,
+    told: (spec) => [
+      {
+        kind: "config_changed",
+        directories: directoriesOf(spec),
+        ...(spec.settings === undefined ? {} : { settings: spec.settings }),
+      },
+      { kind: "keys_changed", keys: keysOf(spec) },
+    ],
+    observe,
+  };
+}
+
+const KEY_GROUP = "team"; // name of the key group that directories list in `upload-keys`
+/** The threshold for treating a stage as large, lowered so that simulated images can exceed it. */
+const LARGE_BYTES = 40_000;
+const SCAN_CACHE_FILE = "source.digests" as FileName;
+const VERSION_QUERY_MS = 2_000; // the same as in `ciruela upload`
+const INDEX_GC_MS = 20_000; // short enough for the indexes of removed images to be collected within a run
+
+function configOf(spec: NodeSpec, limits: Limits): Config {
+  return {
+    machine: spec.machine as MachineId,
+    hostname: spec.name,
+    port: Number(spec.address.slice(spec.address.lastIndexOf(":") + 1)),
+    directories: directoriesOf(spec),
+    acceptUnlisted: false,
+    features: spec.features,
+    settings: spec.settings ?? DEFAULT_SETTINGS,
+    security: spec.security ?? OPEN_SECURITY,
+    limits:
+      spec.clean === null
+        ? limits
+        : { ...limits, indexCollectMs: Math.min(INDEX_GC_MS, limits.indexCollectMs) },
+  };
+}
+
+function directoriesOf(spec: NodeSpec): readonly DirectoryConfig[] {
+  const otherDirectories = spec.beside ?? [];
+  return [...otherDirectories, ...(spec.isServing ? spec.directories : [])].map(({ key, root }, at) =>
+    directoryConfig({
+      key,
+      root,
+      appendOnly: spec.append,
+      numLevels: spec.levels,
+      uploadKeys: at < otherDirectories.length ? [] : [KEY_GROUP],
+      autoClean: spec.clean !== null,
+      keepListFile: spec.clean?.list === true ? "keep.txt" : null,
+      keepMin: spec.clean?.min ?? 2,
+      keepMax: spec.clean?.max ?? 100,
+      keepRecentMs: spec.clean === null ? 172_800_000 : spec.clean.recent / MILLISECOND,
+    }),
+  );
+}
+
+/**
+ * Builds the key ring: the key `second` may write only where its group is configured, and any other key is a master
+ * key.
+ */
+function keysOf({ keys }: NodeSpec): KeyRing {
+  const permanent = keys.filter(({ until }) => until === null);
+  const team = permanent.filter(({ key }) => key === "second").map(({ publicKey }) => publicKey);
+  return {
+    master: permanent.filter(({ key }) => key !== "second").map(({ publicKey }) => publicKey),
+    named: new Map(team.length === 0 ? [] : [[KEY_GROUP, team]]),
+    ending: keys.flatMap(({ key, publicKey, until, uploads }) =>
+      until === null ? [] : [{ key: publicKey, until, uploads, name: key === "second" ? KEY_GROUP : null }],
+    ),
+  };
+}
+
+function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Process {
+  const state = node.createNode(configOf(spec, limits), seed, now);
+  const context = { db: spec.db, largeBytes: LARGE_BYTES };
+  const unrecorded = {
+    step: (event: Event, at: Now) => node.step(state, event, at),
+    wakeAt: () => node.wakeAt(state),
+  };
+  const { machine, record } = makeRecordable(spec.name, unrecorded, state, UNORDERED_FIELDS);
+  const servePage: NonNullable<Process["page"]> = (path, proof) => {
+    const allowedPath = proof === undefined ? path : node.authorisePageRequest(state, proof, path);
+    const page =
+      allowedPath === null || lacksEndpoint(spec, path) ? null : renderEndpoint(state, allowedPath);
+    if (page === null) return null;
+    return utf8Encode(
+      JSON.stringify(spec.isOld === true && path === "/status/" ? asLegacyStatusPage(page) : page),
+    );
+  };
+  return {
+    machine,
+    record,
+    inspect: () => state,
+    programOf: (request) => routineFor(spec.isOld === true ? asLegacyDiskRequest(request) : request, context),
+    events: [
+      { kind: "keys_changed", keys: keysOf(spec) },
+      ...(spec.space.length === 0 ? [] : [{ kind: "space" as const, places: spec.space }]),
+      ...keepListEvents(spec),
+      { kind: "peers_resolved", peers: spec.peers },
+    ],
+    page: servePage,
+    http: createHttpHandler(state, spec.isOld === true, servePage),
+    security: spec.security ?? OPEN_SECURITY,
+    isReconciling: () => [...state.antiEntropy.inFlight.values()].some(({ undecided }) => undecided === null),
+    listens: "when_ready",
+    offer: formatFeaturesHeader(spec.features),
+    bags: UNORDERED_FIELDS,
+  };
+}
+
+const DUMMY_PATH = "/nowhere/first" as VPath;
+
+/**
+ * Prepends a dummy upload as its own batch. Servers that accept only one path per connection reject the real upload
+ * unless batching works.
+ */
+function withDummyFirstBatch(config: uploader.UploaderConfig): uploader.UploaderConfig {
+  const first = config.uploads.map(
+    ({ source }) => ({ source, path: DUMMY_PATH, mode: "replace", oldImage: null }) as const,
+  );
+  return { ...config, uploads: [...first, ...config.uploads], turnUploads: 1 };
+}
+
+function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process {
+  const { path, mode, to } = spec.upload;
+  const config: uploader.UploaderConfig = {
+    ...uploader.UPLOADER_DEFAULTS,
+    features: spec.features,
+    uploads: [
+      {
+        source: spec.source,
+        path: path as VPath,
+        mode,
+        oldImage: spec.oldImage as ImageId | null,
+        mustHaveFiles: mode === "replace", // like `ciruela upload` without --allow-empty
+        ...(spec.canary === undefined
+          ? {}
+          : {
+              canary: {
+                steps: spec.canary.steps as readonly (readonly MachineId[])[],
+                before: spec.canary.before as ImageId | null,
+              },
+            }),
+        trusted: { keys: [crypto.publicKeyOf(spec.secret)] },
+        ...(spec.known === null ? {} : { known: spec.known as ImageId }),
+        ...(spec.takesBack === undefined ? {} : { signedAt: spec.takesBack + ROLLBACK_OFFSET_MS }),
+        ...(spec.part === null ? {} : { prepared: preparedOf(spec.part, crypto) }),
+      },
+    ],
+    clusters: [{ name: "cluster", entryPoints: to }],
+    confirm: spec.upload.confirm ?? null,
+    lookMs: spec.upload.looks === true ? VERSION_QUERY_MS : 0,
+  };
+  const state = uploader.createUploader(
+    spec.isSecond === true ? withDummyFirstBatch(config) : config,
+    seed,
+    now,
+  );
+  const isOk = (): boolean =>
+    spec.isSecond === true
+      ? !state.failed && state.transfers.at(-1)?.finished?.ok === true
+      : uploader.didUploadsSucceed(state);
+  const clock = (at: Now): Now => (spec.upload.frozen ? { mono: at.mono, wall: now.wall } : at);
+  let image = spec.known as ImageId | null;
+  /** Adds trace events for the signed version and the exit status, because no effect carries that information. */
+  const withTraceEvents = (effect: Effect): readonly Effect[] => {
+    if (effect.kind === "report" && "path" in effect.report && effect.report.path === DUMMY_PATH) return [];
+    if (effect.kind === "report" && effect.report.type === "scanned") image = effect.report.image;
+    if (effect.kind === "stopped")
+      return [{ kind: "trace", mark: "upload_ended", fields: { ok: isOk() } }, effect];
+    if (effect.kind !== "sign" || image === null) return [effect];
+    return [effect, { kind: "trace", mark: "signing", fields: { image, timestamp: effect.timestamp } }];
+  };
+  return {
+    machine: {
+      step: (event, at) => uploader.step(state, event, clock(at)).flatMap(withTraceEvents),
+      wakeAt: () => uploader.wakeAt(state),
+    },
+    inspect: () => state,
+    programOf(request) {
+      const usesScanCache = request.kind === "walk" && spec.upload.caches === true;
+      return routineFor(
+        usesScanCache ? { ...request, shelf: { folder: spec.db, file: SCAN_CACHE_FILE } } : request,
+        {
+          db: spec.db,
+        },
+      );
+    },
+    events: [],
+    listens: "at_once",
+    offer: formatFeaturesHeader(config.features),
+    user: [crypto.publicKeyOf(spec.secret)],
+    sign: (payload) => [crypto.sign(spec.secret, payload)],
+  };
+}
+
+/** Computes the block hashes of a partial upload, which a real client would already have. */
+function preparedOf({ tree, blocks, runs: ranges }: PartialUpload, crypto: Crypto): uploader.PreparedTree {
+  for (const [at, bytes] of blocks.entries())
+    tree.hashes.set(crypto.digestBytes(tree.hashName, bytes), at * 32);
+  return { tree, runs: ranges };
+}
+
+function observe(
+  host: NodeSpec | ClientSpec,
+  seen: MachineOutput,
+  lookup: RunLookup,
+): readonly UploadObservation[] {
+  if (seen.kind === "report") return "upload" in host ? observeReport(host, seen.report, lookup) : [];
+  const { mark, fields } = seen;
+  if ("upload" in host) {
+    if (mark !== "signing") return [];
+    const [timestamp, image] = [Number(fields["timestamp"]), String(fields["image"])];
+    const { before = null, retreat: rollback = 0 } = host.canary ?? {};
+    return [
+      { kind: "signed", upload: host.id, timestamp, image },
+      ...(before === null
+        ? []
+        : [{ kind: "signed" as const, upload: rollback, timestamp: timestamp + 1, image: before }]),
+    ];
+  }
+  const kind = OBSERVATION_BY_TRACE_EVENT.get(mark);
+  if (kind === undefined) return [];
+  const [path, image] = [String(fields["path"]), String(fields["image"])];
+  const ids = lookup.uploadsOf(path, image, Number(fields["timestamp"]));
+  const fresh = mark === "upload_accepted";
+  const exact = mark === "download_started"; // this trace event includes the signature timestamp
+  return ids.map((upload) => ({ kind, upload, host: host.name, fresh, exact }));
+}
+
+/**
+ * Maps trace events to ledger observations. A started download counts as accepted, because it requires a verified
+ * signature and a durable upload record, even if a power cut preceded the response to the client. A finished download
+ * counts as confirmed, because the server announces it to its peers.
+ */
+const OBSERVATION_BY_TRACE_EVENT: ReadonlyMap<string, "accepted" | "acknowledged"> = new Map([
+  ["upload_accepted", "accepted"],
+  ["download_started", "accepted"],
+  ["download_done", "acknowledged"],
+]);
+
+function observeReport(
+  client: ClientSpec,
+  report: UploaderReport,
+  lookup: RunLookup,
+): readonly UploadObservation[] {
+  if (report.type !== "received") return [];
+  const host = lookup.hostOfMachine(report.machine);
+  return host === null ? [] : [{ kind: "acknowledged", upload: client.id, host, hearsay: true }];
+}

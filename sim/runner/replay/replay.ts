@@ -1,0 +1,127 @@
+/**
+ * Replays a server's recording against the current kernel, and compares the effects of each step with the recorded
+ * ones.
+ *
+ * Each snapshot in the recording replaces the replayed state, so a divergence lasts only until the next snapshot.
+ */
+import { DEFAULT_LIMITS, DEFAULT_SETTINGS } from "../../../kernel/boundary/config.ts";
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import type { Now } from "../../../kernel/core/model/ids.ts";
+import { createNode, type NodeState, step } from "../../../kernel/server/dispatch/step.ts";
+import {
+  type RecordedCrash,
+  createRecordingReadState,
+  readItems,
+  hashEffects,
+} from "../../../kernel/server/recording/recording.ts";
+import { OPEN_SECURITY } from "../../../kernel/boundary/security-mode.ts";
+
+/** Returns the chunks of a recording in order. Each call starts again from the beginning. */
+export type RecordingChunks = () => Iterable<Uint8Array>;
+
+export type ReplayedStep = {
+  /** Step number, starting at 1. */
+  readonly number: number;
+  readonly now: Now;
+  readonly event: Event;
+  /** The effects that the current kernel produces. The list is empty if it throws. */
+  readonly effects: readonly Effect[];
+  readonly node: NodeState;
+};
+
+export type ReplayResult = {
+  readonly steps: number;
+  readonly first: Now | null;
+  readonly last: Now | null;
+  /** The error with which the recorded server exited, if any. */
+  readonly ended: RecordedCrash | null;
+  /** True if the recorded server crashed in the middle of its last step. */
+  readonly endedInStep: boolean;
+  /** The error that the current kernel throws, and the step at which it does so. */
+  readonly failed: { readonly error: string; readonly step: number } | null;
+  /** The steps whose effects differ from the recording, up to the first failure. */
+  readonly divergentSteps: readonly number[];
+};
+
+const DIVERGENCES_MAX = 1_000;
+
+export function replay(
+  parts: RecordingChunks,
+  onStep: (step: ReplayedStep) => void = () => {},
+): ReplayResult {
+  const before = createRecordingReadState();
+  const divergentSteps: number[] = [];
+  let node: NodeState | null = null;
+  let steps = 0;
+  let first: Now | null = null;
+  let last: Now | null = null;
+  let ended: RecordedCrash | null = null;
+  let failed: ReplayResult["failed"] = null;
+  let continuedAfterFailure = false;
+  let effects: readonly Effect[] | null = null;
+  for (const part of parts()) {
+    for (const item of readItems(part, before)) {
+      if (item.kind === "ended") ended = { error: item.error, at: item.at };
+      else if (failed !== null) continuedAfterFailure = true;
+      if (failed !== null) continue;
+      if (item.kind === "snapshot") node = upgradeSnapshot(item.node, item.now);
+      if (item.kind === "outcome" && effects !== null) {
+        if (hashEffects(effects) !== item.sum && divergentSteps.length < DIVERGENCES_MAX)
+          divergentSteps.push(steps);
+        effects = null;
+      }
+      if (item.kind !== "event" || node === null) continue;
+      const { event, now } = item;
+      steps += 1;
+      first ??= now;
+      last = now;
+      try {
+        effects = step(node, event, now);
+      } catch (error) {
+        failed = { error: error instanceof Error ? error.message : String(error), step: steps };
+      }
+      onStep({ number: steps, now, event, effects: effects ?? [], node });
+    }
+  }
+  const endedInStep = ended !== null && (effects !== null || (failed !== null && !continuedAfterFailure));
+  return { steps, first, last, ended, endedInStep, failed, divergentSteps };
+}
+
+/** Upgrades a snapshot from an earlier release by giving missing fields their initial values. */
+function upgradeSnapshot(recorded: NodeState, now: Now): NodeState {
+  const node = relocateLegacyFields(recorded);
+  const config = {
+    ...node.config,
+    security: node.config.security ?? OPEN_SECURITY,
+    settings: { ...DEFAULT_SETTINGS, ...node.config.settings },
+    limits: { ...DEFAULT_LIMITS, ...node.config.limits },
+  };
+  const fresh = createNode(config, "", now);
+  const view = { ...fresh.gossip.view, ...node.gossip.view };
+  const restored = { ...node, config, gossip: { ...node.gossip, view } };
+  return withDefaults(fresh, restored) as NodeState;
+}
+
+/** Moves fields that earlier releases stored at the top level of the state into the modules that now own them. */
+function relocateLegacyFields(node: NodeState & Partial<RuntimeState & Pick<TrustState, "keys">>): NodeState {
+  const { prng, operations, keys, ...parts } = node;
+  if (prng === undefined || operations === undefined || keys === undefined) return node;
+  return { ...parts, runtime: { ...parts.runtime, prng, operations }, auth: { ...parts.auth, keys } };
+}
+type RuntimeState = NodeState["runtime"];
+type TrustState = NodeState["auth"];
+
+/** Fills in the fields that only `fresh` has, at the top level and one level down. */
+function withDefaults(fresh: object, restored: object): object {
+  const out: Record<string, unknown> = { ...fresh, ...restored };
+  for (const [name, part] of Object.entries(fresh) as [string, unknown][]) {
+    const own = out[name];
+    if (isPlainObject(part) && isPlainObject(own)) out[name] = { ...part, ...own };
+  }
+  return out;
+}
+
+function isPlainObject(value: unknown): value is object {
+  return typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype;
+}

@@ -1,0 +1,21 @@
+/** Options for running a script: observer callbacks, and switches for determinism checks and benchmarks. */
+import type { TraceFields } from "../../kernel/boundary/log-events.ts";
+import type { Crypto } from "../world/determinism/cached-crypto.ts";
+import type { NetworkFault } from "../world/network/network.ts";
+import type { TraceListener } from "../world/determinism/trace.ts";
+import type { World } from "../world/hosts/world.ts";
+
+export type RunOptions = {
+  readonly crypto?: Crypto;
+  /** Called with the simulated world before the run starts, so that observers can attach to it. */
+  readonly built?: (world: World) => void;
+  /** Called for each trace event, after the oracle has checked it. */
+  readonly marked?: (host: string, mark: string, fields: TraceFields) => void;
+  readonly reader?: TraceListener;
+  /** Called for each message that a network fault affects. `cause` is the ID of the event that sent it. */
+  readonly mishap?: (fault: NetworkFault, cause: number) => void;
+  /** A positive seed that shuffles the order of servers and peer files. The shuffle must not change the run. */
+  readonly shuffle?: number;
+  /** True to count events without hashing them, which speeds up benchmarks but produces no digest. */
+  readonly counted?: boolean;
+};

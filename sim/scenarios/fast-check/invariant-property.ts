@@ -1,0 +1,65 @@
+/**
+ * Exposes the simulator's invariants as a fast-check property: no generated script may violate any of them. The error
+ * message of a counterexample contains the script, which `npm run sim -- replay` accepts unchanged.
+ *
+ *   fc.assert(scriptProperty(kernelCast), { numRuns: 100 });
+ *   fc.assert(fc.property(arbitraryScript({ nodesMax: 3, linesMax: 6, lengthMs: 9_000 }), (script) => {
+ *     assertInvariants(script, kernelCast);
+ *   }));
+ */
+import * as fc from "fast-check";
+import { arbitraryScript, type ScriptBounds } from "./script-arbitrary.ts";
+import { createCrypto, type Crypto } from "../../world/determinism/cached-crypto.ts";
+import { type RunFailure, runScript } from "../../runner/run.ts";
+import { printScript, type Script } from "../script/script.ts";
+import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
+
+export class InvariantViolationError extends Error {
+  readonly script: Script;
+  readonly failure: RunFailure;
+
+  constructor(script: Script, failure: RunFailure) {
+    super(`${failure.detail}\n\n// fails: ${failure.code}\n${printScript(script)}`);
+    this.name = "InvariantViolationError";
+    this.script = script;
+    this.failure = failure;
+  }
+}
+
+/** Runs the script, and throws `InvariantViolationError` if it violates an invariant. */
+export function assertInvariants(script: Script, cast: ProtocolUnderTest, crypto?: Crypto): void {
+  const { failure } = runScript(script, cast, crypto === undefined ? {} : { crypto });
+  if (failure !== null) throw new InvariantViolationError(script, failure);
+}
+
+/**
+ * Returns the property that every script satisfies all invariants. Runs share `crypto`, so that they reuse its cached
+ * digests.
+ */
+export function scriptProperty(
+  cast: ProtocolUnderTest,
+  { bounds, crypto = createCrypto() }: { readonly bounds?: ScriptBounds; readonly crypto?: Crypto } = {},
+): fc.IProperty<[Script]> {
+  return fc.property(arbitraryScript(bounds), (script) => assertInvariants(script, cast, crypto));
+}
+
+export type PropertySearchOptions = {
+  /** Maximum number of scripts to try. */
+  readonly runs: number;
+  /** Seed for fast-check. The same seed generates the same scripts. */
+  readonly seed: number;
+  readonly bounds?: ScriptBounds;
+  readonly crypto?: Crypto;
+};
+
+/** Returns the shrunk failing script with its failure, or null if every script passes. */
+export function findCounterexample(
+  cast: ProtocolUnderTest,
+  { runs, seed, ...more }: PropertySearchOptions,
+): InvariantViolationError | null {
+  const details = fc.check(scriptProperty(cast, more), { numRuns: runs, seed });
+  if (!details.failed) return null;
+  const { errorInstance } = details;
+  if (errorInstance instanceof InvariantViolationError) return errorInstance;
+  throw errorInstance; // a bug in the simulator itself
+}

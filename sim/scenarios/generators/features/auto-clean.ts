@@ -1,0 +1,193 @@
+/**
+ * Generates scenarios with auto-clean. They use retention rules short enough to expire images within a run, keep lists
+ * that change or break, servers that keep everything, and replays of old signatures.
+ */
+import { AUTO_CLEAN_RULES, type AutoCleanRules } from "../../script/retention-rules.ts";
+import { KEEP_LIST_FORMATS } from "../../script/keep-lists.ts";
+import {
+  type GeneratorContext,
+  generatorFor,
+  type RandomHelpers,
+  type ScenarioContext,
+} from "../generator-context.ts";
+import { FIRST_UPLOAD_MICROS } from "../workload/uploads.ts";
+import { MILLISECOND, SECOND } from "../../../world/hosts/timeline.ts";
+
+const DAY_SECONDS = 86_400;
+const CRASH_KINDS = ["weak", "ordered", "kept"];
+export const AUTO_CLEAN_ONE_IN = 8; // One in this many runs enables auto-clean.
+
+export function randomAutoCleanRules({ below, pick, chance }: RandomHelpers): AutoCleanRules {
+  const min = 1 + below(2);
+  return { min, max: pick([min, 2, 100]), recent: pick([1, 1, 2, 5, 30]) * SECOND, list: chance(2, 3) };
+}
+
+export function addAutoClean(original: ScenarioContext, rules: AutoCleanRules): void {
+  const scenario = { ...original, paths: [...new Set(original.paths)] };
+  const generator = generatorFor(scenario, "clean", "more");
+  const { add, servers, uploads, paths, pick, below, chance, ms, randomTime } = generator;
+  const defaults = { old: null, key: "known" } as const;
+  // Replay an upload with its original timestamp or an earlier one. If the image has been removed, it must not come
+  // back.
+  for (let nth = 1 + below(2); nth > 0; nth--) {
+    const { at, verb } = pick(uploads);
+    const later = at + (8 + below(22)) * SECOND;
+    const skew = verb.skew - (later - at) - below(2) * SECOND;
+    add(later, { ...verb, ...defaults, client: `c${70 + nth}`, skew, to: [pick(servers)] });
+  }
+  // Roll back to an earlier version before the next retention check. The rollback must not reset the image's age.
+  const last = Math.max(...uploads.map(({ at }) => at));
+  const earlier = uploads.filter(({ at }) => at < last);
+  if (earlier.length > 0 && chance(2, 3)) {
+    const { verb } = pick(earlier);
+    add(last + ms(300, 6_000), { ...verb, ...defaults, client: "c78" });
+  }
+  // Upload an image late in the run, when the other images have already expired.
+  if (chance(1, 2)) {
+    const { verb } = pick(uploads);
+    add((15 + below(12)) * SECOND, { ...verb, ...defaults, client: "c79" });
+  }
+  if (rules.list)
+    for (let nth = 1 + below(3); nth > 0; nth--) add(randomTime(), randomKeepLine(generator, paths));
+  for (const host of servers) add((24 + below(8)) * SECOND, `look ${host}`);
+  if (scenario.isFaultFree) return;
+  if (chance(1, 4))
+    add(
+      0,
+      `config ${pick(servers)} clean=${chance(1, 2) ? "no" : AUTO_CLEAN_RULES.print(randomAutoCleanRules(generator))}`,
+    );
+  addLongAbsence(generatorFor(scenario, "clean", "away"));
+  addRuleChanges(generatorFor(scenario, "clean", "changes"), rules);
+  if (rules.list) addLateKeepEntry(generatorFor(scenario, "clean", "listed"));
+  // Crash a server around its second or third retention check.
+  if (chance(1, 2)) {
+    const [host, at] = [pick(servers), (19 + 10 * below(2)) * SECOND + ms(0, 2_500)];
+    add(at, `crash ${host} disk=${pick(CRASH_KINDS)}`);
+    add(at + ms(0, 2_000), `start ${host}`);
+    // Replay an old upload after the restart. If the server removed that image earlier, it must remember the removal.
+    const [{ at: signedAt, verb }, replayAt] = [pick(uploads), at + ms(2_000, 3_000)];
+    if (chance(1, 2))
+      add(replayAt, {
+        ...verb,
+        ...defaults,
+        skew: verb.skew - (replayAt - signedAt),
+        client: "c75",
+        to: [host],
+      });
+  }
+  // Fail the disk during a removal, after the tree has been hidden. The failure may last until the next start.
+  if (chance(1, 2)) {
+    const host = pick(servers);
+    const when = `when ${host} removing call=rename:2`;
+    add(
+      FIRST_UPLOAD_MICROS,
+      `${when} fail ${host} ${pick(["sync", "unlink", "*"])} io count=${pick([1, 2, 3, 1_000])}`,
+    );
+    if (chance(1, 2))
+      add(
+        FIRST_UPLOAD_MICROS,
+        `${when} crash ${host} disk=${pick(CRASH_KINDS)}`,
+        `${when} +1s start ${host}`,
+      );
+  }
+  // Crash between the steps of a removal, at or near the rename of the floor or of the image.
+  if (chance(1, 3)) {
+    const [host, call] = [pick(servers), chance(1, 2) ? `rename:${1 + below(2)}` : `*:${12 + below(14)}`];
+    const when = `when ${host} removing nth=${1 + below(2)} call=${call}`;
+    add(FIRST_UPLOAD_MICROS, `${when} crash ${host} disk=${pick(CRASH_KINDS)}`, `${when} +1s start ${host}`);
+  }
+}
+
+/** Adds a removed image to the keep list, so that it must be fetched again from a server that still has it. */
+function addLateKeepEntry({ add, servers, paths, pickMany, below, chance }: GeneratorContext): void {
+  if (!chance(1, 4)) return;
+  const [host = "n1", other = "n2"] = pickMany(servers, 2);
+  const at = (22 + below(10)) * SECOND;
+  add(0, `config ${other} clean=no`);
+  add(at, `keep ${host} ${paths.join()}`);
+  add(at + (6 + below(4)) * SECOND, `restart ${host}`);
+}
+
+/**
+ * Changes the keep list or the rules while one removal is running and others are queued, and grows a keep list step by
+ * step.
+ */
+function addRuleChanges(generator: GeneratorContext, rules: AutoCleanRules): void {
+  const { add, servers, uploads, paths, pick, below, chance } = generator;
+  if (!chance(1, 2)) return;
+  // Upload more images than a server removes concurrently.
+  const { verb } = pick(uploads);
+  const base = verb.path.slice(0, verb.path.lastIndexOf("/"));
+  const small = { ...verb, files: 0, bytes: 1, old: null, skew: 0, key: "known" } as const;
+  for (let nth = 1; nth <= 7; nth++)
+    add(FIRST_UPLOAD_MICROS + nth * 20 * MILLISECOND, {
+      ...small,
+      client: `c${40 + nth}`,
+      path: `${base}/w${nth}`,
+      content: 400 + nth,
+    });
+  const host = pick(servers);
+  const when = `when ${host} removing`;
+  // Crash during a removal, and fail the disk when the next start tries to finish it.
+  if (chance(1, 3)) {
+    const actions = [`crash ${host} disk=kept`, `fail ${host} unlink io count=1000`, `+1s start ${host}`];
+    return add(FIRST_UPLOAD_MICROS, ...actions.map((action) => `${when} call=rename:1 ${action}`));
+  }
+  // Fail the disk at the first step of a removal, or after the last step.
+  if (chance(1, 2)) {
+    const last = `${when} call=unlink:${1 + below(2)} fail ${host} sync io`;
+    add(FIRST_UPLOAD_MICROS, chance(1, 2) ? `${when} fail ${host} rename io` : last);
+  }
+  if (chance(1, 3)) {
+    add(
+      FIRST_UPLOAD_MICROS,
+      `${when} reload ${host} clean=${AUTO_CLEAN_RULES.print(randomAutoCleanRules(generator))}`,
+    );
+    add(FIRST_UPLOAD_MICROS, `${when} +3s reload ${host} clean=${AUTO_CLEAN_RULES.print(rules)}`);
+  }
+  if (!rules.list || chance(1, 3)) return;
+  add(FIRST_UPLOAD_MICROS, `${when} ${randomKeepLine(generator, paths, host)}`);
+  const [at, format] = [(4 + below(12)) * SECOND, pick(KEEP_LIST_FORMATS)];
+  for (const nth of [1, 2, 3])
+    add(at + nth * SECOND, `keep ${host} ${paths.slice(0, nth).join()} as=${format}`);
+  // Truncate the last name in the keep list, so that the remainder is the name of another image.
+  add(FIRST_UPLOAD_MICROS, { ...small, client: "c48", path: `${base}/w1x`, content: 408 });
+  add(at + 4 * SECOND, `keep ${host} ${base}/w1x`);
+  add(at + 5 * SECOND, `keep ${host} ${base}/w1x as=cut`);
+}
+
+/** Restarts a server with its clock more than a month ahead, and runs long enough for two retention checks. */
+function addLongAbsence({ add, servers, pick, below, chance }: GeneratorContext): void {
+  if (!chance(1, 6)) return;
+  const [host, at] = [pick(servers), (8 + below(8)) * SECOND];
+  add(at, `crash ${host} disk=kept`);
+  add(at + SECOND, `clock ${host} step=+${(31 + below(400)) * DAY_SECONDS}s`);
+  add(at + 2 * SECOND, `start ${host}`);
+  add(at + 30 * SECOND, { kind: "run" });
+}
+
+/**
+ * Uploads newer images late in a long run, so that retained images are removed while stale duplicate packets are
+ * arriving.
+ */
+export function addLateRemovals({ add, servers, uploads, pick }: GeneratorContext, at: number): void {
+  const host = pick(servers);
+  for (const nth of [1, 2]) {
+    const { verb } = pick(uploads);
+    const path = `${verb.path.slice(0, verb.path.lastIndexOf("/"))}/late${nth}`;
+    const client = `c${75 + nth}`;
+    add(at, { ...verb, client, path, content: 75 + nth, mode: "append", skew: 0, old: null, key: "known" });
+  }
+  add(at, `when ${host} removing hang ${host} * for=3s`);
+}
+
+/** Returns a random `keep` line. If `host` is omitted, the line applies to a random server or to all servers. */
+export function randomKeepLine(
+  { servers, pick, pickMany, below, chance }: GeneratorContext,
+  paths: readonly string[],
+  host?: string,
+): string {
+  const randomHost = chance(1, 3) ? "*" : pick(servers);
+  const names = pickMany(paths, below(Math.min(3, paths.length) + 1)).join() || "none";
+  return `keep ${host ?? randomHost} ${chance(1, 3) ? "broken" : `${names} as=${pick(KEEP_LIST_FORMATS)}`}`;
+}

@@ -1,0 +1,84 @@
+/**
+ * Randomly overrides kernel limits with small or large values, like FoundationDB's knobs. Behaviour that normally needs
+ * a large load or several minutes then occurs within seconds. The overrides are part of the script, so shrinking and
+ * replay preserve them.
+ *
+ * The values must not invalidate the oracles' assumptions. We never override limits that are guarantees themselves
+ * (`futureSkewMs`, `sourceLostMs`, `silentAfterMs`, `silentAsksMax`, `retryMs`), or that matter only in larger clusters
+ * (`peersMax`, `quietFanout`).
+ */
+import { DEFAULT_LIMITS, type Limits } from "../../../../kernel/boundary/config.ts";
+import { randomBelow, chance, type Prng } from "../../../../kernel/core/base/prng.ts";
+
+export type LimitOverrides = Readonly<Partial<Record<keyof Limits, number>>>;
+
+export const LIMIT_NAMES = Object.keys(DEFAULT_LIMITS) as readonly (keyof Limits)[];
+/** The largest time or size that a script may set as a limit. */
+export const LIMIT_MAX = 1e12;
+
+const OVERRIDE_VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
+  gossipIntervalMs: [500, 2_000],
+  gossipFanout: [2, 8],
+  quietAfterMs: [1_000, 60_000],
+  packetBytesMax: [700],
+  configListMax: [1],
+  recordPathsMax: [4],
+  recordExpiryMs: [20_000],
+  identityAskMs: [1_000],
+  identityAsksMax: [1],
+  configSyncIntervalMs: [100, 5_000],
+  containedMs: [5_000],
+  longListingEntries: [1, 2],
+  listingIntervalMs: [30_000],
+  silenceMs: [3_000],
+  downloadsInflightMax: [4, 200],
+  downloadsPerBaseMax: [2, 20],
+  blocksInflightMax: [1, 3, 1_000],
+  blocksOfAllMax: [1, 8],
+  blocksPerSourceMax: [1, 4],
+  blocksTogether: [1, 64],
+  longRequestMs: [1_000],
+  longInflightMax: [0, 100],
+  longRequestsMin: [1],
+  followBlocksMin: [0, 3],
+  movedBytesMin: [1, 70_000],
+  sampledAfterBytes: [1, 20_000],
+  sourcesMax: [2, 4], // Half of the block sources are reserved for clients.
+  requestMs: [4_000],
+  indexFetchMs: [20_000],
+  retryMsMax: [5_000],
+  dialsPerSecond: [3],
+  indexCollectMs: [5_000, 20_000],
+  scrubAfterMs: [3_000],
+  scrubEveryMs: [5_000],
+  scrubBlocks: [1, 10_000],
+  readAtOnceBlocks: [0],
+  oldTreeGraceMs: [1],
+  abandonMs: [60_000],
+  pendingUploadsMax: [32],
+  watchesPerConnMax: [1],
+  requestsPerConnMax: [40], // A reading client keeps 32 requests in flight.
+  indexCacheBytesMax: [1, 2_000],
+  downloadIndexBytesMax: [1],
+  baseDirsInPacketMax: [1, 2],
+  spareEntriesMin: [1, 4],
+};
+
+const OVERRIDE_ONE_IN = 5; // In a run with overrides, each limit is overridden with a probability of one in this many.
+
+export function randomLimitOverrides(stream: Prng): LimitOverrides {
+  const overrides: Partial<Record<keyof Limits, number>> = {};
+  for (const name of LIMIT_NAMES) {
+    const values = OVERRIDE_VALUES[name] ?? [];
+    if (values.length > 0 && chance(stream, 1, OVERRIDE_ONE_IN))
+      overrides[name] = values[randomBelow(stream, values.length)] ?? 0;
+  }
+  return overrides;
+}
+
+/** Formats overrides like `gossipFanout=2 blocksTogether=1`, in the order of `DEFAULT_LIMITS`. */
+export function printLimitOverrides(overrides: LimitOverrides): string {
+  return LIMIT_NAMES.flatMap((name) =>
+    overrides[name] === undefined ? [] : [`${name}=${overrides[name]}`],
+  ).join(" ");
+}

@@ -1,0 +1,26 @@
+/** Forks a script: keeps its lines up to a given time, and replaces the rest with a different continuation. */
+import { generateScript } from "./generate-scenario.ts";
+import type { Line, Script } from "../script/script.ts";
+
+/** Verbs that are not taken from the other seed, because they define the workload and the servers' configuration. */
+const FIXED_VERBS: ReadonlySet<Line["verb"]["kind"]> = new Set(["upload", "config"]);
+
+/** Returns the script's lines before `at` (in virtual microseconds), followed by `lines`. */
+export function withContinuation(script: Script, at: number, lines: readonly Line[]): Script {
+  const past = script.lines.filter((line) => line.at < at);
+  return { ...script, lines: [...past, ...lines].toSorted((a, b) => a.at - b.at) };
+}
+
+/**
+ * Returns the script's lines before `at`, its later uploads, and the faults of another seed shifted by `at`.
+ *
+ * The run is identical up to `at`, because its random decisions still use the original seed.
+ */
+export function withGeneratedContinuation(script: Script, at: number, seed: number): Script {
+  const uploads = script.lines.filter((line) => line.at >= at && line.verb.kind === "upload");
+  const generated = generateScript(seed, script.cluster.nodes).lines.filter(
+    ({ verb }) => !FIXED_VERBS.has(verb.kind),
+  );
+  const faults = generated.map((line) => ({ ...line, at: at + line.at }));
+  return withContinuation(script, at, [...uploads, ...faults]);
+}

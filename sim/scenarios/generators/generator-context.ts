@@ -1,0 +1,109 @@
+/**
+ * The context that all fault generators share: the scenario so far, and random helpers that draw from one stream.
+ * Generators add faults as lines of script text.
+ */
+import { randomBelow, chance, type Prng, sample, shuffle } from "../../../kernel/core/base/prng.ts";
+import { WordCursor } from "../script/word-parsers.ts";
+import { parseVerb, type UploadVerb, type Verb, VERBS } from "../script/script.ts";
+import { MILLISECOND } from "../../world/hosts/timeline.ts";
+
+/** The scenario that is being generated. `draw` returns the random stream for a named decision. */
+export type ScenarioContext = {
+  readonly draw: (...identity: readonly string[]) => Prng;
+  readonly servers: readonly string[];
+  /**
+   * The only server whose data is lost or corrupted. If every copy were destroyed, there would be nothing left to
+   * check.
+   */
+  readonly victim: string;
+  /** The initial uploads, which are generated before any fault. */
+  readonly uploads: readonly { readonly at: number; readonly verb: UploadVerb }[];
+  readonly paths: readonly string[];
+  /** Start times of the initial uploads, in microseconds. */
+  readonly uploadTimes: readonly number[];
+  readonly levels: number;
+  readonly append: boolean;
+  /** True if the cluster has auto-clean enabled. */
+  readonly hasAutoClean: boolean;
+  /** True if the scenario must contain no faults. */
+  readonly isFaultFree: boolean;
+  /** Adds lines to the script at the time `at`, in microseconds. */
+  readonly add: (at: number, ...lines: readonly (Verb | string)[]) => void;
+  readonly randomTime: (stream: Prng) => number;
+  readonly randomDuration: (stream: Prng) => number;
+};
+
+export type RandomHelpers = {
+  readonly below: (bound: number) => number;
+  readonly chance: (hits: number, outOf: number) => boolean;
+  readonly pick: <const T>(items: readonly T[]) => T;
+  readonly pickMany: <T>(items: readonly T[], count: number) => readonly T[];
+  readonly shuffled: <T>(items: readonly T[]) => readonly T[];
+  /** Returns a random duration of `minMs` to `least + more` milliseconds (exclusive), expressed in microseconds. */
+  readonly ms: (minMs: number, spreadMs: number) => number;
+};
+
+export type GeneratorContext = Omit<ScenarioContext, "randomTime" | "randomDuration"> &
+  RandomHelpers & {
+    /** These two functions return a random start time and a random duration for a fault, in microseconds. */
+    readonly randomTime: () => number;
+    readonly randomDuration: () => number;
+  };
+
+/** The random helpers that a scenario template can use. */
+export type TemplateRandom = {
+  /** Returns the prefix `at TIME` of a script line, with a small random delay added to `ms`. */
+  readonly at: (ms: number) => string;
+  readonly below: (bound: number) => number;
+  readonly pick: (...words: readonly string[]) => string;
+};
+
+/** An entry in a fault table. One in `oneIn` runs has the fault, with a random `host` and time `at`. */
+export type FaultGenerator<Extra = object> = {
+  readonly oneIn: number;
+  readonly lines: (dice: GeneratorContext & Extra & { readonly host: string; readonly at: number }) => void;
+};
+
+export function defineFault<Extra>(
+  oneIn: number,
+  lines: FaultGenerator<Extra>["lines"],
+): FaultGenerator<Extra> {
+  return { oneIn, lines };
+}
+
+export function generatorFor(scenario: ScenarioContext, ...identity: readonly string[]): GeneratorContext {
+  const stream = scenario.draw(...identity);
+  return {
+    ...scenario,
+    ...randomHelpersOf(stream),
+    randomTime: () => scenario.randomTime(stream),
+    randomDuration: () => scenario.randomDuration(stream),
+  };
+}
+
+export function randomHelpersOf(stream: Prng): RandomHelpers {
+  return {
+    below: (bound) => randomBelow(stream, bound),
+    chance: (hits, outOf) => chance(stream, hits, outOf),
+    pick: (items) => pickOne(stream, items),
+    pickMany: (items, count) => sample(stream, items, count),
+    shuffled: (items) => shuffle(stream, items),
+    ms: (minMs, spreadMs) => (minMs + randomBelow(stream, spreadMs)) * MILLISECOND,
+  };
+}
+
+export function pickOne<T>(stream: Prng, items: readonly T[]): T {
+  return items[randomBelow(stream, items.length)] as T;
+}
+
+/** Parses one verb. Throws on a syntax error, which indicates a bug in a generator. */
+export function parseVerbText(text: string): Verb {
+  const words = new WordCursor(text);
+  const verb = parseVerb(words, VERBS);
+  words.end();
+  return verb;
+}
+
+export function yesNo(value: boolean): string {
+  return value ? "yes" : "no";
+}

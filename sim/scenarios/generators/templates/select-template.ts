@@ -1,0 +1,80 @@
+/**
+ * Decides which seeds use a scenario template, and which template each one uses. About half of these runs also get a
+ * lossy network.
+ */
+import { assert } from "../../../../kernel/core/base/assert.ts";
+import { randomBelow, chance, keyedPrng } from "../../../../kernel/core/base/prng.ts";
+import { parseScript } from "../../script/parse-script.ts";
+import type { Script } from "../../script/script.ts";
+import type { TemplateRandom } from "../generator-context.ts";
+import { canaryReleaseTemplate } from "./canary-release.ts";
+import * as singleFeature from "./single-feature.ts";
+import { featureMixTemplate } from "./feature-mix.ts";
+import { faultPairsTemplate } from "./fault-pairs.ts";
+import { RARE_EVENT_TEMPLATES } from "./rare-events.ts";
+import { changedEnvironmentTemplate } from "./changed-environment.ts";
+import { incrementalUpdatesTemplate } from "./incremental-updates.ts";
+
+type ScenarioTemplate = (random: TemplateRandom) => string;
+
+/** The templates that are selected by weight, each with its relative share of the seeds. */
+const WEIGHTED_TEMPLATES = {
+  pairs: [faultPairsTemplate, 12],
+  world: [changedEnvironmentTemplate, 7],
+  versions: [singleFeature.retainedVersionsTemplate, 2],
+  rules: [singleFeature.ruleChangesTemplate, 2],
+  cleaning: [singleFeature.autoCleanTemplate, 2],
+  lines: [singleFeature.brokenConnectionsTemplate, 2],
+  trouble: [singleFeature.lastingProblemTemplate, 2],
+  reading: [singleFeature.readersTemplate, 2],
+  damage: [singleFeature.corruptionTemplate, 2],
+  missed: [singleFeature.catchUpTemplate, 1],
+  closed: [singleFeature.closedClusterTemplate, 2],
+  client: [singleFeature.waitingClientTemplate, 1],
+  room: [singleFeature.lowDiskSpaceTemplate, 1],
+  last: [singleFeature.finalSignatureTemplate, 1],
+} as const satisfies Readonly<Record<string, readonly [ScenarioTemplate, share: number]>>;
+
+const TEMPLATES_BY_SHARE = Object.values(WEIGHTED_TEMPLATES).flatMap(([template, share]) =>
+  Array.from({ length: share }, () => template),
+);
+/** Templates that never get a lossy network, because their checkers account only for the template's own faults. */
+const LOSSLESS_TEMPLATES = [singleFeature.brokenConnectionsTemplate, singleFeature.lastingProblemTemplate];
+
+/** Seeds are assigned in rounds of twelve, and a seed's slot in its round decides how it is generated. */
+const SLOTS_PER_ROUND = 12;
+const WEIGHTED_SLOTS = [0, 2, 3, 6];
+const RARE_EVENT_SLOT = 4;
+const DEDICATED_SLOTS: Readonly<Record<number, ScenarioTemplate>> = {
+  8: canaryReleaseTemplate,
+  9: featureMixTemplate,
+  10: featureMixTemplate,
+  11: incrementalUpdatesTemplate,
+};
+/** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
+const GOLDEN_RATIO = 0x9e3779b9;
+
+function templateAt(round: number, slot: number): ScenarioTemplate | undefined {
+  if (slot === RARE_EVENT_SLOT) return RARE_EVENT_TEMPLATES[round % RARE_EVENT_TEMPLATES.length];
+  if (!WEIGHTED_SLOTS.includes(slot)) return DEDICATED_SLOTS[slot];
+  const spread = Math.imul(round * WEIGHTED_SLOTS.length + WEIGHTED_SLOTS.indexOf(slot), GOLDEN_RATIO) >>> 0;
+  return TEMPLATES_BY_SHARE[Math.floor((spread * TEMPLATES_BY_SHARE.length) / 2 ** 32)];
+}
+
+/** Returns the script from this seed's template, or null if the seed uses no template. */
+export function templateScriptOf(seed: number): Script | null {
+  const template = templateAt(Math.floor(seed / SLOTS_PER_ROUND), seed % SLOTS_PER_ROUND);
+  if (template === undefined) return null;
+  const stream = keyedPrng(seed, "story");
+  const isLossless = chance(stream, 1, 2) || LOSSLESS_TEMPLATES.includes(template);
+  const text = template({
+    at: (ms) => `at ${ms + randomBelow(stream, 50)}ms`,
+    below: (bound) => randomBelow(stream, bound),
+    pick: (...words) => words[randomBelow(stream, words.length)] ?? "",
+  });
+  const parsed = parseScript(
+    `seed ${seed}\n${text}${isLossless ? "" : "\nat 1s link *>* loss=3/100 dup=5/100 late=500ms"}`,
+  );
+  assert(parsed.ok, "a template produces a valid script");
+  return { ...parsed.script, lines: parsed.script.lines.toSorted((a, b) => a.at - b.at) };
+}

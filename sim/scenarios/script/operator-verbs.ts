@@ -1,0 +1,167 @@
+/**
+ * Script verbs for routine events in a server's life, such as configuration changes and a disk filling up.
+ * `runner/faults/operator-actions.ts` implements them.
+ */
+import { SECURITY_MODES } from "../../../kernel/boundary/security-mode.ts";
+import {
+  withValidation,
+  flagOption,
+  defineGrammar,
+  keyword,
+  requiredOption,
+  optionalOption,
+  type GrammarElement,
+  defaultedOption,
+  type VerbsOf,
+  positional,
+} from "./line-grammar.ts";
+import {
+  failSyntax,
+  HOST,
+  listOf,
+  oneOf,
+  orKeyword,
+  parseTime,
+  PATH,
+  HOST_PATTERN,
+  matchingWord,
+  TIME,
+  integerWord,
+  YES_NO,
+} from "./word-parsers.ts";
+import { AUTO_CLEAN_RULES } from "./retention-rules.ts";
+
+/** The two disks of a server: `images` holds images and stages, and `indexes` holds the database. */
+export const DISK_LOCATIONS = ["images", "indexes"] as const;
+export type DiskLocation = (typeof DISK_LOCATIONS)[number];
+
+/** The signing keys of clients. By default, `known` and `second` may upload everywhere, and `stranger` nowhere. */
+export const SIGNING_KEYS = ["known", "second", "stranger"] as const;
+export type SigningKey = (typeof SIGNING_KEYS)[number];
+
+/** The validity of a key. A number is its expiry time, in microseconds since the start of the run. */
+export type KeyValidity = "yes" | "no" | "retired" | number;
+
+/** How a host name resolves: to the server's address, to an IPv6 address as well, or to nothing. */
+const NAME_RESOLUTIONS = ["one", "both", "none"] as const;
+export type NameResolution = (typeof NAME_RESOLUTIONS)[number];
+
+export const hostArg = positional("host", HOST, "a host");
+export const hostOrAllArg = positional("host", HOST_PATTERN, "a host");
+export const locationArg = positional("place", oneOf(DISK_LOCATIONS), "a location");
+export const durationOption = requiredOption("for as lasting", TIME);
+/** Options that override a directory's configuration. Null keeps the current value, or the cluster's default. */
+export const appendOption = defaultedOption("append", YES_NO, null);
+export const levelsOption = defaultedOption("levels", integerWord(1, 16), null);
+export const cleanOption = defaultedOption("clean", orKeyword(AUTO_CLEAN_RULES, "no", "no"), null);
+
+const keyValidityArg: GrammarElement<{ key: SigningKey; term: KeyValidity }> = {
+  usage: "KEY=yes|no|retired|TIME",
+  parse(words) {
+    const [key = "", term = "", extra] = words.take("a key like second=no").split("=");
+    if (extra !== undefined) return failSyntax("a key can have only one expiry");
+    return {
+      key: oneOf(SIGNING_KEYS).parse(key),
+      term: parseTime(term) ?? oneOf(["yes", "no", "retired"]).parse(term),
+    };
+  },
+  print: ({ key, term }) => [`${key}=${typeof term === "number" ? TIME.print(term) : term}`],
+};
+
+const nameResolutionArg: GrammarElement<{ name: string; leads: NameResolution }> = {
+  usage: "HOST=one|both|none",
+  parse(words) {
+    const [name = "", leads = ""] = words.take("a name like n2=both").split("=");
+    return { name: HOST.parse(name), leads: oneOf(NAME_RESOLUTIONS).parse(leads) };
+  },
+  print: ({ name, leads }) => [`${name}=${leads}`],
+};
+
+export const OPERATOR_VERBS = {
+  reload: defineGrammar(
+    "reloads the server's configuration with these changes",
+    hostArg,
+    defaultedOption("directory", YES_NO, null, "whether the base directory is configured"),
+    appendOption,
+    levelsOption,
+    cleanOption,
+    optionalOption("hooks", YES_NO, "whether the server runs the cluster's hooks"),
+    optionalOption("versions", integerWord(0, 100), "number of previous versions retained per path"),
+    optionalOption(
+      "readers",
+      YES_NO,
+      "whether users of a closed cluster may read the directory; they can still upload",
+    ),
+    flagOption("moved as isMoved", "the base directory moves to another location, with its images"),
+    flagOption("broken as isBroken", "the configuration is unreadable, so the server keeps the previous one"),
+  ),
+  keys: defineGrammar(
+    "adds, removes, retires or sets the expiry of a deploy key; `*` includes servers that join later",
+    hostOrAllArg,
+    keyValidityArg,
+  ),
+  put: defineGrammar(
+    "another program creates a directory at an image's path",
+    hostArg,
+    keyword("images", "a path is valid only with `images`"),
+    positional("path", PATH, "a path"),
+  ),
+  mount: defineGrammar(
+    "an operator mounts a volume on a directory or file of an image, or of a hidden tree; a power cut unmounts it",
+    hostArg,
+    positional("tree", oneOf(["visible", "hidden"]), "a kind of tree"),
+    requiredOption("nth", integerWord(0, 1e6)),
+    flagOption("bind as isBind", "a bind mount, with the same device number as the disk"),
+    flagOption("readonly as isReadOnly", "the volume is read-only"),
+  ),
+  unmount: defineGrammar("unmounts all of the server's volumes", hostArg),
+  space: defineGrammar(
+    "sets the free MiB on a 100 GiB disk; `indexes` is the database disk",
+    hostArg,
+    locationArg,
+    requiredOption("free", integerWord(0, 100_000)),
+  ),
+  look: defineGrammar("an operator reads the server's status endpoints", hostArg),
+  record: defineGrammar("records the server's next steps and checks that a replay reproduces them", hostArg),
+  speak: defineGrammar(
+    "the server sends datagrams from another of its addresses; 0 is the listed address",
+    hostArg,
+    requiredOption("from as address", integerWord(0, 9)),
+  ),
+  names: defineGrammar(
+    "a name in the peer file resolves to the server, to an IPv6 address as well, or to nothing",
+    hostArg,
+    nameResolutionArg,
+  ),
+  secure: withValidation(
+    defineGrammar(
+      "sets the security mode and cluster keys; a line without a time applies before any server starts",
+      hostOrAllArg,
+      positional("mode", oneOf(SECURITY_MODES), "a mode"),
+      defaultedOption(
+        "keys",
+        listOf(matchingWord("KEY", /^K\d$/, "key like K1")),
+        [],
+        "all keys are accepted, and the first one encrypts",
+      ),
+      flagOption("follows", "a new server with no configured mode, which adopts the mode of its peers"),
+    ),
+    ({ mode, keys, follows }) => {
+      if ((mode === "open") !== (keys.length === 0))
+        return "mixed and closed require keys, and open takes none";
+      return follows === true && mode !== "mixed" ? "follows= requires the mode mixed" : null;
+    },
+  ),
+  deceive: defineGrammar(
+    "another host records the server's datagrams and replays them with changes",
+    hostArg,
+    durationOption,
+  ),
+};
+
+export type OperatorVerb = VerbsOf<typeof OPERATOR_VERBS>;
+export type SecureVerb = Extract<OperatorVerb, { kind: "secure" }>;
+
+export function isOperatorVerb(verb: { readonly kind: string }): verb is OperatorVerb {
+  return Object.hasOwn(OPERATOR_VERBS, verb.kind);
+}

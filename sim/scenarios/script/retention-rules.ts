@@ -1,0 +1,28 @@
+/** The script notation for a directory's auto-clean rules. */
+import { failSyntax, TIME, integerWord, type WordType } from "./word-parsers.ts";
+
+export type AutoCleanRules = {
+  /** Number of newest images that are always kept. */
+  readonly min: number;
+  /** Maximum number of images that are kept because they are at most `recent` microseconds old. */
+  readonly max: number;
+  readonly recent: number;
+  /** True if the directory has a keep list. Images on that list are never removed. */
+  readonly list: boolean;
+};
+
+export const AUTO_CLEAN_RULES: WordType<AutoCleanRules> = {
+  usage: "MIN,MAX,RECENT[,list]",
+  parse(word) {
+    const [min = "", max = "", recent = "", list, extra] = word.split(",");
+    if (extra !== undefined || (list !== undefined && list !== "list"))
+      failSyntax(`${word} is not a rule like 1,100,20s or 1,100,20s,list`);
+    return {
+      min: integerWord(1, 1e6).parse(min),
+      max: integerWord(0, 1e6).parse(max),
+      recent: TIME.parse(recent),
+      list: list !== undefined,
+    };
+  },
+  print: ({ min, max, recent, list }) => `${min},${max},${TIME.print(recent)}${list ? ",list" : ""}`,
+};

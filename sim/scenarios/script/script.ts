@@ -1,0 +1,617 @@
+/**
+ * The script language. A script describes a cluster and a list of timed actions, one per line. Scenario generators and
+ * property tests produce scripts, the shrinker edits them, and people read them. `printScript` and `parseScript` are
+ * inverses.
+ *
+ * Each verb is declared once, in the tables below, from which its type, parser, printer and help
+ * (`npm run sim -- verbs`) are derived. `faults/perform-action.ts` implements the verbs. Times are whole microseconds.
+ *
+ * The field names of scripts and verbs are visible to user-defined protocols (`--cast`), so they must not change. In
+ * these names, "deed" means an action.
+ */
+import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
+import { FEATURES, type Features } from "../../../kernel/core/features/feature.ts";
+import type { CrashModel } from "../../world/disk/disk.ts";
+import { TRAFFIC_KINDS } from "../../world/network/network.ts";
+import { type LimitOverrides, LIMIT_MAX, LIMIT_NAMES } from "../generators/features/limit-overrides.ts";
+import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import {
+  printedOption,
+  flagOption,
+  type LineGrammar,
+  defineGrammar,
+  keyword,
+  type FieldsOf,
+  requiredOption,
+  optionalOption,
+  type GrammarElement,
+  defaultedOption,
+  type VerbsOf,
+  positional,
+} from "./line-grammar.ts";
+import { HOOK_OPTIONS } from "./hook-rules.ts";
+import { KEEP_LIST_FORMATS } from "./keep-lists.ts";
+import {
+  appendOption,
+  cleanOption,
+  hostArg,
+  hostOrAllArg,
+  durationOption,
+  levelsOption,
+  OPERATOR_VERBS,
+  type DiskLocation,
+  locationArg,
+  DISK_LOCATIONS,
+  SIGNING_KEYS,
+} from "./operator-verbs.ts";
+import {
+  booleanWord,
+  failSyntax,
+  HOST,
+  HOSTS,
+  listOf,
+  restrictedWord,
+  oneOf,
+  orKeyword,
+  orEmpty,
+  PATH,
+  HOST_PATTERN,
+  TIME_RANGE,
+  FRACTION,
+  SIGNED_TIME,
+  TIME,
+  integerWord,
+  type WordType,
+  type WordCursor,
+  YES_NO,
+} from "./word-parsers.ts";
+import { PHASES } from "./server-phases.ts";
+import { isLikelyTypo } from "./typo-match.ts";
+import { printTime } from "./print-time.ts";
+import { AUTO_CLEAN_RULES } from "./retention-rules.ts";
+
+export type Script = {
+  readonly seed: number;
+  readonly cluster: ClusterSettings;
+  readonly lines: readonly Line[];
+};
+export type ClusterSettings = FieldsOf<typeof CLUSTER_GRAMMAR>;
+export type Line = { readonly at: number; readonly verb: Verb };
+
+/** The verb of a script line. `run` does nothing, but keeps faults active at least until its time. */
+export type Verb = VerbsOf<typeof VERBS> | { readonly kind: "run" };
+/** An action that takes effect immediately, unlike `when` and `config`. */
+export type ScriptAction = VerbsOf<typeof ACTIONS>;
+export type UploadVerb = Extract<ScriptAction, { kind: "upload" }>;
+export type ReadVerb = Extract<ScriptAction, { kind: "read" }>;
+export type ConfigVerb = Extract<Verb, { kind: "config" }>;
+export type WhenVerb = Extract<Verb, { kind: "when" }>;
+export type LinkFields = Omit<Extract<ScriptAction, { kind: "link" }>, "kind" | "from" | "to">;
+
+/**
+ * The phases that `when` accepts. In `hooking`, a hook is running. In `held`, a complete version awaits its check hook
+ * or other servers.
+ */
+export const WHEN_PHASES = [...PHASES, "running", "hooking", "held"] as const;
+export type WhenPhase = (typeof WHEN_PHASES)[number];
+
+export const DEFAULT_FILE_BYTES_MAX = 20_000;
+export const DEFAULT_DEADLINE_MICROS = 30 * SECOND;
+export const NODES_MAX = 10_000;
+
+/** The ways in which a Byzantine server can misbehave. `faults/byzantine-server.ts` implements them. */
+export const BYZANTINE_BEHAVIOURS = [
+  "blocks",
+  "index",
+  "gossip",
+  "replay",
+  "slow",
+  "silent",
+  "equivocate",
+] as const;
+export type ByzantineBehaviour = (typeof BYZANTINE_BEHAVIOURS)[number];
+
+/** The file-system calls that the `failSyntax` verb can target, followed by the error codes that it can inject. */
+export const FAILING_CALLS = [
+  "create_file",
+  "open_file",
+  "open_directory",
+  "write",
+  "read",
+  "sync",
+  "sync_file_system",
+  "make_directory",
+  "link",
+  "rename",
+  "unlink",
+  "list",
+  "open_for_write",
+  "truncate",
+  "set_mode",
+  "set_times",
+  "stat",
+  "stat_name",
+  "make_link",
+  "read_link",
+  "remove_directory",
+  "digest_blocks",
+  "check_written",
+] as const satisfies readonly FsCall["call"][];
+export const FAILING_CODES = [
+  "no_space",
+  "io",
+  "not_permitted",
+  "read_only",
+  "too_many_open",
+  "too_many_links",
+  "other_device",
+  "unsupported",
+] as const satisfies readonly FsCode[];
+
+const NTH = integerWord(1, 1e6);
+const CALL = orKeyword(oneOf(FAILING_CALLS, "CALL"), "*", "*");
+const FEATURE_LIST = listOf(oneOf(FEATURES, "FEATURE"));
+const SORTED_FEATURES: WordType<Features> = {
+  ...FEATURE_LIST,
+  parse: (text) => FEATURES.filter((each) => FEATURE_LIST.parse(text).includes(each)),
+};
+const CONTENT: WordType<number> = {
+  usage: "#N",
+  parse: (text) =>
+    text.startsWith("#")
+      ? integerWord(0, 1e9).parse(text.slice(1))
+      : failSyntax(`${text} is not a content number like #7`),
+  print: (content) => `#${content}`,
+};
+const FILE: WordType<string> = {
+  usage: "FILE",
+  parse(text) {
+    try {
+      return decodeURIComponent(text);
+    } catch {
+      return failSyntax(`${text} is not a file path like sub1/two%20words1`);
+    }
+  },
+  print: (file) => encodeURIComponent(file).replaceAll("%2F", "/"),
+};
+
+const client = positional("client", HOST, "a client");
+const path = positional("path", PATH, "a path");
+const call = positional("call", CALL, "a call");
+const from = positional("from", HOST_PATTERN, "a host");
+const to = positional("to", HOST_PATTERN, "a second host");
+const peers = requiredOption("peers", HOSTS);
+const machine = defaultedOption("machine", HOST, null, "start with the machine ID of this host name");
+const nthFile = printedOption("nth", integerWord(0, 1e6), 0);
+
+const directedPair: GrammarElement<{ from: string; to: string }> = {
+  usage: "FROM>TO",
+  parse(words) {
+    const text = words.take("FROM>TO");
+    const [first, second, extra] = text.split(">");
+    if (first === undefined || second === undefined || extra !== undefined)
+      return failSyntax(`${text} is not FROM>TO`);
+    return { from: HOST_PATTERN.parse(first), to: HOST_PATTERN.parse(second) };
+  },
+  print: (ends) => [`${ends.from}>${ends.to}`],
+};
+
+const hostPair: GrammarElement<{ from: string; to: string; oneWay: boolean }> = {
+  usage: "FROM TO|FROM>TO",
+  parse: (words) =>
+    words.isNext(/>/)
+      ? { ...directedPair.parse(words), oneWay: true }
+      : { ...from.parse(words), ...to.parse(words), oneWay: false },
+  print: (ends) => (ends.oneWay ? directedPair.print(ends) : [ends.from, ends.to]),
+};
+
+const pairOrAll: GrammarElement<FieldsOf<typeof hostPair> & { only?: undefined }> = {
+  usage: `[${hostPair.usage}]`,
+  parse: (words) => (words.done() ? { from: "*", to: "*", oneWay: false } : hostPair.parse(words)),
+  print: (ends) => (ends.from === "*" && ends.to === "*" && !ends.oneWay ? [] : hostPair.print(ends)),
+};
+
+const diskAfterCrash: GrammarElement<{ disk: string; only?: DiskLocation }> = {
+  usage: "[disk|images|indexes=weak|ordered|kept|empty|old|HOST]",
+  about:
+    "`empty`: a new disk; `old`: the copy made by `save`; HOST: a copy of that server's disk. With `images` or `indexes`, the process is killed and only that disk is replaced",
+  names: ["disk", ...DISK_LOCATIONS],
+  parse(words) {
+    const only = DISK_LOCATIONS.find((name) => words.option(name) !== undefined);
+    if (["disk", ...DISK_LOCATIONS].filter((name) => words.option(name) !== undefined).length > 1)
+      failSyntax("crash takes only one of disk=, images= and indexes=");
+    const text = words.option(only ?? "disk") ?? "weak";
+    const disk = /^[a-z]+\d+$/.test(text)
+      ? text
+      : oneOf(["weak", "ordered", "kept", "empty", "old"]).parse(text);
+    if (only === undefined) return { disk };
+    return ["weak", "ordered", "kept"].includes(disk)
+      ? failSyntax(`${disk} applies to all disks, so use it with disk=`)
+      : { disk, only };
+  },
+  print: ({ disk, only }) => [`${only ?? "disk"}=${disk}`],
+};
+
+const READ_OPTIONS = defineGrammar(
+  "the default is the whole image. `list`: the index; `blocks`: random blocks for this long, like a mount; `servers`: which servers have it; `file`: one file",
+  flagOption("list", ""),
+  optionalOption("blocks as lasts", TIME),
+  flagOption("servers", ""),
+  optionalOption("file", FILE),
+);
+const readTarget: GrammarElement<{
+  wanted: "tree" | "names" | "blocks" | "servers" | { readonly file: string };
+  lasts?: number;
+}> = {
+  ...READ_OPTIONS,
+  parse(words) {
+    const { list, servers, file, ...rest } = READ_OPTIONS.parse(words);
+    const all = rest.lasts !== undefined ? "blocks" : list ? "names" : servers ? "servers" : "tree";
+    return { wanted: file === undefined ? all : { file }, ...rest };
+  },
+  print: ({ wanted: target, ...rest }) =>
+    READ_OPTIONS.print({
+      ...rest,
+      ...(typeof target === "object"
+        ? target
+        : target === "names"
+          ? { list: true }
+          : target === "servers"
+            ? { servers: true }
+            : {}),
+    }),
+};
+
+/** Defines a trailing list of servers after a keyword, such as `to n1 n2`. */
+function serversAfter<const Key extends string>(
+  key: Key,
+  purpose: string,
+): GrammarElement<Record<Key, readonly string[]>> {
+  return {
+    usage: `${key} HOST...`,
+    parse(words) {
+      keyword(key, `\`${key}\` and its servers are missing`).parse(words);
+      const servers: readonly string[] = words.rest().map(HOST.parse);
+      if (servers.length === 0) failSyntax(`a server to ${purpose} ${key} is missing`);
+      return { [key]: servers } as Record<Key, readonly string[]>;
+    },
+    print: (fields) => [key, ...fields[key]],
+  };
+}
+
+const ACTIONS = {
+  upload: defineGrammar(
+    "a client uploads a directory; the same number always gives the same content (sim/world/disk/content/generated-trees.ts)",
+    client,
+    path,
+    positional("content", CONTENT, "a content number like #7"),
+    printedOption("files", integerWord(0, 1e6), 3),
+    defaultedOption("bytes", integerWord(0, 1e9), DEFAULT_FILE_BYTES_MAX, "maximum file size"),
+    defaultedOption("mode", oneOf(["append", "replace"]), "replace"),
+    defaultedOption("skew", SIGNED_TIME, 0, "how far the client's clock is ahead"),
+    defaultedOption(
+      "clock as frozen",
+      booleanWord("frozen", "running"),
+      false,
+      "frozen clients that start at the same time sign the same timestamp",
+    ),
+    defaultedOption("key", oneOf(SIGNING_KEYS), "known"),
+    defaultedOption(
+      "old",
+      HOST,
+      null,
+      "conditional replace: succeeds only if the path holds this client's upload",
+    ),
+    optionalOption(
+      "confirm",
+      orKeyword(integerWord(1, NODES_MAX), "all", "all"),
+      "number of servers that must confirm the image",
+    ),
+    optionalOption("canary", listOf(HOSTS, "/"), "canary servers, in steps"),
+    flagOption("look as looks", "query the servers first, and sign later than their current version"),
+    flagOption(
+      "cache as caches",
+      "cache file digests; a later client with this name reuses the disk, with changed files",
+    ),
+    optionalOption(
+      "other",
+      CONTENT,
+      "switch the source between this content and the uploaded content during the scan",
+    ),
+    optionalOption("switches", integerWord(1, 1e3), "with `other`: the number of switches, by default 1"),
+    optionalOption(
+      "every",
+      integerWord(1, 1e6),
+      "with `other`: disk calls before each switch, by default 10",
+    ),
+    flagOption("empty as isEmpty", "the source directory is empty, as after a failed build"),
+    optionalOption("back", HOST, "rollback: re-sign this client's image, without its index or files"),
+    optionalOption(
+      "stop as stops",
+      HOST,
+      "with `back`: cancel this client's upload by signing just after its timestamp",
+    ),
+    flagOption("part as isPart", "the client has only the blocks that are missing from the image of `old`"),
+    serversAfter("to", "upload"),
+  ),
+  read: defineGrammar(
+    "a client reads an image",
+    client,
+    path,
+    readTarget,
+    defaultedOption("signed as isSigned", YES_NO, false, "accept only an image signed by a known key"),
+    optionalOption(
+      "key",
+      oneOf(["stranger", "second"]),
+      "the user's only key: either unknown to all servers, or not accepted by the `beside` directories",
+    ),
+    defaultedOption(
+      "others as asksOthers",
+      YES_NO,
+      true,
+      "whether to try servers other than the listed ones",
+    ),
+    defaultedOption("deadline", TIME, DEFAULT_DEADLINE_MICROS),
+    serversAfter("from", "read"),
+  ),
+  link: defineGrammar(
+    "injects datagram faults on a link; connections retransmit lost data",
+    directedPair,
+    optionalOption("loss", FRACTION),
+    optionalOption("burst", TIME, "after a loss, drop everything for this long"),
+    optionalOption("dup", FRACTION),
+    optionalOption("flip", FRACTION, "flip a bit in a connection"),
+    optionalOption("corrupt", FRACTION, "flip a bit in a datagram"),
+    optionalOption("mtu", integerWord(1, 65_535), "drop datagrams larger than this"),
+    optionalOption("late", TIME, "maximum delay of a duplicate"),
+    optionalOption("tail", FRACTION, "fraction of messages that are delayed by up to `long` more"),
+    optionalOption("long", TIME),
+    optionalOption("delay", TIME_RANGE),
+  ),
+  rate: defineGrammar(
+    "sets the bandwidth in kbit/s; 0 means unlimited",
+    hostArg,
+    printedOption("up", integerWord(0, 1e9), 0),
+    printedOption("down", integerWord(0, 1e9), 0),
+  ),
+  cut: defineGrammar(
+    "partitions two hosts, in both directions or in one",
+    hostPair,
+    optionalOption("only", oneOf(TRAFFIC_KINDS), "block only this kind of traffic"),
+  ),
+  heal: defineGrammar("ends a partition; without hosts, ends all partitions", pairOrAll),
+  flap: defineGrammar(
+    "repeatedly cuts and heals a link in both directions, and leaves it healed",
+    from,
+    to,
+    requiredOption(
+      "every",
+      restrictedWord(TIME, (every) => (every < MILLISECOND ? `${every}us is below ${MILLISECOND}us` : null)),
+    ),
+    durationOption,
+  ),
+  split: defineGrammar(
+    "partitions two groups; a host in neither group reaches both",
+    positional("from", HOSTS, "a group like n1,n2"),
+    positional("to", HOSTS, "a second group"),
+  ),
+  reset: defineGrammar("resets the connections at both ends", from, to),
+  halve: defineGrammar("closes the connections at the first host only, leaving them half-open", from, to),
+  stall: defineGrammar("the host stops reading from its connections", hostArg, durationOption),
+  crash: defineGrammar(
+    "a power cut that loses unsynced changes in any order (`weak`) or from some point on (`ordered`); `kept`: a killed process",
+    hostOrAllArg,
+    diskAfterCrash,
+  ),
+  save: defineGrammar("takes a snapshot of the server's disk", hostArg),
+  start: defineGrammar("starts the server process", hostOrAllArg, machine),
+  restart: defineGrammar("stops the server cleanly and starts it again", hostArg),
+  pause: defineGrammar("suspends the process", hostArg),
+  resume: defineGrammar("resumes the process", hostArg),
+  join: defineGrammar(
+    "adds a new server, or brings back a server that left, with its data",
+    hostArg,
+    peers,
+    machine,
+  ),
+  leave: defineGrammar("stops the server and removes it from every peer file", hostArg),
+  peers: defineGrammar("replaces the server's peer file", hostArg, peers),
+  disable: defineGrammar(
+    "disables these features on a server or client from its next start",
+    hostArg,
+    positional("features", orEmpty(SORTED_FEATURES, "none"), "features, or `none`"),
+  ),
+  clock: defineGrammar(
+    "steps the wall clock, and makes both clocks run `drift` parts per million fast",
+    hostArg,
+    printedOption("step", SIGNED_TIME, 0),
+    printedOption("drift", integerWord(-500_000, 500_000), 0),
+  ),
+  fail: defineGrammar(
+    "makes the next disk calls of this kind fail",
+    hostArg,
+    call,
+    positional("code", oneOf(FAILING_CODES), "an error code"),
+    printedOption("count", NTH, 1),
+  ),
+  slow: defineGrammar(
+    "slows down disk calls by this factor",
+    hostArg,
+    requiredOption("factor", integerWord(1, 100_000)),
+  ),
+  hang: defineGrammar("makes the next disk call of this kind take this long", hostArg, call, durationOption),
+  freeze: defineGrammar("blocks all disk writes; reads continue", hostArg, durationOption),
+  lose: defineGrammar(
+    "discards written data that has not been synced",
+    hostArg,
+    printedOption("told as isTold", YES_NO, false, "another program syncs the disk and consumes the error"),
+  ),
+  rot: defineGrammar("flips one bit of a file on the disk (bit rot)", hostArg, locationArg, nthFile),
+  edit: defineGrammar("another process changes one bit of a file", hostArg, locationArg, nthFile),
+  litter: defineGrammar(
+    "a program that has a replaced tree open adds a file to one of its directories",
+    hostArg,
+    nthFile,
+  ),
+  remove: defineGrammar("another process deletes an image", hostArg, path),
+  betray: defineGrammar(
+    "makes the server Byzantine: from now on it sends false data",
+    hostArg,
+    requiredOption("how", listOf(oneOf(BYZANTINE_BEHAVIOURS))),
+  ),
+  keep: defineGrammar(
+    "sets the server's keep list to these paths, or makes it unreadable",
+    hostOrAllArg,
+    positional(
+      "paths",
+      orKeyword(orEmpty(listOf(PATH), "none"), "broken", null),
+      "paths, `none` or `broken`",
+    ),
+    defaultedOption("as as form", oneOf(KEEP_LIST_FORMATS), "names"),
+  ),
+  ...OPERATOR_VERBS,
+};
+
+type Trigger = {
+  nth: number;
+  call: { readonly name: ReturnType<typeof CALL.parse>; readonly nth: number } | null;
+  delay: number;
+  deed: ScriptAction;
+};
+
+/**
+ * The trigger and action of a `when` line. These options are positional, because the action may have options with the
+ * same names.
+ */
+const trigger: GrammarElement<Trigger> = {
+  usage: "[nth=N] [call=CALL:N] [+TIME] VERB ...",
+  about: "the nth time the phase is entered from now, after the Nth such disk call in it, plus this delay",
+  parse(words) {
+    const nth = NTH.parse(words.takeIf(/^nth=/)?.slice("nth=".length) ?? "1");
+    const calls = words.takeIf(/^call=/)?.slice("call=".length);
+    const [name = "", count = "1", extra] = calls?.split(":") ?? [];
+    if (extra !== undefined) failSyntax(`${calls} is not a call like sync:3`);
+    return {
+      nth,
+      call: calls === undefined ? null : { name: CALL.parse(name), nth: NTH.parse(count) },
+      delay: TIME.parse(words.takeIf(/^\+/)?.slice(1) ?? "0s"),
+      deed: parseVerb(words, ACTIONS) as ScriptAction,
+    };
+  },
+  print: ({ nth, call: after, delay, deed: action }) => [
+    ...(nth === 1 ? [] : [`nth=${nth}`]),
+    ...(after === null ? [] : [`call=${after.name}:${after.nth}`]),
+    ...(delay === 0 ? [] : [SIGNED_TIME.print(delay)]),
+    printVerb(action),
+  ],
+};
+
+export const VERBS = {
+  ...ACTIONS,
+  config: defineGrammar(
+    "overrides the configuration of one server from the start",
+    hostArg,
+    appendOption,
+    levelsOption,
+    defaultedOption("keys", listOf(oneOf(SIGNING_KEYS)), null, "the keys that may upload to this server"),
+    cleanOption,
+    flagOption("old", "peers treat it as a 0.6.12 server, which crashes on a file name that is not UTF-8"),
+    flagOption("folds", "its image file system is case-insensitive"),
+    flagOption("hooks as isHookless", "the server has no hooks", "no"),
+  ),
+  when: defineGrammar(
+    "runs a verb when a server enters a phase",
+    hostArg,
+    positional("phase", oneOf(WHEN_PHASES), "a phase"),
+    trigger,
+  ),
+};
+
+const LIMIT_OPTIONS = defineGrammar(
+  "a limit from `kernel/boundary/config.ts`, for all servers",
+  ...LIMIT_NAMES.map((name) => optionalOption(name, integerWord(0, LIMIT_MAX))),
+);
+const limits: GrammarElement<{ limits?: LimitOverrides }> = {
+  ...LIMIT_OPTIONS,
+  usage: "[BOUND=N]...",
+  parse(words) {
+    const found = LIMIT_OPTIONS.parse(words);
+    return Object.keys(found).length === 0 ? {} : { limits: found };
+  },
+  print: (fields) => LIMIT_OPTIONS.print(fields.limits ?? {}),
+};
+
+export const CLUSTER_GRAMMAR = defineGrammar(
+  "servers n1 to nN, which list each other as peers",
+  positional("nodes", integerWord(1, NODES_MAX), "a number of servers"),
+  printedOption("levels", integerWord(1, 16), 1),
+  printedOption("append", YES_NO, false),
+  printedOption("disk", oneOf<CrashModel>(["weak", "ordered"]), "weak"),
+  optionalOption("core", HOSTS, "only these servers recover at the end and must converge"),
+  optionalOption(
+    "clean",
+    AUTO_CLEAN_RULES,
+    "keep the MIN newest images, and up to MAX that are newer than RECENT; `list` also keeps those in the keep list",
+  ),
+  optionalOption(
+    "beside",
+    integerWord(0, 1_000),
+    "extra base directories that only master keys may write; every second server has one fewer",
+  ),
+  optionalOption(
+    "turn",
+    restrictedWord(TIME, (turn, text) =>
+      turn >= 1 && turn <= SECOND ? null : `turn=${text} is not from 1us to 1s`,
+    ),
+    "interval at which each host processes its input",
+  ),
+  optionalOption("zones", integerWord(1, NODES_MAX), "assign servers to this many zones, round-robin"),
+  optionalOption("versions", integerWord(0, 100), "number of previous versions retained per path"),
+  optionalOption(
+    "upload-rate as uploadRate",
+    integerWord(1, LIMIT_MAX),
+    "limit per server, in bytes per second",
+  ),
+  optionalOption("download-rate as downloadRate", integerWord(1, LIMIT_MAX)),
+  HOOK_OPTIONS,
+  limits,
+);
+
+export const DEFAULT_CLUSTER: ClusterSettings = { nodes: 3, levels: 1, append: false, disk: "weak" };
+
+/** Returns the action of a line: the triggered action for `when`, and otherwise the verb itself. */
+export function deedOf(verb: Verb): Exclude<Verb, WhenVerb> {
+  return verb.kind === "when" ? verb.deed : verb;
+}
+
+/** Parses the next verb and its arguments, using the grammars in `table`. */
+export function parseVerb(words: WordCursor, table: Readonly<Record<string, LineGrammar<object>>>): Verb {
+  const kind = words.take("a verb");
+  const found = Object.hasOwn(table, kind) ? table[kind] : undefined;
+  if (found !== undefined) return { kind, ...found.parse(words) } as Verb;
+  const suggestion = Object.keys(table).find((each) => isLikelyTypo(kind, each));
+  return failSyntax(
+    `${kind} is not a verb: ${suggestion === undefined ? "the command `verbs` lists them" : `did you mean ${suggestion}?`}`,
+  );
+}
+
+export function printScript({ seed, cluster, lines }: Script): string {
+  const head = [`seed ${seed}`, `cluster ${CLUSTER_GRAMMAR.print(cluster).join(" ")}`];
+  return `${[...head, ...lines.map(printLine)].join("\n")}\n`;
+}
+
+export function printLine({ at, verb }: Line): string {
+  if (verb.kind === "run") return `run until ${printTime(at)}`;
+  return at === 0 ? printVerb(verb) : `at ${printTime(at)} ${printVerb(verb)}`;
+}
+
+export function printVerb(verb: Verb): string {
+  return verb.kind === "run"
+    ? "run"
+    : [verb.kind, ...(VERBS[verb.kind] as LineGrammar<object>).print(verb)].join(" ");
+}
+
+/** Formats a time rounded to whole milliseconds, as causal traces show it. */
+export function printRoundedTime(micros: number): string {
+  return printTime(Math.round(micros / 1000) * 1000);
+}

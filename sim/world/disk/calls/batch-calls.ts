@@ -1,0 +1,144 @@
+/**
+ * Implements the batch calls for many small files as a sequence of single-file calls. Batching saves nothing on a
+ * simulated disk.
+ */
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
+import {
+  type FileName,
+  type FileStat,
+  type FsCall,
+  FsFailure,
+  type FsValue,
+  type Handle,
+  type BatchCall,
+  FINGERPRINT_WORDS,
+  type FingerprintQuery,
+  type StorageRoutine,
+} from "../../../../kernel/storage/io/syscall-types.ts";
+import {
+  digest,
+  digestBlocks,
+  openFile,
+  orElse,
+  read,
+  stat,
+  statName,
+  using,
+} from "../../../../kernel/storage/io/syscalls.ts";
+import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
+import { runRoutine } from "../../../../kernel/storage/io/interpreter.ts";
+import { isSameExceptCtime } from "../../../../kernel/storage/source/stat-fingerprints.ts";
+import { byteString, equalBytes } from "../../../../kernel/core/base/text.ts";
+
+const EXECUTABLE_BIT = 0o100;
+const DIGEST_BYTES = 32;
+
+/**
+ * Performs a batch call.
+ *
+ * @param now the disk's logical clock, which counts changes
+ */
+export function performBatchCall(call: BatchCall, perform: (call: FsCall) => FsValue, now: number): FsValue {
+  return runRoutine({ perform }, runBatch(call, now));
+}
+
+function* runBatch(call: BatchCall, now: number): StorageRoutine<FsValue> {
+  const { dir, names } = call;
+  const parts: Uint8Array[] = [];
+  switch (call.call) {
+    case "stat_names": {
+      if (call.stamped !== undefined) return yield* compareFingerprints(dir, call.stamped);
+      const found: FileStat[] = names.length === 0 ? [yield* stat(dir)] : [];
+      for (const name of names) found.push(yield* statName(dir, name));
+      return {
+        kinds: found.map(({ kind }) => kind),
+        modes: found.map(({ mode }) => mode),
+        sizes: found.map(({ size }) => size),
+        modifiedMs: found.map(({ modifiedMs }) => modifiedMs),
+        stamps: Uint32Array.from(found.flatMap(fingerprintOf)),
+        settledAtMs: found.map(({ changedMs }) => changedMs),
+        cacheable: found.map(() => true),
+        nowMs: now,
+        isLocal: true,
+      };
+    }
+    case "digest_names":
+      for (const [at, name] of names.entries()) {
+        const fingerprint = call.expected?.stamps.subarray(
+          (call.expected.entries[at] ?? 0) * FINGERPRINT_WORDS,
+        );
+        const expected = {
+          size: call.sizes[at] ?? 0,
+          executable: call.executable[at] === true,
+          stamp: fingerprint,
+        };
+        parts.push(yield* using(openFile(dir, name), (file) => digestFile(file, expected, call.blockBytes)));
+      }
+      return concatChunks(parts);
+    case "read_names":
+      for (const [at, name] of names.entries()) {
+        const [offset, length] = [call.offsets[at] ?? 0, call.lengths[at] ?? 0];
+        const bytes = yield* using(openFile(dir, name), (file) => read(file, offset, length));
+        const hash = call.hashes.subarray(at * DIGEST_BYTES, (at + 1) * DIGEST_BYTES);
+        const hashMatches = call.hashes.length === 0 || equalBytes(yield* digest("blake2b/256", bytes), hash);
+        if (bytes.length < length || !hashMatches) failBatch(call.call);
+        parts.push(bytes);
+      }
+      return concatChunks(parts);
+    default:
+      return unreachable(call);
+  }
+}
+
+function* compareFingerprints(
+  dir: Handle,
+  { starts, bytes, stamps, plain }: FingerprintQuery,
+): StorageRoutine<FsValue> {
+  const same = new Uint8Array(starts.length - 1);
+  for (let nth = 0; nth < same.length; nth++) {
+    const name = byteString(bytes.subarray(starts[nth], starts[nth + 1])) as FileName;
+    const found = yield* orElse(null, name === "" ? stat(dir) : statName(dir, name));
+    if (found === null || (name !== "" && (found.mode & (plain.set | plain.clear)) !== plain.set)) continue;
+    const fingerprint = Uint32Array.from(fingerprintOf(found));
+    if (
+      fingerprint[0] !== 0 &&
+      fingerprint.every((word, at) => word === stamps[nth * FINGERPRINT_WORDS + at])
+    )
+      same[nth] = 1;
+  }
+  return same;
+}
+
+/**
+ * Builds the stat fingerprint of a file. The simulated clock ticks on every change, so a fingerprint never misses one.
+ */
+function fingerprintOf({ identity, changed, size }: FileStat): readonly number[] {
+  const [mtime, ctime] = changed.split(":");
+  const words = [...identity.split(":"), 0, size, 0, mtime, 0, ctime].map(Number);
+  return Array.from({ length: FINGERPRINT_WORDS }, (_, at) => words[at] ?? 0);
+}
+
+type ExpectedFile = {
+  readonly size: number;
+  readonly executable: boolean;
+  readonly stamp: Uint32Array | undefined;
+};
+
+/** Hashes the blocks of one file. Calls are atomic here, so the file cannot change while it is being read. */
+function* digestFile(file: Handle, expected: ExpectedFile, blockBytes: number): StorageRoutine<Uint8Array> {
+  const found = yield* stat(file);
+  const { kind, size, mode } = found;
+  if (
+    expected.stamp !== undefined &&
+    !isSameExceptCtime(expected.stamp, 0, Uint32Array.from(fingerprintOf(found)), 0)
+  )
+    return failBatch("digest_names");
+  const isSame = size === expected.size && ((mode & EXECUTABLE_BIT) !== 0) === expected.executable;
+  return kind === "file" && isSame
+    ? yield* digestBlocks(file, 0, size, blockBytes)
+    : failBatch("digest_names");
+}
+
+function failBatch(call: BatchCall["call"]): never {
+  throw new FsFailure("io", call, "one of them is not as it should be");
+}

@@ -1,0 +1,86 @@
+/**
+ * Simulates other programs that write into a server's image directories.
+ *
+ * A foreign directory occupies the path of a future image, and contains one marker file whose name is unique to the
+ * server and path. A stray file is left inside a replaced tree.
+ */
+import type { FileName, RootName, StorageRoutine } from "../../../../kernel/storage/io/syscall-types.ts";
+import * as calls from "../../../../kernel/storage/io/syscalls.ts";
+import { runRoutine } from "../../../../kernel/storage/io/interpreter.ts";
+import { byteString, byteStringOfText, bytesOf } from "../../../../kernel/core/base/text.ts";
+import type { SimDisk } from "../disk.ts";
+import type { Subtree } from "../state/subtree-cache.ts";
+
+const FOREIGN_FILE_BYTES = bytesOf(byteStringOfText("put by hand"));
+
+/** Returns the name of the marker file of the foreign directory that was originally created at `path` on `host`. */
+export function foreignMarkerName(host: string, path: string): FileName {
+  return byteStringOfText(`of-${host}${path.replaceAll("/", "-")}`) as FileName;
+}
+
+/** Durably creates a foreign directory. `relativePath` is its path relative to the root. */
+export function createForeignDirectory(
+  disk: SimDisk,
+  root: RootName,
+  relativePath: string,
+  host: string,
+  path: string,
+): void {
+  runRoutine(
+    disk,
+    createWithMarker(root, relativePath.split("/") as FileName[], foreignMarkerName(host, path)),
+  );
+}
+
+function* createWithMarker(root: RootName, names: readonly FileName[], file: FileName): StorageRoutine<void> {
+  const top = yield* calls.root(root);
+  yield* calls.usingMadePath(top, names, (dir) =>
+    calls.using(calls.createFile(dir, file), (handle) => calls.write(handle, 0, FOREIGN_FILE_BYTES)),
+  );
+  // Sync twice, because the first sync may report an earlier write-back error of another process, as `sync -f` does.
+  yield* calls.orElse(undefined, calls.syncFileSystem(top));
+  yield* calls.syncFileSystem(top);
+}
+
+export const STRAY_FILE_NAME = "left by a program" as FileName;
+
+/**
+ * Creates a stray file in the `nth` directory of the hidden trees, excluding stages and retained versions. Returns
+ * false if there is no such directory.
+ */
+export function createStrayFile(disk: SimDisk, root: RootName, db: RootName, nth: number): boolean {
+  const records = [...disk.tree(db)]
+    .filter(([name]) => name.startsWith("history/") || name.endsWith(".new.state"))
+    .map(([, entry]) => (entry.kind === "file" ? byteString(entry.bytes) : ""));
+  // Avoid mounted volumes, because the checkers would blame the server for the write.
+  const mounts = disk.mountPoints(root);
+  const isOnVolume = (path: string): boolean => mounts.some((mount) => `/${path}/`.startsWith(`${mount}/`));
+  const directories = [...disk.tree(root)].filter(([path, { kind }]) => {
+    const tag = /(?:^|\/)\.tmp\.(?!old\.|foreign\.|probe\.)[^/]+\.([0-9a-z]+)(?:\/|$)/.exec(path)?.[1];
+    if (isOnVolume(path)) return false;
+    return kind === "directory" && tag !== undefined && !records.some((record) => record.includes(tag));
+  });
+  const [directory] = directories[nth % Math.max(1, directories.length)] ?? [];
+  if (directory === undefined) return false;
+  const top = runRoutine(disk, calls.root(root));
+  const routine = calls.usingPath(top, directory.split("/") as FileName[], (dir) =>
+    calls.using(calls.createFile(dir, STRAY_FILE_NAME), (file) => calls.write(file, 0, FOREIGN_FILE_BYTES)),
+  );
+  return runRoutine(disk, calls.orElse(null, routine)) !== null;
+}
+
+/** Returns true if the subtree is the foreign directory that was created at `path` on `host`. */
+export function isForeignDirectory({ entries }: Subtree, host: string, path: string): boolean {
+  return entries.size === 1 && entries.has(foreignMarkerName(host, path));
+}
+
+/** Returns true if the foreign directory still exists anywhere below the root, even under another name. */
+export function hasForeignDirectory(disk: SimDisk, root: RootName, host: string, path: string): boolean {
+  const suffix = `/${foreignMarkerName(host, path)}`;
+  return [...disk.tree(root).keys()].some((name) => name.endsWith(suffix));
+}
+
+/** Returns true if `directory` contains the marker file of any foreign directory. */
+export function containsForeignMarker(names: Iterable<string>, directory: string): boolean {
+  return [...names].some((name) => name.startsWith(`${directory}/of-`));
+}

@@ -1,0 +1,91 @@
+/**
+ * Builds a partial upload, as `ciruela mount --write` does: the client has only the blocks that the previous version
+ * lacks.
+ *
+ * The result consists of an index without hashes, and data files that contain only the new blocks.
+ */
+import {
+  addDirectory,
+  addFile,
+  addLink,
+  build,
+  createBuilder,
+} from "../../../../kernel/core/index/builder.ts";
+import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
+import { BLOCK_BYTES } from "../../../../kernel/core/index/packed.ts";
+import type { SourceBlockRange } from "../../../../kernel/client/upload/uploader.ts";
+import { byteString, type ByteString } from "../../../../kernel/core/base/text.ts";
+import type { Content, ContentEntry } from "./generated-trees.ts";
+
+export type PartialUpload = {
+  readonly tree: IndexBody;
+  /** The content of every block of the tree, in index order. */
+  readonly blocks: readonly Uint8Array[];
+  readonly runs: readonly SourceBlockRange[];
+  readonly files: Content;
+};
+
+const CHANGES_DIRECTORY = "changes";
+
+export function buildPartialUpload(content: Content, before: Content): PartialUpload {
+  const builder = createBuilder("blake2b/256", BLOCK_BYTES, true);
+  const existingBlocks = new Set([...before.values()].flatMap((entry) => blocksOf(entry).map(byteString)));
+  const blocks: Uint8Array[] = [];
+  const ranges: SourceBlockRange[] = [];
+  const files = new Map<string, ContentEntry>([[CHANGES_DIRECTORY, { kind: "directory" }]]);
+  for (const directory of directoriesOf(content)) {
+    addDirectory(builder, `/${directory}` as ByteString);
+    for (const [name, entry] of leavesOf(content, directory)) {
+      if (entry.kind === "link") addLink(builder, name, entry.target);
+      if (entry.kind !== "file") continue;
+      const first = addFile(builder, name, entry.executable, entry.bytes.length);
+      const fileBlocks = blocksOf(entry);
+      blocks.push(...fileBlocks);
+      // Start the data file with a padding byte that belongs to no block.
+      const chunks: Uint8Array[] = [Uint8Array.of(0)];
+      const file = `${CHANGES_DIRECTORY}/${first}`;
+      for (const [at, bytes] of fileBlocks.entries()) {
+        if (existingBlocks.has(byteString(bytes))) continue;
+        const offset = chunks.reduce((sum, { length }) => sum + length, 0);
+        ranges.push({ block: first + at, count: 1, file: `/${file}` as ByteString, offset });
+        chunks.push(bytes);
+      }
+      if (chunks.length > 1) files.set(file, { kind: "file", bytes: joined(chunks), executable: false });
+    }
+  }
+  return { tree: build(builder), blocks, runs: ranges, files };
+}
+
+/** Returns the directory paths in index order, in which a slash sorts before every other byte. */
+function directoriesOf(content: Content): readonly string[] {
+  const keys = [...content].flatMap(([path, { kind }]) =>
+    kind === "directory" ? [path.replaceAll("/", "\0")] : [],
+  );
+  return ["", ...keys.toSorted((a, b) => (a < b ? -1 : 1))].map((key) => key.replaceAll("\0", "/"));
+}
+
+function leavesOf(content: Content, directory: string): readonly (readonly [ByteString, ContentEntry])[] {
+  const prefix = directory === "" ? "" : `${directory}/`;
+  return [...content]
+    .filter(([path]) => path.startsWith(prefix) && !path.includes("/", prefix.length))
+    .map(([path, entry]) => [path.slice(prefix.length) as ByteString, entry] as const)
+    .toSorted(([a], [b]) => (a < b ? -1 : 1));
+}
+
+function blocksOf(entry: ContentEntry): readonly Uint8Array[] {
+  if (entry.kind !== "file") return [];
+  const { bytes } = entry;
+  return Array.from({ length: Math.ceil(bytes.length / BLOCK_BYTES) }, (_, at) =>
+    bytes.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES),
+  );
+}
+
+function joined(parts: readonly Uint8Array[]): Uint8Array {
+  const bytes = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
+  let end = 0;
+  for (const part of parts) {
+    bytes.set(part, end);
+    end += part.length;
+  }
+  return bytes;
+}

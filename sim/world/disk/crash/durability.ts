@@ -1,0 +1,93 @@
+/**
+ * Reports how each entry of a simulated disk would be affected by a power cut. The report covers every name that is
+ * visible, or that a power cut could restore.
+ */
+import type { FileName } from "../../../../kernel/storage/io/syscall-types.ts";
+import { applyDirectoryEdit, type DirectoryNode, type DirectoryEdit, type Inode } from "../state/inodes.ts";
+import { equalFileBytes } from "../state/file-bytes.ts";
+
+/**
+ * How a power cut could affect an entry:
+ *
+ * - `durable`: not at all.
+ * - `bytes_volatile`: the name survives, but some data may be stale, torn or zeroed.
+ * - `name_volatile`: the name may disappear, or refer to a different file.
+ * - `removed_volatile`: the entry was deleted, but may reappear.
+ */
+export type Durability = "durable" | "bytes_volatile" | "name_volatile" | "removed_volatile";
+
+export type EntryDurability = {
+  /** Path relative to the root directory, such as `a/b`. */
+  readonly path: string;
+  readonly kind: Inode["kind"];
+  /** The visible size of a file, or 0 for other kinds of entry. */
+  readonly bytes: number;
+  readonly durability: Durability;
+};
+
+type Entries = ReadonlyMap<FileName, Inode>;
+type LoggedOperation = { readonly edits: readonly DirectoryEdit[]; readonly synced: boolean };
+
+/**
+ * Returns the durability of every entry, sorted by path. `operations` is the log of directory changes not yet applied
+ * to `base`.
+ */
+export function listEntryDurability(
+  root: DirectoryNode,
+  operations: readonly LoggedOperation[],
+): readonly EntryDurability[] {
+  const durable = new Map<DirectoryNode, Map<FileName, Inode>>();
+  /** For each directory, the names that have unsynced changes, and the last inode that each name referred to. */
+  const pending = new Map<DirectoryNode, Map<FileName, Inode>>();
+  for (const { edits, synced } of operations) {
+    for (const edit of edits) {
+      if (!synced) {
+        const names = pending.get(edit.dir) ?? new Map<FileName, Inode>();
+        pending.set(edit.dir, names);
+        const node = edit.to ?? edit.from;
+        if (node !== null) names.set(edit.name, node);
+        continue;
+      }
+      const entries = durable.get(edit.dir) ?? new Map(edit.dir.base);
+      durable.set(edit.dir, entries);
+      applyDirectoryEdit(entries, edit);
+    }
+  }
+  const durableOf = (dir: DirectoryNode): Entries => durable.get(dir) ?? dir.base;
+  const out: EntryDurability[] = [];
+  walk(root, root, "");
+  return out.toSorted((a, b) => (a.path < b.path ? -1 : 1));
+
+  /** Compares the visible and the durable directory at one path, recursively. Either may be null. */
+  function walk(visible: DirectoryNode | null, durableDir: DirectoryNode | null, prefix: string): void {
+    const visibleEntries: Entries = visible?.entries ?? new Map();
+    const durableEntries: Entries = durableDir === null ? new Map() : durableOf(durableDir);
+    const unsynced = new Map(
+      [visible, durableDir].flatMap((dir) => (dir === null ? [] : [...(pending.get(dir) ?? [])])),
+    );
+    for (const name of new Set([...visibleEntries.keys(), ...durableEntries.keys(), ...unsynced.keys()])) {
+      const [node, old] = [visibleEntries.get(name), durableEntries.get(name)];
+      const entry = node ?? old ?? unsynced.get(name);
+      if (entry === undefined) continue;
+      const path = prefix + name;
+      const bytes = entry.kind === "file" ? entry.bytes.size : 0;
+      out.push({ path, kind: entry.kind, bytes, durability: durabilityOf(node, old, unsynced.has(name)) });
+      const directories = [node, old].map((each) => (each?.kind === "directory" ? each : null));
+      if (directories.some((each) => each !== null)) {
+        walk(directories[0] ?? null, directories[1] ?? null, `${path}/`);
+      }
+    }
+  }
+}
+
+/** Classifies one entry. `hasUnsyncedChanges` is true if the name has unsynced changes, any subset of which may survive a crash. */
+function durabilityOf(
+  node: Inode | undefined,
+  old: Inode | undefined,
+  hasUnsyncedChanges: boolean,
+): Durability {
+  if (node === undefined) return "removed_volatile";
+  if (node !== old || hasUnsyncedChanges) return "name_volatile";
+  if (node.kind !== "file") return "durable";
+  return node.log.length === 0 && equalFileBytes(node.bytes, node.durable) ? "durable" : "bytes_volatile";
+}

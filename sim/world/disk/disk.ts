@@ -1,0 +1,263 @@
+/**
+ * An in-memory disk that implements the file-system port and loses unsynced data in a crash.
+ *
+ * Each file has durable content and a log of unsynced writes. Directory operations share one log for the whole disk.
+ * `crash/power-loss.ts` decides which parts of these logs survive a power cut. Syncing a file does not make its directory entry
+ * durable.
+ *
+ * As in Linux, a failed write-back marks the pages clean, so a later sync succeeds without storing them.
+ * `state/writeback-errors.ts` models which handles see the error.
+ */
+import type { FileName, FileSystem, Handle, RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { createCrypto, type Crypto } from "../determinism/cached-crypto.ts";
+import { createDiskCalls, type FaultHook, type FileNameRule } from "./calls/file-system-calls.ts";
+import { type CrashModel, type DiskImage, imageAfterPowerCut } from "./crash/power-loss.ts";
+import { NO_WRITEBACK_ERRORS } from "./state/writeback-errors.ts";
+import { type EntryDurability, listEntryDurability } from "./crash/durability.ts";
+import { createDiskLog } from "./state/write-log.ts";
+import { createMountTable, type MountOptions } from "./state/mounts.ts";
+import {
+  type RandomBelow,
+  copyTree,
+  descendants,
+  type DirectoryNode,
+  entryOf,
+  type FileNode,
+  filesBelow,
+  type Inode,
+  fileAfterPowerCut,
+  sortedNames,
+  type TreeEntry,
+} from "./state/inodes.ts";
+import { createSubtreeCache, nodeAt, type Subtree } from "./state/subtree-cache.ts";
+import { withBitFlipped } from "./state/file-bytes.ts";
+
+export type { FaultHook, FileNameRule } from "./calls/file-system-calls.ts";
+export type { CrashModel, DiskImage } from "./crash/power-loss.ts";
+export type { RandomBelow, TreeEntry } from "./state/inodes.ts";
+
+export type SimDisk = FileSystem & {
+  /** Returns the root directory through which a handle was opened. */
+  rootOf(handle: Handle): RootName | null;
+  /** Returns the inode number of an open file. */
+  inodeOf(handle: Handle): number | null;
+  /** Returns the hard link count of an open file, or 0 if the handle is not a regular file. */
+  linksOf(handle: Handle): number;
+  /** Returns true if the last write stored the same bytes that the file already had. */
+  hasRewritten(): boolean;
+  /** Returns all currently visible entries below a root directory, keyed by path (`a/b`). */
+  tree(root: RootName): ReadonlyMap<string, TreeEntry>;
+  /** Returns the entry with this name in an open directory, or null if there is none. */
+  entryAt(dir: Handle, name: FileName): TreeEntry | null;
+  /** Lists all entries below a root directory, and whether each would survive a power cut. */
+  listDurability(root: RootName): readonly EntryDurability[];
+  roots(): readonly RootName[];
+  /**
+   * Returns the subtree at a path, or null if the path is missing. The same object is returned until the subtree
+   * changes.
+   */
+  subtree(root: RootName, path: string): Subtree | null;
+  /** Lists a directory (`""` for the root) in byte order. Returns an empty list if the path is not a directory. */
+  names(root: RootName, path: string): readonly FileName[];
+  /** Durably creates a root directory, as the operator would. Renames and hard links cannot cross devices. */
+  makeRoot(root: RootName, device?: number): void;
+  /**
+   * Cuts the power, which loses some unsynced changes and closes all handles. `how` overrides the disk's crash model.
+   */
+  crash(below: RandomBelow, how?: CrashModel): void;
+  /**
+   * Returns the image that a power cut would leave, without modifying the disk. `settle` decides the fate of each
+   * file's unsynced data.
+   */
+  imageAfterCrash(
+    below: RandomBelow,
+    how: CrashModel,
+    settle: (node: FileNode, below: RandomBelow) => FileNode,
+  ): DiskImage;
+  /** Returns the number of unsynced directory operations plus the number of files with unsynced changes. */
+  unsynced(): number;
+  /** Simulates a killed process: closes all handles and releases all locks, but loses no data. */
+  kill(): void;
+  setFaultHook(hook: FaultHook | null): void;
+  /** Sets how file names are compared below a root directory. By default, names are compared byte by byte. */
+  setNames(root: RootName, rule: FileNameRule): void;
+  /**
+   * Simulates a transient write-back failure: unsynced data stays readable, but never reaches the disk. If `isErrorConsumed` is
+   * true, another process then syncs the disk and consumes the error.
+   */
+  loseWrites(isErrorConsumed: boolean): void;
+  /**
+   * Evicts clean pages and per-file errors from the page cache, so that readers see the data that is really on the
+   * disk.
+   */
+  dropCaches(): void;
+  /** Returns a copy of all visible data, like a backup. */
+  snapshot(): DiskImage;
+  /** Replaces the disk's contents with `image`, or empties the disk if it is null. Closes all handles. */
+  restore(image: DiskImage | null): void;
+  /** Like `restore`, but also advances the disk's clock past every timestamp in the image. */
+  continue(image: DiskImage): void;
+  /**
+   * Flips one bit, on disk and in the page cache, in the `nth` file whose path starts with `only`. Returns the path, or
+   * null if no file matches.
+   */
+  damage(root: RootName, nth: number, below: RandomBelow, how: "rot" | "edit", only?: string): string | null;
+  /** Durably deletes a path, as another process would. Returns false if the path does not exist. */
+  deleteTree(root: RootName, path: string): boolean;
+  /** Mounts a new volume at a path (see `state/mounts.ts`). Returns false if there is no file or directory at the path. */
+  mount(root: RootName, path: string, options: MountOptions): boolean;
+  /** Unmounts all volumes. Returns false if none was mounted. */
+  unmountAll(): boolean;
+  /** Returns the mount points below a root directory, as paths like `/a/b`. */
+  mountPoints(root: RootName): readonly string[];
+  /** Describes the first call that tried to modify a mounted volume, or returns null. */
+  volumeWrite(): string | null;
+  /** Returns the number of file-system calls performed so far. */
+  callCount(): number;
+  openHandles(): number;
+};
+
+export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()): SimDisk {
+  const roots = new Map<RootName, DirectoryNode>();
+  const log = createDiskLog();
+  const mounts = createMountTable(log);
+  const calls = createDiskCalls(roots, log, crypto, mounts);
+  const subtreeCache = createSubtreeCache();
+
+  function crash(below: RandomBelow, how = model): void {
+    calls.closeAllHandles();
+    mounts.clear();
+    const survivingImage = imageAfterPowerCut({
+      roots,
+      operations: log.operations(),
+      how,
+      below,
+      settle: fileAfterPowerCut,
+    });
+    log.clear(0);
+    for (const [root, dir] of survivingImage) roots.set(root, dir);
+  }
+
+  function restore(image: DiskImage | null): Inode[] {
+    calls.closeAllHandles();
+    mounts.clear();
+    const nodes: Inode[] = [];
+    for (const [root, dir] of roots) {
+      const from = image?.get(root);
+      roots.set(root, from === undefined ? log.newDirectory(dir.device, null) : copyTree(from));
+      for (const { node } of from === undefined ? [] : descendants(from)) nodes.push(node);
+    }
+    // Restored files keep their inode numbers, so allocate new numbers above the highest of them.
+    log.clear(nodes.reduce((highest, { id }) => Math.max(highest, id), 0));
+    return nodes;
+  }
+
+  return {
+    perform: calls.perform,
+    setFaultHook: calls.setFaultHook,
+    setNames: calls.setNames,
+    loseWrites: calls.loseWrites,
+    dropCaches() {
+      for (const dir of roots.values())
+        for (const { file } of filesBelow(dir))
+          if (file.log.length === 0)
+            Object.assign(file, { bytes: file.durable, errors: NO_WRITEBACK_ERRORS });
+    },
+    callCount: calls.callCount,
+    rootOf: (handle) => calls.handles.get(handle)?.under ?? null,
+    inodeOf: (handle) => calls.handles.get(handle)?.node.id ?? null,
+    linksOf(handle) {
+      const node = calls.handles.get(handle)?.node;
+      return node?.kind === "file" ? node.links : 0;
+    },
+    hasRewritten: calls.hasRewritten,
+    crash,
+    imageAfterCrash: (below, how, settle) =>
+      imageAfterPowerCut({ roots, operations: log.operations(), how, below, settle }),
+    unsynced() {
+      const files = new Set<Inode>();
+      for (const dir of roots.values())
+        for (const { node } of descendants(dir))
+          if (node.kind === "file" && (node.log.length > 0 || node.mode !== node.durableMode))
+            files.add(node);
+      return log.operations().filter(({ synced }) => !synced).length + files.size;
+    },
+    kill: calls.closeAllHandles,
+    tree(root) {
+      const dir = roots.get(root);
+      return new Map(
+        dir === undefined ? [] : descendants(dir).map(({ path, node }) => [path, entryOf(node)]),
+      );
+    },
+    entryAt(dir, name) {
+      const node = calls.handles.get(dir)?.node;
+      const found = node?.kind === "directory" ? node.entries.get(name) : undefined;
+      return found === undefined ? null : entryOf(found);
+    },
+    listDurability(root) {
+      const dir = roots.get(root);
+      return dir === undefined ? [] : listEntryDurability(dir, log.operations());
+    },
+    roots: () => [...roots.keys()],
+    subtree(root, path) {
+      const dir = roots.get(root);
+      return dir === undefined ? null : subtreeCache.at(dir, path);
+    },
+    names(root, path) {
+      const dir = roots.get(root);
+      const node = dir === undefined || path === "" ? dir : nodeAt(dir, path);
+      return node?.kind === "directory" ? sortedNames(node) : [];
+    },
+    makeRoot(root, device = 1) {
+      roots.set(root, log.newDirectory(device, null));
+    },
+    snapshot: () => new Map([...roots].map(([root, dir]) => [root, copyTree(dir)])),
+    restore: (image) => void restore(image),
+    continue(image) {
+      const latest = restore(image).reduce(
+        (time, node) => Math.max(time, node.changed, Math.ceil(node.modified)),
+        0,
+      );
+      log.clear(0, latest);
+    },
+    damage(root, nth, below, how, only = "") {
+      const dir = roots.get(root);
+      const files =
+        dir === undefined
+          ? []
+          : filesBelow(dir).filter(({ path, file }) => path.startsWith(only) && file.bytes.size > 0);
+      const found = files[nth % Math.max(1, files.length)];
+      if (found === undefined) return null;
+      const { file } = found;
+      const bit = below(file.bytes.size * 8);
+      file.bytes = withBitFlipped(file.bytes, bit);
+      file.durable = withBitFlipped(file.durable, bit);
+      if (how === "edit") log.touch(file, true);
+      return found.path;
+    },
+    deleteTree(root, path) {
+      const parts = path.split("/") as FileName[];
+      const name = parts.pop() as FileName;
+      let dir: Inode | undefined = roots.get(root);
+      for (const part of parts) dir = dir?.kind === "directory" ? dir.entries.get(part) : undefined;
+      const node = dir?.kind === "directory" ? dir.entries.get(name) : undefined;
+      if (dir?.kind !== "directory" || node === undefined) return false;
+      log.applyEdits([{ dir, name, from: node, to: null }]);
+      log.syncNames(dir);
+      return true;
+    },
+    mount(root, path, options) {
+      const slash = path.lastIndexOf("/");
+      const top = roots.get(root);
+      const dir = top === undefined || slash < 0 ? top : nodeAt(top, path.slice(0, slash));
+      return dir?.kind === "directory" && mounts.add(dir, path.slice(slash + 1) as FileName, options);
+    },
+    unmountAll: () => mounts.clear(),
+    mountPoints(root) {
+      const top = roots.get(root);
+      return top === undefined || mounts.isEmpty() ? [] : mounts.below(top);
+    },
+    volumeWrite: calls.volumeWrite,
+    openHandles: () => Array.from(calls.handles.values()).filter((each) => !each.root).length,
+  };
+}

@@ -1,0 +1,286 @@
+/**
+ * Implements the storage port on a simulated disk.
+ *
+ * Storage routines run on a few virtual threads, one file-system call at a time. They interleave with each other and
+ * with all other simulated activity, and complete asynchronously. A crash can stop a routine between any two calls.
+ */
+import { randomBelow } from "../../../kernel/core/base/prng.ts";
+import type { OpId } from "../../../kernel/core/model/ids.ts";
+import {
+  type FsCall,
+  FsFailure,
+  type FsValue,
+  type FlattenedRoutine,
+  type StorageRoutine,
+} from "../../../kernel/storage/io/syscall-types.ts";
+import {
+  createDispatch,
+  enqueueRequest,
+  finishRequest,
+  startNextRequest,
+} from "../../../kernel/storage/lock-scheduler.ts";
+import { flattenRoutine } from "../../../kernel/storage/io/interpreter.ts";
+import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
+import type { SimDisk } from "./disk.ts";
+import type { RandomStreams, StreamSource } from "../hosts/random-streams.ts";
+import { MachineFailure } from "../hosts/machine-failure.ts";
+import type { Timeline } from "../hosts/timeline.ts";
+import type { InputBatcher } from "../hosts/input-batching.ts";
+
+/**
+ * Returns the storage routine for a request. An uncaught file-system failure completes the request with its error code.
+ */
+export type RoutineFactory = (request: DiskRequest) => StorageRoutine<DiskResult>;
+
+export type StorageOptions = {
+  readonly host: string;
+  readonly timeline: Timeline;
+  readonly turns: InputBatcher;
+  readonly draws: RandomStreams;
+  readonly disk: SimDisk;
+  readonly programOf: RoutineFactory;
+  /**
+   * True for a user-defined protocol. Its requests run one at a time, and an invalid call throws inside the routine.
+   */
+  readonly isUserProtocol?: boolean;
+  /** Called after each file-system call, before the routine resumes. */
+  readonly performed: (call: FsCall, request: DiskRequest["kind"], op: OpId) => void;
+  /** Returns the injected extra latency of a call, in microseconds. */
+  readonly stallOf: (call: FsCall) => number;
+  /** Called when a request is queued or completes. */
+  readonly changed: () => void;
+};
+
+export type SimStorage = {
+  run(request: DiskRequest, done: (result: DiskResult) => void, onProgress?: () => void): void;
+  /** Abandons all requests in flight. Their callbacks are never called. */
+  kill(): void;
+  /** Pauses or resumes the storage threads, which stop between two calls. */
+  setPaused(paused: boolean): void;
+  /** Sets the factor by which the latency of every call is multiplied. */
+  setSlowness(factor: number): void;
+  /** Returns the kinds of all running and queued requests. */
+  kinds(): ReadonlySet<DiskRequest["kind"]>;
+};
+
+type StorageJob = {
+  readonly op: OpId;
+  readonly kind: DiskRequest["kind"];
+  readonly routine: FlattenedRoutine<DiskResult>;
+  readonly done: (result: DiskResult) => void;
+  readonly onProgress: () => void;
+  /** Time at which the request was submitted or last reported progress. */
+  toldAt: number;
+  /** Trace ID of the event that issued the request. */
+  readonly cause: number;
+  answer: { readonly failure: unknown } | { readonly value: FsValue } | null;
+};
+
+/** The latency of one kind of call: `least` microseconds, plus a random amount below `spread` from `source`. */
+type CallLatency = { readonly least: number; readonly spread: number; readonly source: StreamSource };
+
+const PROGRESS_INTERVAL_MICROS = 1_000_000; // Interval at which a long request reports progress.
+/** A placeholder that serialises requests in the queue, because all requests of this kind take the same lock. */
+const SERIALISED_REQUEST = { kind: "save_time" } as DiskRequest;
+const THREADS = 4; // the default size of libuv's thread pool
+const RESULT_DELAY_MICROS_MAX = 60; // Maximum delay of a result from a storage thread to the main thread.
+
+export function createSimStorage(options: StorageOptions): SimStorage {
+  const { host, timeline, turns, draws, disk } = options;
+  const dispatch = createDispatch();
+  const jobs = new Map<OpId, StorageJob>();
+  const ready: StorageJob[] = [];
+  let kinds: ReadonlySet<DiskRequest["kind"]> | null = null;
+  let idle = THREADS;
+  let ops = 0;
+  let dead = false;
+  let paused = false;
+  let slowness = 1;
+  const waiting: (() => void)[] = [];
+
+  const wakeDelays = draws.source("thread", host);
+  const resultDelays = draws.source("answer", host);
+  const latencies = new Map<FsCall["call"], CallLatency>();
+  function latencyOf(call: FsCall["call"]): CallLatency {
+    const cached = latencies.get(call);
+    if (cached !== undefined) return cached;
+    const [least, spread] = CALL_LATENCY_MICROS[call] ?? [2, 8];
+    const latency = { least, spread, source: draws.source("call", host, call) };
+    latencies.set(call, latency);
+    return latency;
+  }
+
+  function start(): void {
+    if (dead) return;
+    for (let found = startNextRequest(dispatch); found !== null; found = startNextRequest(dispatch)) {
+      const job = jobs.get(found.op);
+      if (job !== undefined) ready.push(job);
+    }
+    while (idle > 0 && ready.length > 0) {
+      idle -= 1;
+      timeline.after(wakeMicros(), () => runThread());
+    }
+  }
+
+  function wakeMicros(): number {
+    return 1 + randomBelow(wakeDelays.next(), 40);
+  }
+
+  /** Runs one virtual thread: resumes the job `current`, if any, then takes jobs until none is ready. */
+  function runThread(current: StorageJob | null = null): void {
+    for (let job = current; ; job = null) {
+      if (dead) return;
+      if (paused) return void waiting.push(() => runThread(job));
+      job ??= ready.shift() ?? null;
+      if (job === null) {
+        idle += 1;
+        return;
+      }
+      if (!advance(job)) return;
+    }
+  }
+
+  /**
+   * Performs a job's calls until another simulated event is due. Returns true if the thread is free for another job.
+   */
+  function advance(job: StorageJob): boolean {
+    for (;;) {
+      timeline.setCause(job.cause);
+      const call = resume(job);
+      if (call === null) return true;
+      if (call.call === "checkpoint") {
+        job.answer = { value: undefined };
+        ready.push(job);
+        return true;
+      }
+      perform(job, call);
+      reportProgress(job);
+      const due = timeline.now() + sampleLatency(call) + options.stallOf(call);
+      if (!turns.proceed(due)) {
+        timeline.at(due, () => runThread(job));
+        return false;
+      }
+      if (dead) return false;
+      if (paused) {
+        waiting.push(() => runThread(job));
+        return false;
+      }
+    }
+  }
+
+  function reportProgress(job: StorageJob): void {
+    if (timeline.now() - job.toldAt < PROGRESS_INTERVAL_MICROS) return;
+    job.toldAt = timeline.now();
+    turns.at(timeline.now() + 1, () => {
+      if (!dead) job.onProgress();
+    });
+  }
+
+  function perform(job: StorageJob, call: FsCall): void {
+    try {
+      job.answer = { value: disk.perform(call) };
+    } catch (failure) {
+      if (!(failure instanceof FsFailure) && options.isUserProtocol !== true) throw failure;
+      job.answer = { failure };
+    }
+    options.performed(call, job.kind, job.op);
+  }
+
+  /** Resumes a routine and returns its next call, or null if it has finished. */
+  function resume(job: StorageJob): FsCall | null {
+    const { answer, routine } = job;
+    job.answer = null;
+    let step: IteratorResult<FsCall, DiskResult>;
+    try {
+      step =
+        answer === null
+          ? routine.next()
+          : "failure" in answer
+            ? routine.throw(answer.failure)
+            : routine.next(answer.value);
+    } catch (failure) {
+      if (!(failure instanceof FsFailure)) throw new MachineFailure(host, `in ${job.kind}`, failure);
+      step = { done: true, value: { ok: false, code: failure.code, detail: failure.message } };
+    }
+    if (step.done !== true) return step.value;
+    finish(job, step.value);
+    return null;
+  }
+
+  function finish(job: StorageJob, result: DiskResult): void {
+    finishRequest(dispatch, job.op);
+    jobs.delete(job.op);
+    kinds = null;
+    options.changed();
+    turns.at(timeline.now() + 1 + randomBelow(resultDelays.next(), RESULT_DELAY_MICROS_MAX), () => {
+      if (!dead) job.done(result);
+    });
+    start();
+  }
+
+  function sampleLatency(call: FsCall): number {
+    const { least, spread, source } = latencyOf(call.call);
+    const jitter = spread === 0 ? 0 : randomBelow(source.next(), spread);
+    return (least + jitter + (bytesOf(call) >> 10)) * slowness;
+  }
+
+  return {
+    run(request, done, onProgress = () => {}) {
+      ops += 1;
+      const op = ops as OpId;
+      if (!enqueueRequest(dispatch, op, options.isUserProtocol === true ? SERIALISED_REQUEST : request)) {
+        timeline.after(1, () => {
+          if (!dead) done({ ok: false, code: "queue_full", detail: "too many requests wait" });
+        });
+        return;
+      }
+      const routine = flattenRoutine(options.programOf(request));
+      const begun = { toldAt: timeline.now(), cause: timeline.cause(), answer: null };
+      jobs.set(op, { op, kind: request.kind, routine, done, onProgress, ...begun });
+      kinds = null;
+      options.changed();
+      start();
+    },
+    kill() {
+      dead = true;
+    },
+    setPaused(next) {
+      paused = next;
+      if (paused) return;
+      for (const each of waiting.splice(0)) timeline.after(0, each);
+    },
+    setSlowness(factor) {
+      slowness = factor;
+    },
+    kinds: () => (kinds ??= new Set(Array.from(jobs.values(), ({ kind }) => kind))),
+  };
+}
+
+function bytesOf(call: FsCall): number {
+  switch (call.call) {
+    case "write":
+      return call.bytes.length;
+    case "read":
+    case "digest_blocks":
+    case "sum_blocks":
+    case "find_block":
+      return call.length;
+    default:
+      return 0;
+  }
+}
+
+/**
+ * Latency of each call in microseconds, as [minimum, random spread]. Syncs are slow because they wait for the device.
+ */
+const CALL_LATENCY_MICROS: { readonly [call in FsCall["call"]]?: readonly [number, number] } = {
+  sync: [100, 4_000],
+  sync_file_system: [500, 20_000],
+  open_file: [2, 10],
+  create_file: [10, 30],
+  rename: [10, 30],
+  link: [10, 30],
+  list: [5, 20],
+  digest: [10, 0],
+  digest_blocks: [10, 0],
+};

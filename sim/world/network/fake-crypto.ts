@@ -1,0 +1,91 @@
+/**
+ * Models cluster keys without real cryptography.
+ *
+ * An encrypted ("sealed") datagram carries the ID of its key, the sender's incarnation and a counter, and is delivered
+ * only to endpoints that have the key. A connection authenticates with a key that both sides have.
+ */
+import type { Address } from "../../../kernel/core/model/ids.ts";
+import type {
+  KeyId,
+  AuthProof,
+  DatagramSeal,
+  Security,
+  SecurityMode,
+} from "../../../kernel/boundary/security-mode.ts";
+import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
+
+/** The credentials with which a process authenticates. */
+export type ProcessCredentials = {
+  security: Security;
+  /** The public keys of the user. Only clients have any. */
+  user: readonly PublicKey[];
+  /** A unique ID of this incarnation of the process. */
+  run: string;
+  /** Number of datagrams that the process has encrypted. */
+  count: number;
+};
+
+/** The encryption envelope of a datagram in flight. `isWhole` is false if the datagram was corrupted. */
+export type SealedEnvelope = { readonly seal: DatagramSeal; readonly isWhole: boolean };
+
+/** The true sender, destination and send time (in virtual microseconds) of an encrypted datagram. */
+export type SealOrigin = {
+  readonly host: string;
+  readonly address: Address;
+  readonly to: Address;
+  readonly at: number;
+  /** The sender's security mode when it sent the datagram. */
+  readonly mode: SecurityMode;
+};
+
+const origins = new WeakMap<DatagramSeal, SealOrigin>();
+
+/** Returns the true origin of an encrypted datagram, or undefined if no simulated process created it. */
+export function originOfSeal(seal: DatagramSeal): SealOrigin | undefined {
+  return origins.get(seal);
+}
+
+export function fakeKeyId(name: string): KeyId {
+  return `SHA256:${name.padEnd(43, "A")}` as KeyId;
+}
+
+export function sealDatagram(
+  secrets: ProcessCredentials,
+  origin: Omit<SealOrigin, "mode">,
+): SealedEnvelope | undefined {
+  const [key] = secrets.security.keys;
+  if (key === undefined) return undefined;
+  secrets.count += 1;
+  const seal: DatagramSeal = { key, run: secrets.run, count: secrets.count };
+  origins.set(seal, { ...origin, mode: secrets.security.mode });
+  return { seal, isWhole: true };
+}
+
+export function canDecrypt({ security }: ProcessCredentials, { seal, isWhole }: SealedEnvelope): boolean {
+  return isWhole && security.mode !== "open" && security.keys.includes(seal.key);
+}
+
+export type HandshakeProofs = { readonly ofDialler?: AuthProof; readonly ofAcceptor?: AuthProof };
+
+/**
+ * Simulates a handshake. Returns the identity that each side proves, or null if the connection is refused.
+ *
+ * A server in closed mode refuses plaintext. A dialler with a key then retries with TLS, unless it is a new server that
+ * is still learning the cluster's mode (`follows`).
+ */
+export function simulateHandshake(
+  dialler: ProcessCredentials,
+  acceptor: ProcessCredentials,
+  tls: boolean,
+  isClient: boolean,
+): HandshakeProofs | null {
+  const { mode, keys } = acceptor.security;
+  if (isClient) return mode === "closed" ? { ofDialler: { by: "user", keys: dialler.user } } : {};
+  if (!tls && mode !== "closed") return {};
+  if (!tls && dialler.security.follows === true) return null;
+  // The acceptor presents the requested key if it has that key, and otherwise its first key.
+  const [requested] = dialler.security.keys;
+  const key = requested !== undefined && keys.includes(requested) ? requested : keys[0];
+  if (key === undefined || mode === "open" || !dialler.security.keys.includes(key)) return null;
+  return { ofDialler: { by: "cluster", key }, ofAcceptor: { by: "cluster", key } };
+}

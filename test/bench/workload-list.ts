@@ -1,0 +1,36 @@
+/**
+ * All benchmark workloads, in the order in which they run. The slowest is last, so that it gets whatever remains of the
+ * time budget.
+ */
+import type { BenchmarkGroup } from "./results.ts";
+import { manyImagesBenchmarks } from "./rows/many-images.ts";
+import { closedModeBenchmarks } from "./rows/encryption-overhead.ts";
+import { smallFileCopyBenchmarks } from "./rows/small-file-copy.ts";
+import { insertionBenchmark } from "./rows/mid-file-insertion.ts";
+import { uploadKeysBenchmark } from "./rows/many-upload-keys.ts";
+import { largeFileBenchmark } from "./rows/large-file.ts";
+import { rateLimitedLinksBenchmark } from "./rows/rate-limited-links.ts";
+import { fileCountBenchmark } from "./rows/file-count-scaling.ts";
+import { mountBenchmarks } from "./rows/mount-reads.ts";
+import { serverCountBenchmarks } from "./rows/server-count-scaling.ts";
+import { smallUploadBenchmarks } from "./rows/small-upload-latency.ts";
+import { serverStartupBenchmarks } from "./rows/server-startup.ts";
+import { swarmBenchmarks } from "./rows/swarm-cpu.ts";
+import { incrementalUpdateBenchmarks } from "./rows/incremental-update.ts";
+
+export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
+  smallFileCopyBenchmarks,
+  incrementalUpdateBenchmarks,
+  largeFileBenchmark,
+  insertionBenchmark,
+  smallUploadBenchmarks,
+  serverStartupBenchmarks,
+  serverCountBenchmarks,
+  swarmBenchmarks,
+  manyImagesBenchmarks,
+  uploadKeysBenchmark,
+  closedModeBenchmarks,
+  mountBenchmarks,
+  rateLimitedLinksBenchmark,
+  fileCountBenchmark,
+];

@@ -1,0 +1,150 @@
+/** Fuzz targets for the decoders of WebSocket frames and gossip datagrams. */
+import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame.ts";
+import { decodePacket, encodePacket } from "../../../../kernel/core/wire/packets/packet.ts";
+import type { Request } from "../../../../kernel/core/wire/messages/message.ts";
+import type { FuzzTarget } from "../engine.ts";
+import {
+  CBOR_CODES,
+  hexBytes,
+  assertInvariant,
+  assertKnownCode,
+  sizeBucket,
+  sameBytes,
+  readTestVectors,
+} from "./assertions.ts";
+import { mutateCbor } from "../mutators/cbor.ts";
+
+const FRAME_CODES = new Set([
+  ...CBOR_CODES,
+  "unknown_message",
+  "bad_path",
+  "bad_field",
+  "too_many_entries",
+  "too_many_signatures",
+]);
+const PACKET_CODES = new Set([...CBOR_CODES, "packet_too_large", "bad_field", "unknown_message"]);
+const FILES = ["kernel/core/wire/cbor/"];
+
+export const frames: FuzzTarget = {
+  name: "frames",
+  about:
+    "decodeFrame: a message or a code, with the id where it can be read; written and read again it is the same",
+  files: [...FILES, "kernel/core/wire/messages/frame.ts"],
+  msPerMiB: 50,
+  seeds() {
+    const { messages } = readTestVectors("wire.json") as { messages: readonly { hex: string }[] };
+    return messages.map(({ hex }) => hexBytes(hex));
+  },
+  mutate: mutateCbor(
+    [
+      "AppendDir",
+      "ReplaceDir",
+      "GetIndex",
+      "GetIndexAt",
+      "GetBlock",
+      "GetBaseDir",
+      "Error",
+      "PublishImage",
+    ].concat(
+      [
+        "ReceivedImage",
+        "AbortedImage",
+        "path",
+        "image",
+        "timestamp",
+        "signatures",
+        "old_image",
+        "id",
+        "hint",
+      ],
+      [
+        "hash",
+        "data",
+        "accepted",
+        "reject_reason",
+        "hosts",
+        "dirs",
+        "config_hash",
+        "keep_list_hash",
+        "machine_id",
+      ],
+      ["hostname", "forwarded", "reason", "ssh-ed25519", "ssh-rsa", "GetTimes", "from"],
+    ),
+  ),
+  run(input) {
+    const decoded = decodeFrame(input);
+    if (!decoded.ok) {
+      assertInvariant(decoded.detail.length <= 256, "an error detail has at most 256 characters");
+      return `${assertKnownCode(decoded.code, FRAME_CODES)} ${decoded.about?.kind ?? ""}`;
+    }
+    const { message } = decoded;
+    if (message.kind === "request") checkRequestFields(message.request);
+    const encoded = encodeFrame(message);
+    const again = decodeFrame(encoded);
+    assertInvariant(again.ok, "an encoded message can be decoded");
+    assertInvariant(sameBytes(encodeFrame(again.message), encoded), "encoding and decoding round-trip");
+    const type =
+      message.kind === "request"
+        ? message.request.type
+        : message.kind === "response"
+          ? message.response.type
+          : message.notification.type;
+    return `ok ${message.kind} ${type} ${sizeBucket(encoded.length)}`;
+  },
+};
+
+const ID = /^[0-9a-f]{64}$/;
+const PATH = /^(\/[^/\0]+)+$/;
+
+/**
+ * Validates the fields of a request independently, because a round trip cannot detect a parser that is consistently too
+ * lenient.
+ */
+function checkRequestFields(request: Request): void {
+  if (request.type !== "AppendDir" && request.type !== "ReplaceDir") return;
+  assertInvariant(PATH.test(request.path), "a path is normalised");
+  assertInvariant(ID.test(request.image), "an image id is 32 bytes");
+  assertInvariant(
+    Number.isSafeInteger(request.timestamp) && request.timestamp >= 0,
+    "a timestamp is a number",
+  );
+  assertInvariant(request.signatures.length <= 16, "a request has at most 16 signatures");
+  for (const signature of request.signatures)
+    assertInvariant(signature.length === 64, "a signature is 64 bytes");
+}
+
+export const gossip: FuzzTarget = {
+  name: "gossip",
+  about: "decodePacket: a packet or a code; written and read again it is the same",
+  files: [...FILES, "kernel/core/wire/packets/packet.ts"],
+  msPerMiB: 50,
+  seeds() {
+    const { packets } = readTestVectors("gossip.json") as { packets: readonly { hex: string }[] };
+    return packets.map(({ hex }) => hexBytes(hex));
+  },
+  mutate: mutateCbor(
+    ["machine_id", "your_config", "message", "BaseDirs", "Downloading", "Reconcile", "Complete"].concat(
+      [
+        "CompleteAck",
+        "ConfigSync",
+        "in_progress",
+        "watching",
+        "deleted",
+        "base_dirs",
+        "complete",
+        "path",
+        "paths",
+      ],
+      ["image", "mask", "source", "watches", "hash", "0".repeat(32), "a".repeat(64)],
+    ),
+  ),
+  run(input) {
+    const decoded = decodePacket(input);
+    if (!decoded.ok) return assertKnownCode(decoded.code, PACKET_CODES);
+    const encoded = encodePacket(decoded.value);
+    const again = decodePacket(encoded);
+    assertInvariant(again.ok, "an encoded message can be decoded");
+    assertInvariant(sameBytes(encodePacket(again.value), encoded), "encoding and decoding round-trip");
+    return `ok ${decoded.value.message.type} ${sizeBucket(encoded.length)}`;
+  },
+};

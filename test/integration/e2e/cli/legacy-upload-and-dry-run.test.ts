@@ -1,0 +1,109 @@
+/** Tests the `upload` command, which exists for scripts written for 0.6.12, and `sync --dry-run`. */
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { build } from "../../../support/ensure-built.ts";
+import { ClusterRig, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
+
+let rig: ClusterRig;
+let source: string;
+beforeAll(async () => {
+  await build();
+  rig = await ClusterRig.create("127.0.32");
+  await rig.startAll(2);
+  source = rig.path("source");
+  mkdirSync(source);
+  writeFileSync(`${source}/a`, "a".repeat(1_000));
+});
+afterAll(() => rig.close());
+
+const upload = (...argv: readonly string[]) => rig.client(rig.signed("upload", ...argv));
+const target = (server: number, path: string) => `${rig.addressOf(server)}:${path}`;
+const dryRun = (...argv: readonly string[]) => rig.sync("--dry-run", ...argv);
+
+test("--dry-run warns about an unusable key but still succeeds", async () => {
+  const argv = ["-i", rig.path("no-key"), "--replace", `${rig.configOf(1)}:/site/key`, rig.addressOf(1)];
+  expect(await rig.client(["sync", "--dry-run", ...argv])).toMatchObject({
+    status: 0,
+    stderr: expect.stringMatching(/warning: the upload would fail: .*no-key: no such file/),
+  });
+});
+
+test("sync suggests -m when its hosts belong to the same cluster, unless -m is already given", async () => {
+  const hosts = [rig.addressOf(1), rig.addressOf(2)];
+  const hint = `note: ${hosts.join(" and ")} appear to be in the same cluster`;
+  const apart = await rig.sync("--append", `${source}:/site/apart`, ...hosts);
+  expect(apart).toMatchObject({ status: 0, stderr: expect.stringContaining(hint) });
+  const together = await rig.sync(
+    "--append",
+    `${source}:/site/one`,
+    "--append",
+    `${source}:/site/two`,
+    "-m",
+    ...hosts,
+  );
+  expect(together.status).toBe(0);
+  expect(together.stderr).not.toContain("same cluster");
+});
+
+test("--dry-run reports files, bytes, new bytes and hosts without uploading anything", async () => {
+  const first = await dryRun("--replace", `${source}:/site/dry`, rig.addressOf(1));
+  expect(first).toMatchObject({
+    status: 0,
+    stdout: expect.stringMatching(
+      /would replace the current version with "[^"]+": 1 file, 1000 B, 1000 B of it new/,
+    ),
+  });
+  expect(first.stdout).toMatch(/n2 \(\S+\) {2}has no version at this path/);
+  expect(existsSync(`${rig.rootOf(1)}/dry`)).toBe(false);
+  expect(await rig.sync("--replace", `${source}:/site/dry`, rig.addressOf(1))).toMatchObject({ status: 0 });
+  writeFileSync(`${source}/b`, "b".repeat(10));
+  const json = await dryRun("--json", "--replace", `${source}:/site/dry`, rig.addressOf(1));
+  const [row, last] = parseJsonRows(json);
+  expect(row).toMatchObject({
+    type: "dry_run",
+    files: 2,
+    bytes: 1_010,
+    new_bytes: 10,
+    entries_changed: 1,
+    hosts: [
+      { hostname: "n1", state: "complete" },
+      { hostname: "n2", state: "complete" },
+    ],
+  });
+  expect(last).toMatchObject({ type: "result", status: 0 });
+  expect(existsSync(`${rig.rootOf(1)}/dry/b`)).toBe(false);
+  expect(await dryRun("--replace", `${source}:/site/dry`, "127.0.32.99")).toMatchObject({ status: 3 });
+  expect(await dryRun("--replace", `${source}-no:/site/dry`, rig.addressOf(1))).toMatchObject({
+    status: 1,
+    stderr: expect.stringMatching(/-no": no such directory: check the path$/m),
+  });
+});
+
+test("upload accepts several HOST:/PATH targets, appends by default, and replaces with --replace", async () => {
+  expect(await upload("-d", source, target(1, "/site/old"), target(2, "/site/other"))).toMatchObject({
+    status: 0,
+  });
+  for (const path of ["old", "other"])
+    expect(readFileSync(`${rig.rootOf(1)}/${path}/a`, "utf8").length).toBe(1_000);
+  writeFileSync(`${source}/c`, "c");
+  expect(await upload("-d", source, target(1, "/site/old"))).toMatchObject({
+    status: 1,
+    stderr: expect.stringMatching(/already_exists/),
+  });
+  expect(await upload("-x", "-d", source, target(1, "/site/old"))).toMatchObject({ status: 0 });
+  expect(existsSync(`${rig.rootOf(1)}/old/c`)).toBe(false);
+  expect(await upload("--replace", "-d", source, target(1, "/site/old"))).toMatchObject({ status: 0 });
+  expect(existsSync(`${rig.rootOf(1)}/old/c`)).toBe(true);
+});
+
+test.each([
+  [["HOST:/site/x"], 1, /no directory/],
+  [["-d", "/no/such", "HOST:/site/x"], 2, /no such directory/],
+  [["-d", "SOURCE", "HOST"], 2, /HOST:\/PATH/],
+  [["-d", "SOURCE", "HOST:/site"], 2, /at least two/],
+  [["-d", "SOURCE"], 2, /no destination/],
+  [["-d", "SOURCE", "--key-from-env", "NO_SUCH_VARIABLE", "HOST:/site/x"], 2, /NO_SUCH_VARIABLE/],
+])("upload %j exits with status %i", async (argv, status, expectedError) => {
+  const args = argv.map((word) => word.replace("HOST", rig.addressOf(1)).replace("SOURCE", source));
+  expect(await upload(...args)).toMatchObject({ status, stderr: expect.stringMatching(expectedError) });
+});

@@ -1,0 +1,68 @@
+/** Tests feature negotiation between servers and clients that support different sets of optional protocol features. */
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { FEATURES } from "../../../../kernel/core/features/feature.ts";
+import { build } from "../../../support/ensure-built.ts";
+import { until } from "../../../support/rig/child-processes.ts";
+import { writeFileTree, ClusterRig, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
+
+const DISABLE_ALL_FEATURES = FEATURES.flatMap((feature) => ["--disable-feature", feature]);
+
+let rig: ClusterRig;
+beforeAll(async () => {
+  await build();
+  rig = await ClusterRig.create("127.0.97");
+  for (const server of [1, 2]) rig.configure(server, [1, 2]);
+  await Promise.all([rig.start(1), rig.start(2, ...DISABLE_ALL_FEATURES)]);
+});
+afterAll(() => rig.close());
+
+test("lists a server's features on its status page, along with the peers whose features differ", async () => {
+  const pageOf = async (server: number) =>
+    (await rig.page(server)) as { peers: { other_features: unknown[] } };
+  await until(
+    "the servers have learnt each other's features",
+    async () =>
+      (await pageOf(1)).peers.other_features.length + (await pageOf(2)).peers.other_features.length === 2,
+  );
+  const other = (server: number, features: readonly string[]) => ({
+    other_features: [{ addr: `${rig.addressOf(server)}:${rig.port}`, name: rig.addressOf(server), features }],
+  });
+  expect(await pageOf(1)).toMatchObject({ features: FEATURES, peers: other(2, []) });
+  expect(await pageOf(2)).toMatchObject({ features: [], peers: other(1, FEATURES) });
+});
+
+test("status prints a single line that lists the features missing on each server", async () => {
+  const ended = await rig.client(["status", rig.addressOf(1)]);
+  const lines = ended.stderr.split("\n").filter((line) => line.includes("servers differ in features"));
+  expect(lines).toEqual([
+    expect.stringMatching(
+      /: n2 \(\S+\) without canary; n2 \(\S+\) without follow; n2 \(\S+\) without hooks; n2 \(\S+\) without index-differences; n2 \(\S+\) without long-answers; n2 \(\S+\) without many-blocks; n2 \(\S+\) without moved-blocks; n2 \(\S+\) without short-listings; n2 \(\S+\) without times: run the same release on every server/,
+    ),
+  ]);
+  expect(parseJsonRows(await rig.client(["status", "--json", rig.addressOf(1)]))).toContainEqual(
+    expect.objectContaining({
+      reason: "features_differ",
+      features: Object.fromEntries(FEATURES.map((name) => [name, [expect.any(String)]])),
+    }),
+  );
+});
+
+test.each([
+  ["with", []],
+  ["without", DISABLE_ALL_FEATURES],
+])("a client %s optional features can upload through either server", async (name, options) => {
+  const source = writeFileTree(rig.path(name), { file: name, "other/file": "content" });
+  const args = ["--append", `${source}:/site/${name}`, "--confirm", "all"];
+  for (const [at, server] of [1, 2].entries()) {
+    const ended = await rig.client([
+      ...options,
+      ...rig.signed("sync", ...args.with(1, `${source}:/site/${name}${at}`), rig.addressOf(server)),
+    ]);
+    expect(ended, ended.stderr).toMatchObject({ status: 0 });
+  }
+});
+
+test("--disable-feature rejects an unknown name and lists the valid ones", async () => {
+  const ended = await rig.client(["--disable-feature", "wings", "status", rig.addressOf(1)]);
+  expect(ended).toMatchObject({ status: 64, stderr: expect.stringContaining(FEATURES.join(", ")) });
+});

@@ -1,0 +1,159 @@
+/**
+ * Canary rollouts on four real servers: the first server installs a version, and the others follow only after its hooks
+ * succeed.
+ */
+import { once } from "node:events";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { WebSocket } from "ws";
+import { discoverSigningKeys } from "../../../../adapters/crypto/ssh-keys/key-discovery.ts";
+import { ROLLBACK_OFFSET_MS } from "../../../../kernel/reconciliation/version.ts";
+import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
+import { uploadPayload } from "../../../../kernel/signatures/payload.ts";
+import type { HistoryPage } from "../../../../kernel/server/monitoring/status/status.ts";
+import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame.ts";
+import { build } from "../../../support/ensure-built.ts";
+import { collectOutput, pause, until } from "../../../support/rig/child-processes.ts";
+import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
+
+const SERVERS = [1, 2, 3, 4] as const;
+const OTHERS = [2, 3, 4] as const;
+const DEST = "/site/current";
+
+let rig: ClusterRig;
+beforeAll(async () => {
+  await build();
+  rig = await ClusterRig.create("127.0.148");
+  const check = rig.script('[ ! -e "$CIRUELA_DIR/broken" ] || { echo "line 3: unexpected }"; exit 1; }');
+  // The `after` hook blocks until the test deletes the file `hold`.
+  const after = rig.script(`
+    [ ! -e "$CIRUELA_DIR/awkward" ] || { echo "no such unit"; exit 3; }
+    while [ -e "${rig.path("hold")}" ]; do sleep 0.05; done
+  `);
+  for (const server of SERVERS) {
+    rig.configure(server, SERVERS);
+    writeFileSync(
+      join(rig.configOf(server), "server.yaml"),
+      `check: [${check}]\nafter: [${after}]\nkeep-versions: 3\n`,
+    );
+  }
+  await Promise.all(SERVERS.map((server) => rig.start(server)));
+}, 60_000);
+afterAll(() => rig.close());
+
+const pageOn = (server: number): string => {
+  const file = join(rig.rootOf(server), "current", "page");
+  return existsSync(file) ? readFileSync(file, "utf8") : "";
+};
+const syncArgs = (files: Record<string, string>, ...more: readonly string[]): readonly string[] => {
+  const source = rig.path("source");
+  rmSync(source, { recursive: true, force: true });
+  return ["--replace", `${writeFileTree(source, files)}:${DEST}`, ...more, rig.addressOf(1)];
+};
+
+let baselineCount = 0;
+beforeEach(async () => {
+  rmSync(rig.path("hold"), { force: true });
+  baselineCount += 1;
+  const ended = await rig.sync(...syncArgs({ page: `before ${baselineCount}` }));
+  expect(ended, ended.stderr).toMatchObject({ status: 0 });
+});
+
+test("holds the other servers until the canary's hook succeeds, then continues even if the client was killed", async () => {
+  writeFileSync(rig.path("hold"), "");
+  const client = rig.spawnClient(rig.signed("sync", ...syncArgs({ page: "new" }, "--canary", "1,all")));
+  const ended = collectOutput(client);
+  await until("the first server has the version", () => pageOn(1) === "new");
+  await pause(1_500);
+  expect(OTHERS.map(pageOn)).toEqual(OTHERS.map(() => `before ${baselineCount}`));
+  client.kill("SIGKILL");
+  await ended;
+  rmSync(rig.path("hold"));
+  await until("all servers have the version", () => SERVERS.every((server) => pageOn(server) === "new"));
+}, 60_000);
+
+test("rejects the pre-signed rollback once the rollout has completed", async () => {
+  const ended = await rig.sync(...syncArgs({ page: "complete" }, "--canary", "1,all"));
+  expect(ended, ended.stderr).toMatchObject({ status: 0, stderr: expect.not.stringContaining("warning") });
+  const [present, old] = ((await rig.page(1, `/history${DEST}/`)) as HistoryPage).versions;
+  const timestamp =
+    Date.parse((present?.first ?? present?.signatures)?.[0]?.timestamp ?? "") + ROLLBACK_OFFSET_MS;
+  // Ed25519 is deterministic, so signing again reproduces the rollback signature that listings exposed.
+  const [key] = (await discoverSigningKeys({ files: [rig.keyFile], variables: [] }, {})).keys;
+  const upload = { path: DEST as VPath, image: old?.image as ImageId, timestamp, oldImage: null };
+  const signatures =
+    key === undefined ? [] : [await key.sign(uploadPayload(upload.path, upload.image, timestamp))];
+  const socket = new WebSocket(`ws://${rig.addressOf(1)}:${rig.port}/`);
+  await once(socket, "open");
+  socket.send(
+    encodeFrame({ kind: "request", id: 1, request: { type: "ReplaceDir", ...upload, signatures } }),
+  );
+  // Receipts from other servers may arrive before the response.
+  const response = await new Promise((done) =>
+    socket.on("message", (bytes: Buffer) => {
+      const frame = decodeFrame(Uint8Array.from(bytes));
+      if (frame.ok && frame.message.kind === "response") done(frame.message.response);
+    }),
+  );
+  socket.terminate();
+  expect(response).toMatchObject({ accepted: false, reason: "older_than_present" });
+  const history = await rig.client(["history", "-d", DEST, rig.addressOf(1)]);
+  expect(history.stdout.split("\n")[0]).toMatch(/ present .* on 4 of 4 servers$/);
+}, 60_000);
+
+test("installs a version on no server when the canary's check hook rejects it", async () => {
+  const ended = await rig.sync(...syncArgs({ page: "new", broken: "x" }, "--canary", "1,all"));
+  expect(ended.status, ended.stderr).toBe(3);
+  expect(ended.stderr).toContain("line 3: unexpected }");
+  await pause(1_500);
+  expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => `before ${baselineCount}`));
+}, 60_000);
+
+test("exits with status 3 when the canary rejects the first version of a new path", async () => {
+  const source = writeFileTree(rig.path("first"), { page: "new", broken: "x" });
+  const ended = await rig.sync("--replace", `${source}:/site/first`, "--canary", "1,all", rig.addressOf(1));
+  expect(ended.status, ended.stderr).toBe(3);
+  expect(ended.stderr).toContain("line 3: unexpected }");
+  expect(SERVERS.some((server) => existsSync(join(rig.rootOf(server), "first")))).toBe(false);
+}, 60_000);
+
+test("rolls the canary back to the previous version when its after hook fails", async () => {
+  const ended = await rig.sync(...syncArgs({ page: "new", awkward: "x" }, "--canary", "n1,50%,all"));
+  expect(ended.status, ended.stderr).toBe(3);
+  expect(ended.stderr).toContain("no such unit");
+  await until("the first server has rolled back", () => pageOn(1) === `before ${baselineCount}`);
+  expect(OTHERS.map(pageOn)).toEqual(OTHERS.map(() => `before ${baselineCount}`));
+}, 60_000);
+
+test("release stop rolls back a rollout that has reached the canary, and release retry completes it", async () => {
+  writeFileSync(rig.path("hold"), "");
+  const client = collectOutput(
+    rig.spawnClient(rig.signed("sync", ...syncArgs({ page: "new" }, "--canary", "1,all"))),
+  );
+  await until("the first server has the version", () => pageOn(1) === "new");
+  await until("the others wait for it", async () => {
+    const pages = await Promise.all(OTHERS.map((server) => rig.page(server, "/downloading/")));
+    return pages.every((each) => (each as Record<string, object>)[DEST] !== undefined);
+  });
+  const release = (verb: string) =>
+    rig.client([...rig.signed("release", verb, "-d", DEST), rig.addressOf(2)]);
+  const pendingStop = release("stop");
+  const ended = await client;
+  expect(ended, ended.stderr).toMatchObject({ status: 3, stderr: expect.stringContaining("taken_back") });
+  rmSync(rig.path("hold"));
+  expect(await pendingStop).toMatchObject({ status: 0 });
+  expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => `before ${baselineCount}`));
+  const retried = await release("retry");
+  expect(retried, retried.stderr).toMatchObject({ status: 0 });
+  expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => "new"));
+}, 60_000);
+
+test("names a server without canary support and uploads nothing", async () => {
+  await rig.stop(3);
+  await rig.start(3, "--disable-feature", "canary");
+  const ended = await rig.sync(...syncArgs({ page: "new" }, "--canary", "1,all"));
+  expect(ended.status).toBe(3);
+  expect(ended.stderr).toMatch(/canary rollouts are not supported by n3 \(\S+\):/);
+  expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => `before ${baselineCount}`));
+}, 60_000);

@@ -1,0 +1,236 @@
+/**
+ * When a server's version was signed by a key that the user does not trust, every command that would re-sign its files
+ * must warn or refuse.
+ */
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { parsePublicKeys, printFingerprint } from "../../../../adapters/crypto/ssh-keys/public-keys.ts";
+import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
+import { build } from "../../../support/ensure-built.ts";
+import { FuseMounts } from "../../../support/rig/fuse-mounts.ts";
+import { type ProcessResult, until } from "../../../support/rig/child-processes.ts";
+import { writeFileTree, ClusterRig, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
+import type { UploadKeyPair } from "../../../support/rig/server-processes.ts";
+
+const PATH = "/site/current";
+const canMount = existsSync("/dev/fuse") && process.getuid?.() === 0;
+
+let rig: ClusterRig;
+let other: UploadKeyPair;
+let [file, ownKeyFile, fingerprint, line] = ["", "", "", ""];
+let uploads = 0;
+beforeAll(async () => {
+  await build();
+  rig = await ClusterRig.create("127.0.230");
+  other = rig.newKey("mallory");
+  rig.writeFiles(1, [1], { site: {} }, { masterKeys: [rig.publicKey, other.publicLine] });
+  writeFileSync(join(rig.configOf(1), "server.yaml"), "keep-versions: 3\n");
+  await rig.start(1);
+  file = rig.path("home/.config/ciruela/trusted_keys");
+  mkdirSync(dirname(file), { recursive: true });
+  ownKeyFile = `${writeFileTree(rig.path("keys"), { "mine.pub": rig.publicKey })}/mine.pub`;
+  fingerprint = printFingerprint(parsePublicKeys("", Buffer.from(other.publicLine)).keys[0] as PublicKey);
+  line = `${rig.addressOf(1)}:${rig.port} /site ${other.publicLine.split(" ").slice(0, 2).join(" ")}`;
+  writeFileSync(rig.path("local"), "changed");
+});
+afterAll(() => rig.close());
+
+async function uploadBy({ file: key }: Pick<UploadKeyPair, "file">): Promise<void> {
+  const source = writeFileTree(rig.path("source"), { price: `${++uploads}`, readme: "first" });
+  const ended = await rig.client(["sync", "-i", key, "--replace", `${source}:${PATH}`, rig.addressOf(1)]);
+  expect(ended, ended.stderr).toMatchObject({ status: 0 });
+}
+beforeEach(async () => {
+  rmSync(file, { force: true });
+  await uploadBy(other);
+});
+
+const servedFile = (name: string): string => readFileSync(join(rig.rootOf(1), "current", name), "utf8");
+const editor = () => ({ CIRUELA_EDITOR: rig.script('printf changed > "$1"') });
+const run = (command: string, ...more: readonly string[]): Promise<ProcessResult> => {
+  const args = command.split(" ").map((word) => word.replace("LOCAL", rig.path("local")));
+  const [name = "", ...rest] = args;
+  return rig.client(rig.signed(name, ...rest, "-d", PATH, ...more, rig.addressOf(1)), editor());
+};
+const PUT = "put-file -s LOCAL -f /readme";
+const untrustedKeyMessage = (): string =>
+  `was signed by a key that you do not trust yet: ${fingerprint}, which the server calls "mallory"`;
+
+test.each([
+  [PUT, 3],
+  ["edit -f /readme", 3],
+  ["patch --put LOCAL:/readme", 65],
+])(
+  "%s refuses an untrusted signer with --trusted-keys, and otherwise warns without adding the key",
+  async (command, status) => {
+    const refused = await run(command, "--trusted-keys", ownKeyFile, "--json");
+    expect([refused.status, parseJsonRows(refused).at(-1)?.["reason"], servedFile("readme")]).toEqual([
+      status,
+      "not_signed",
+      "first",
+    ]);
+    expect(parseJsonRows(refused).at(-1)?.["message"]).toContain(untrustedKeyMessage());
+    const warned = await run(command);
+    expect(warned).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyMessage()) });
+    expect(warned.stderr).toContain(`"${file}": ${line}\n`);
+    expect([servedFile("readme"), existsSync(file)]).toEqual(["changed", false]);
+  },
+);
+
+test.each(["rollback", "release retry --to IMAGE"])(
+  "%s refuses or warns when the version that it re-signs has an untrusted signer",
+  async (args) => {
+    const image = parseJsonRows(await run("ls", "--json"))[0]?.["image"];
+    const command = args.replace("IMAGE", String(image));
+    const price = servedFile("price");
+    await uploadBy(rig.key);
+    const refused = await run(
+      command,
+      "--trusted-keys",
+      ownKeyFile,
+      ...(command === "rollback" ? ["--to", String(image)] : []),
+    );
+    expect([refused.status, servedFile("price")]).toEqual([3, `${uploads}`]);
+    expect(refused.stderr).toMatch(/not_signed/);
+    const warned = await run(command, "--json");
+    const warning = {
+      type: "warning",
+      reason: "untrusted_signer",
+      path: PATH,
+      image,
+      key_comment: "mallory",
+    };
+    expect(parseJsonRows(warned)).toContainEqual(expect.objectContaining(warning));
+    expect([warned.status, servedFile("price")]).toEqual([0, price]);
+  },
+);
+
+test("history and diff report an untrusted current version under --trusted-keys, and rollback replaces it", async () => {
+  await uploadBy(rig.key);
+  const [image, price] = [
+    String(parseJsonRows(await run("ls", "--json"))[0]?.["image"]),
+    servedFile("price"),
+  ];
+  await uploadBy(other);
+  const listed = await run("history", "--trusted-keys", ownKeyFile);
+  expect(listed).toMatchObject({ status: 0, stdout: expect.not.stringContaining("present") });
+  expect(listed.stderr).toMatch(/excludes the current version: .*mallory/);
+  expect(await run("diff", "--trusted-keys", ownKeyFile)).toMatchObject({
+    status: 65,
+    stderr: expect.stringContaining(untrustedKeyMessage()),
+  });
+  expect(await run("rollback", "--to", image, "--trusted-keys", ownKeyFile)).toMatchObject({ status: 0 });
+  expect(servedFile("price")).toBe(price);
+});
+
+test("a canary rollout refuses or warns when its rollback target has an untrusted signer", async () => {
+  const source = writeFileTree(rig.path("next"), { price: "next" });
+  const args = ["--canary", "1,all", "--replace", `${source}:${PATH}`, rig.addressOf(1)];
+  const refused = await rig.sync("--trusted-keys", ownKeyFile, ...args);
+  expect(refused).toMatchObject({ status: 3, stderr: expect.stringContaining("not_signed") });
+  expect(servedFile("price")).toBe(`${uploads}`);
+  expect(await rig.sync(...args)).toMatchObject({
+    status: 0,
+    stderr: expect.stringContaining(untrustedKeyMessage()),
+  });
+});
+
+test("adding the suggested line to trusted_keys silences the warning, and a malformed line is reported", async () => {
+  writeFileSync(file, other.publicLine);
+  expect((await run("ls")).stderr).toMatch(/trusted_keys:1:1: the line does not start[^]*by an unknown key/);
+  writeFileSync(file, line);
+  expect((await run("ls")).stderr).not.toContain("unknown");
+  expect((await run("ls", "--trusted-keys", file)).stderr).toContain("remove the hosts and the path");
+  expect((await run(PUT)).stderr).not.toContain("warning");
+  rmSync(file);
+  // The user's own key signed this version.
+  expect((await run("patch --remove /readme")).stderr).not.toContain("warning");
+});
+
+test("does not trust a signature made after the key's expiry-time", async () => {
+  const dated = (date: string): string => `expiry-time="${date}Z" ${other.publicLine}`;
+  const keys = writeFileTree(rig.path("keys"), { past: dated("20200101"), future: dated("29990101") });
+  const late = await run("cat -f /price", "--trusted-keys", `${keys}/past`);
+  expect(late).toMatchObject({ status: 65, stdout: "", stderr: expect.stringContaining("expiry-time") });
+  expect(await run("history", "--trusted-keys", `${keys}/past`)).toMatchObject({ status: 65 });
+  expect(await run("cat -f /price", "--trusted-keys", `${keys}/future`)).toMatchObject({ status: 0 });
+  writeFileSync(file, `* / ${dated("20200101")}`);
+  expect((await run(PUT)).stderr).toContain(`was signed after its key's expiry-time: ${fingerprint}`);
+});
+
+async function editAtTerminal(
+  ...answers: readonly string[]
+): Promise<{ status: number | null; output: string }> {
+  const child = rig.spawnAtTerminal(
+    rig.signed("edit", "-d", PATH, "-f", "/readme", rig.addressOf(1)),
+    editor(),
+  );
+  let output = "";
+  child.stdout?.on("data", (bytes: Buffer) => (output += bytes.toString()));
+  const ended = new Promise<number | null>((done) => child.once("close", done));
+  for (const [at, answer] of answers.entries()) {
+    await until("a prompt appears", () => child.exitCode !== null || output.split("[y/n]").length > at + 1);
+    child.stdin?.write(`${answer}\n`);
+  }
+  return { status: await ended, output };
+}
+
+test("edit prompts about a new signer before opening the editor, and remembers the answer", async () => {
+  const declined = await editAtTerminal("n");
+  expect(declined).toMatchObject({ status: 1, output: expect.stringContaining(untrustedKeyMessage()) });
+  expect([declined.output.includes("Upload it"), existsSync(file), servedFile("readme")]).toEqual([
+    false,
+    false,
+    "first",
+  ]);
+  expect(await editAtTerminal("y", "y")).toMatchObject({ status: 0 });
+  expect([readFileSync(file, "utf8"), servedFile("readme")]).toEqual([`${line} mallory\n`, "changed"]);
+  await uploadBy(other);
+  expect(await editAtTerminal("y")).toMatchObject({
+    status: 0,
+    output: expect.not.stringContaining("trust"),
+  });
+}, 60_000);
+
+describe.runIf(canMount)("mount commit", () => {
+  let mounts: FuseMounts;
+  beforeAll(() => void (mounts = new FuseMounts(rig, PATH, [1])));
+  afterAll(() => mounts.close());
+
+  test("reports an untrusted signer for saved changes and after --redo, but not for the user's own version", async () => {
+    const change = (name: string): void => writeFileSync(mounts.at("m", `/${name}`), name);
+    await mounts.mount("m", "--write", "--commit-only");
+    change("one");
+    expect(await mounts.control("end", "m")).toMatchObject({ status: 0 });
+    await mounts.mount("m", "--write", "--commit-only");
+    const refused = await mounts.control("commit", "m", "--trusted-keys", ownKeyFile);
+    expect(refused).toMatchObject({
+      status: 65,
+      stderr: expect.stringMatching(/not_signed.*changes are kept/),
+    });
+    expect(await mounts.control("commit", "m")).toMatchObject({
+      status: 0,
+      stderr: expect.stringContaining(untrustedKeyMessage()),
+    });
+    change("two");
+    const own = await mounts.control("commit", "m", "--trusted-keys", ownKeyFile);
+    expect(own).toMatchObject({ status: 0, stderr: expect.not.stringContaining("warning") });
+    await uploadBy(other);
+    change("three");
+    const redone = await mounts.control("commit", "m", "--redo");
+    expect(redone).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyMessage()) });
+    expect([servedFile("three"), await mounts.control("end", "m")]).toMatchObject(["three", { status: 0 }]);
+  }, 60_000);
+});
+
+test.each(["ls", "history", PUT])(
+  "%s explains that a key in --trusted-keys is ignored because a newline is missing before it",
+  async (command) => {
+    const keys = writeFileTree(rig.path("joined"), { keys: rig.publicKey.trim() + other.publicLine });
+    const ended = await run(command, "--trusted-keys", `${keys}/keys`);
+    expect(ended.stderr).toMatch(
+      /do not trust yet.*keys:1:\d+: this key is ignored because there is no newline/,
+    );
+  },
+);

@@ -1,0 +1,80 @@
+/**
+ * Builds an earlier release from the repository's history. The first release represents all older servers and clients.
+ *
+ * Builds are cached outside the checkout, so that later runs reuse them.
+ */
+import { execFile } from "node:child_process";
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
+import { homedir } from "node:os";
+import { isAbsolute, join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+const FIRST_RELEASE_COMMIT = "635d971e40bca6bb590c5f83e07fe732714106cd";
+const CHECKOUT = fileURLToPath(new URL("../../../../", import.meta.url));
+const run = promisify(execFile);
+
+/** The result of a build: the directory that contains the executables, or the reason why it is unavailable. */
+export type ReleaseBuild =
+  | { readonly ok: true; readonly programs: string }
+  | { readonly ok: false; readonly why: string };
+
+let firstReleaseBuild: Promise<ReleaseBuild> | undefined;
+
+/** Builds the first release once, however many rows need it. */
+export function firstRelease(): Promise<ReleaseBuild> {
+  firstReleaseBuild ??= buildRelease(FIRST_RELEASE_COMMIT);
+  return firstReleaseBuild;
+}
+
+/** Builds the release at any commit, or returns its cached build. */
+export function buildRelease(commit: string): Promise<ReleaseBuild> {
+  return buildCommit(commit, CHECKOUT, defaultCacheDirectory());
+}
+
+/**
+ * Builds a commit of `checkout` unless it is already cached.
+ * @param cacheDirectory cache directory, with one subdirectory per commit
+ */
+export async function buildCommit(
+  commit: string,
+  checkout: string,
+  cacheDirectory: string,
+): Promise<ReleaseBuild> {
+  const cached = join(cacheDirectory, commit);
+  const programs = join(cached, "dist/adapters");
+  if (existsSync(programs)) return { ok: true, programs };
+  try {
+    await run("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: checkout });
+  } catch {
+    return {
+      ok: false,
+      why: `the first release is built from commit ${commit}, which this checkout does not have: clone the whole history`,
+    };
+  }
+  mkdirSync(cacheDirectory, { recursive: true });
+  const buildDirectory = mkdtempSync(`${cached}.`);
+  try {
+    const archive = join(buildDirectory, "source.tar");
+    await run("git", ["archive", "--output", archive, commit], { cwd: checkout });
+    await run("tar", ["-xf", archive, "-C", buildDirectory]);
+    rmSync(archive);
+    await run("npm", ["ci", "--ignore-scripts"], { cwd: buildDirectory });
+    const script = existsSync(join(buildDirectory, "esbuild.config.ts"))
+      ? "esbuild.config.ts"
+      : "packaging/build.ts";
+    await run(process.execPath, ["node_modules/tsx/dist/cli.mjs", script], { cwd: buildDirectory });
+    await run("npm", ["prune", "--omit=dev", "--ignore-scripts"], { cwd: buildDirectory });
+    if (!existsSync(programs)) renameSync(buildDirectory, cached);
+    return { ok: true, programs };
+  } catch (error) {
+    return { ok: false, why: `the first release cannot be built: ${String(error).trim().slice(0, 600)}` };
+  } finally {
+    rmSync(buildDirectory, { recursive: true, force: true });
+  }
+}
+
+function defaultCacheDirectory(): string {
+  const xdgCacheHome = process.env["XDG_CACHE_HOME"] ?? "";
+  return join(isAbsolute(xdgCacheHome) ? xdgCacheHome : join(homedir(), ".cache"), "ciruela-releases");
+}

@@ -1,0 +1,70 @@
+/** The meaning of each log event, for `docs/reference/server.md`. A new event does not compile until it is described here. */
+import type { LogEvent } from "../../../kernel/boundary/log-events.ts";
+
+export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
+  starting: "The process has started. `node` is the Node.js version.",
+  recovered: "The start-up scan found this many complete images and resumable downloads.",
+  listening: "The server is ready.",
+  start_failed: "The server cannot start, and exits.",
+  last_run_cut: "The previous run did not shut down cleanly, so the server verifies all images.",
+  looks_again: "A directory was unreadable at start-up. The server retries after `ms` milliseconds.",
+  stopping: "The server received SIGTERM or SIGINT.",
+  stopped: "The server shut down cleanly.",
+  stop_cut: "Shutdown timed out waiting for a disk. The process exits anyway, and the next start recovers.",
+  crashed: "An internal error ended the process. Please report it, and attach the `recording` file.",
+  recorded: "SIGUSR2 wrote a recording of the last few minutes to this file.",
+  not_recorded: "A recording could not be written. The server keeps running.",
+  problem: "A [problem](#problems) has appeared, or its text has changed.",
+  problem_over: "A problem has been absent for 10 seconds.",
+  config_warning: "A configuration file has a suspicious line that does not prevent start-up.",
+  configuration_kept:
+    "A reload failed. The previous configuration stays active, and new keys and peers are not applied yet.",
+  keys_kept: "A key file is invalid. Its previous keys stay active.",
+  peers_kept: "`etc/peers.txt` is invalid. The previous peers stay active.",
+  cluster_key_kept: "`cluster.key` is invalid or missing. The previous keys stay active.",
+  page_token_skipped: "`page-tokens.txt` has an invalid line or is unreadable.",
+  certificate_kept:
+    "A `tls-certificate` file is invalid or missing. The server uses the previous certificate, or one generated from the cluster key.",
+  security_changed: "The security mode or the set of cluster keys has changed.",
+  closed_server_followed: "This new server switched to `closed` because the peer at `address` is closed.",
+  keep_list_problem: "A keep list is unusable, so nothing is removed from its directory.",
+  config_changed: "A reload applied a new configuration.",
+  directory_added: "The server has started serving a new directory.",
+  upload_accepted: "The server accepted a version from a client.",
+  upload_refused:
+    "The server rejected a version from a client or peer. See [reason codes](reasons.md#server-rejections).",
+  upload_learnt: "The server learnt of a new version from a peer.",
+  download_started: "The server started downloading a version.",
+  download_done: "The version is complete and live at its path.",
+  download_superseded: "A newer version cancelled the download.",
+  download_aborted: "The server aborted the download.",
+  download_resting: "A write failed. The download resumes after a backoff.",
+  download_stalled:
+    "No connected server or client has the missing blocks, or nothing has arrived for five minutes.",
+  block_refused: "`holder` sent a corrupt block, which the server discarded.",
+  block_retried: "`holder` did not send a block, so the server requests it elsewhere.",
+  difference_refused:
+    "An index rebuilt from a delta failed verification, so the server requests the full index.",
+  index_refused: "`holder` sent an invalid index, which the server discarded.",
+  canary_failed:
+    "The version failed on the canary server `machine`. The previous version is restored, if there was one.",
+  hook_failed:
+    "The `check` hook rejected the version, or the `after` hook failed. `output` is the end of the hook's output.",
+  image_missing: "An image in the database is missing from the disk. The server downloads it again.",
+  image_damaged: "A stored image differs from its index.",
+  image_removed: "`auto-clean` removed the image.",
+  version_evicted: "The server deleted a kept version to free disk space.",
+  index_dropped: "The server deleted an index that no path uses.",
+  disk_failed: "A file operation failed. See [disk codes](#disk-codes).",
+  peer_address_confirmed:
+    "The listed server at `address` also sends from `from`, so that address is now accepted.",
+  peer_id_changed: "The machine ID at this address has changed, for example after a reinstallation.",
+  own_machine_id_heard:
+    "A datagram carried this server's own machine ID. The sender is this server or a clone of it.",
+  listing_asked: "A peer has different versions in this base directory, so the server requested its listing.",
+  packet_too_large: "A message did not fit in a datagram.",
+  frame_refused: "A client or peer sent an invalid message.",
+  page_failed: "An HTTP endpoint failed to build its response.",
+  lines_held_back:
+    "The server suppressed `held` identical lines of the event `of`. This line also has the fields of the first one.",
+};

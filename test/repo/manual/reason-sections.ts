@@ -1,0 +1,70 @@
+/** Generates the sections of `docs/reference/reasons.md` from the tables of explanations that the client prints. */
+import {
+  CHANGE_REASONS,
+  COMMAND_REASONS,
+  READ_REASONS,
+  SOURCE_REASONS,
+  UPLOAD_REASONS,
+  WARNING_REASONS,
+  UPLOAD_OUTCOME_RETRY_ADVICE,
+  type UPLOAD_OUTCOME_TEXTS,
+  type ReasonText,
+} from "../../../adapters/cli/output/reason-codes.ts";
+import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
+
+type Reasons = Readonly<Record<string, ReasonText>>;
+type Outcome = keyof typeof UPLOAD_OUTCOME_TEXTS | "unfinished";
+
+/**
+ * Descriptions of the upload outcomes. The client's own texts are frozen phrases from 0.6.12, which are too terse for
+ * the reference.
+ */
+const OUTCOMES: Readonly<Record<Outcome, string>> = {
+  received: "Enough servers have the version.",
+  rejected: "Servers rejected the version or aborted its download.",
+  deadline: "The deadline passed.",
+  unreachable: "No server could be reached.",
+  source: "Some blocks are no longer in the source directory, and no server has them.",
+  hook: "The servers activated the version, but the `after` hook failed on some of them.",
+  may_not_read: "Servers have the version, but `--confirm` needs a key with read access to the directory.",
+  canary_left: "The rollout is waiting for a canary server that has left the cluster.",
+  unfinished: "The command exited before the upload finished.",
+};
+
+export function reasonSections(): Readonly<Record<string, string>> {
+  return {
+    "server rejections": errorTable(UPLOAD_REASONS),
+    "source errors": errorTable(SOURCE_REASONS),
+    "read errors": errorTable(READ_REASONS),
+    "patch errors": errorTable(CHANGE_REASONS),
+    "command errors": errorTable(COMMAND_REASONS),
+    warnings: table(
+      ["Code", "Meaning", "What to do"],
+      Object.entries<ReasonText>(WARNING_REASONS).map(explanationRow),
+    ),
+    "upload outcomes": table(
+      ["Code", "Meaning", "Retry?"],
+      Object.entries(OUTCOMES).map(([name, meaning]) => [
+        code(name),
+        meaning,
+        name === "received" ? "" : retry(UPLOAD_OUTCOME_RETRY_ADVICE[name as Outcome]),
+      ]),
+    ),
+  };
+}
+
+function errorTable(reasons: Reasons): string {
+  return table(
+    ["Code", "Meaning", "What to do", "Retry?"],
+    Object.entries(reasons).map((entry) => [...explanationRow(entry), retry(entry[1][2])]),
+  );
+}
+
+function explanationRow([name, [meaning, remedy]]: readonly [string, ReasonText]): MarkdownRow {
+  return [code(name), sentence(meaning), sentence(remedy)];
+}
+
+function retry(advice: ReasonText[2]): string {
+  if (advice === undefined) return "No";
+  return advice === "yes" ? "Yes" : advice.replace(/^by /, "Depends on ");
+}

@@ -1,0 +1,149 @@
+/** Static checks of the Kubernetes manifests, CI pipeline examples and container files. */
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import { parse, parseAllDocuments } from "yaml";
+import { loadAllCommands } from "../../../adapters/cli/args/command-line.ts";
+import { buildHelpModel } from "../../../adapters/cli/args/help-model.ts";
+import { defineServerCommand } from "../../../adapters/daemon/config/command-line/server-options.ts";
+import { parseDirectoryFile } from "../../../adapters/daemon/config/directory-file.ts";
+import { parseServerFile } from "../../../adapters/daemon/config/server-file.ts";
+import { healthOf, statusPage } from "../../../kernel/server/monitoring/status/status.ts";
+import { findInvalidCommands } from "../docs/command-checker.ts";
+import { parseMarkdown } from "../docs/markdown-parser.ts";
+import { createRig } from "../../unit/kernel/node-rig.ts";
+import { loadDaemonSet, configMapItemsOf, loadManifests } from "./kubernetes-manifests.ts";
+
+const describeClient = await loadAllCommands();
+
+const { node } = createRig();
+const CONTAINERFILE = readFileSync("packaging/container/Containerfile", "utf8");
+
+test("the Kubernetes manifests parse, and their names, ports and probe paths are consistent with the server", () => {
+  const { configMap, service, set } = loadManifests();
+  const { spec } = set.spec.template;
+  const [server] = spec.containers;
+  expect(service.spec.clusterIP).toBe("None");
+  expect(set.spec.template.metadata.labels).toEqual(service.spec.selector);
+  const host = `${service.metadata.name}.${service.metadata.namespace}.svc.cluster.local`;
+  expect(configMap.data["peers.txt"]).toBe(`${host}\n`);
+  for (const probe of [server.startupProbe, server.livenessProbe, server.readinessProbe])
+    expect(healthOf(node, probe?.httpGet.path ?? ""), probe?.httpGet.path).not.toBeNull();
+  expect(statusPage(node, set.spec.template.metadata.annotations["prometheus.io/path"] ?? "")).not.toBeNull();
+  const ports = server.ports?.map(({ containerPort }) => containerPort);
+  expect(ports).toEqual(service.spec.ports.map(({ port }) => port));
+  for (const { volumeMounts } of [server, ...spec.initContainers])
+    for (const { name } of volumeMounts) expect(spec.volumes.map((volume) => volume.name)).toContain(name);
+  expect(
+    configMapItemsOf(set)
+      .map(({ key }) => key)
+      .toSorted(),
+  ).toEqual(Object.keys(configMap.data).toSorted());
+});
+
+test("the namespace admits pods with hostPath volumes", () => {
+  const [namespace] = parseAllDocuments(readFileSync("packaging/kubernetes/ciruela.yaml", "utf8"));
+  expect(namespace?.toJS()).toMatchObject({
+    kind: "Namespace",
+    metadata: {
+      name: loadDaemonSet().metadata.namespace,
+      labels: { "pod-security.kubernetes.io/enforce": "privileged" },
+    },
+  });
+});
+
+test("the closed-mode liveness probe is the container's health check with /livez as its path", () => {
+  const [, line = ""] =
+    /^ *# (exec: .*)$/m.exec(readFileSync("packaging/kubernetes/ciruela.yaml", "utf8")) ?? [];
+  const { command } = (parse(line) as { exec: { command: readonly string[] } }).exec;
+  const [, check = "[]"] = /^HEALTHCHECK .* CMD (.*)$/m.exec(CONTAINERFILE) ?? [];
+  expect(command).toEqual(JSON.parse(check.replace("/readyz", "/livez")));
+});
+
+test("the ConfigMap's server.yaml is valid, with and without the commented-out closed mode", () => {
+  const text = loadManifests().configMap.data["server.yaml"] ?? "";
+  for (const [settings, mode] of [
+    [text, null],
+    [text.replace("# ", ""), "closed"],
+  ] as const)
+    expect(parseServerFile("server.yaml", Buffer.from(settings))).toMatchObject({
+      ok: true,
+      security: { mode },
+    });
+});
+
+test("the packaged directory configurations are valid and point to a location that the service can write", () => {
+  const { configMap, set } = loadManifests();
+  const files = [configMap.data["site.yaml"] ?? "", readFileSync("packaging/etc/configs/site.yaml", "utf8")];
+  for (const text of files) {
+    expect(parseDirectoryFile("site.yaml", "site", Buffer.from(text))).toMatchObject({ ok: true });
+    expect((parse(text) as { directory: string }).directory).toMatch(/^\/srv\/ciruela\//);
+  }
+  const [server] = set.spec.template.spec.containers;
+  expect(server.volumeMounts.map(({ mountPath }) => mountPath)).toContain("/srv/ciruela");
+  expect(readFileSync("packaging/ciruela-server.service", "utf8")).toMatch(
+    /^ReadWritePaths=-\/srv\/ciruela$/m,
+  );
+});
+
+test("the container image's user, ports and health check match the manifests and the server", () => {
+  const { set } = loadManifests();
+  const [server] = set.spec.template.spec.containers;
+  const { runAsUser, runAsGroup } = server.securityContext;
+  expect(CONTAINERFILE).toContain(`\nUSER ${runAsUser}:${runAsGroup}\n`);
+  expect(CONTAINERFILE).toContain(
+    `\nEXPOSE ${server.ports?.map((each) => `${each.containerPort}/${each.name}`).join(" ")}\n`,
+  );
+  const [, path = ""] = /fetch\('http:\/\/127\.0\.0\.1:24783(\/\w+)'\)/.exec(CONTAINERFILE) ?? [];
+  expect(healthOf(node, path)).not.toBeNull();
+});
+
+type Job = { readonly steps?: readonly { readonly run?: string }[]; readonly script?: readonly string[] };
+
+test("the pipelines and manifests use only command-line options that exist", () => {
+  const client = buildHelpModel((write) => describeClient("1.2.3", write));
+  const server = buildHelpModel((write) => defineServerCommand("1.2.3", write));
+  const inventory = { client, server, scripts: {}, sourcesOf: () => null, exists: () => false };
+  const github = parse(readFileSync("packaging/pipelines/github.yml", "utf8")) as { jobs: { deploy: Job } };
+  const gitlab = parse(readFileSync("packaging/pipelines/gitlab-ci.yml", "utf8")) as { deploy: Job };
+  const lines = [
+    ...(github.jobs.deploy.steps ?? []).map(({ run }) => run ?? ""),
+    ...(gitlab.deploy.script ?? []),
+  ];
+  const clientLines = lines.filter((line) => line.startsWith("ciruela "));
+  expect(clientLines).toHaveLength(2);
+  const start = ["ciruela-server", ...(loadDaemonSet().spec.template.spec.containers[0].args ?? [])].join(
+    " ",
+  );
+  for (const line of [...clientLines, start])
+    expect(findInvalidCommands([parseMarkdown("a.md", `\`\`\`sh\n${line}\n\`\`\`\n`)], inventory)).toEqual(
+      [],
+    );
+});
+
+test("both pipeline examples pass CIRUELA_CLUSTER to the client, empty by default", () => {
+  const read = (name: string): unknown => parse(readFileSync(`packaging/pipelines/${name}.yml`, "utf8"));
+  const upload = {
+    run: expect.stringMatching(/^ciruela sync /),
+    env: expect.objectContaining({ CIRUELA_CLUSTER: expect.stringContaining("vars.CIRUELA_CLUSTER") }),
+  };
+  expect(read("github")).toMatchObject({ jobs: { deploy: { steps: expect.arrayContaining([upload]) } } });
+  expect(read("gitlab-ci")).toMatchObject({ deploy: { variables: { CIRUELA_CLUSTER: "" } } });
+});
+
+test("the systemd unit and the Debian package make the database private and the images world-readable", () => {
+  expect(readFileSync("packaging/ciruela-server.service", "utf8")).toContain("\nStateDirectoryMode=0750\n");
+  const script = readFileSync("packaging/deb/postinst", "utf8");
+  expect(script).toMatch(/install -d .* -m 0750 \/var\/lib\/ciruela\n/);
+  expect(script).toMatch(/for folder in \/srv\/ciruela \S+; do\n.* -m 0755 /);
+});
+
+test("the YAML files in packaging/ parse without errors", () => {
+  for (const file of [
+    "kubernetes/ciruela.yaml",
+    "pipelines/github.yml",
+    "pipelines/gitlab-ci.yml",
+    "prometheus/alerts.yml",
+  ])
+    for (const document of parseAllDocuments(readFileSync(`packaging/${file}`, "utf8")))
+      expect("errors" in document ? document.errors : [], file).toEqual([]);
+});

@@ -1,0 +1,69 @@
+/** Tests how the `hunt` command schedules new seeds and regression scripts. */
+import { expect, test } from "vitest";
+import {
+  type HuntSchedule,
+  scheduleSeedsAndScripts,
+  regressionScriptTexts,
+  scheduleSeeds,
+} from "../../../../sim/cli/commands/hunt-schedule.ts";
+
+const SEEDS = { kind: "seeds", from: 5, to: 9_000 } as const;
+const SINGLE_SHARD = { at: 0, of: 1 };
+
+/**
+ * Simulates `count` tasks on `jobs` workers. A seed takes 2 s, and a regression script 0.5 s, or 7 s at every tenth
+ * position.
+ */
+function simulateHunt(work: HuntSchedule, count: number, jobs = 1): readonly number[] {
+  const positions = Array.from({ length: count }, (_, at) => at);
+  for (const at of positions) {
+    work.of(at);
+    const ended = at + 1 - jobs;
+    if (ended >= 0) work.spent(work.isKept(ended) ? (ended % 10 === 0 ? 7 : 0.5) : 2, ended);
+  }
+  return positions;
+}
+
+test.each([1, 8])(
+  "a hunt with %i workers starts with new seeds, and gives them half of its CPU time",
+  async (jobs) => {
+    const work = await scheduleSeedsAndScripts(SEEDS, SINGLE_SHARD);
+    const positions = simulateHunt(work, 200, jobs);
+    expect(work.isKept(0)).toBe(false);
+    expect(positions.findIndex((at) => work.isKept(at))).toBe(jobs);
+    const planned = positions.filter((at) => !work.isKept(at)).map((at) => work.argumentsOf(at));
+    expect(planned).toEqual(planned.map((_, at) => `--seed ${5 + at}`));
+    const { seeds, kept } = work.shares();
+    expect(seeds / (seeds + kept)).toBeGreaterThan(0.48);
+    expect(seeds / (seeds + kept)).toBeLessThan(0.56);
+  },
+);
+
+test("runs each regression script first unchanged, and then with other seeds", async () => {
+  const [work, texts] = [
+    await scheduleSeedsAndScripts(SEEDS, SINGLE_SHARD),
+    (await regressionScriptTexts()).map(([, text]) => text),
+  ];
+  const kept = simulateHunt(work, 3 * texts.length).filter((at) => work.isKept(at));
+  const scripts = kept.map((at) => (work.of(at) as { script: string }).script);
+  expect(scripts.slice(0, texts.length).toSorted()).toEqual(texts.toSorted());
+  expect(scripts[texts.length]).toBe(scripts[0]?.replace(/^seed \d+/, "seed 5"));
+  expect(work.argumentsOf(kept[texts.length] ?? 0)).toMatch(
+    /^--script test\/simulation\/regressions\/[a-z0-9-]+\.sim --seed 5$/,
+  );
+});
+
+test("different shards never run the same seed or regression script", async () => {
+  const parts = await Promise.all([0, 1, 2].map((at) => scheduleSeedsAndScripts(SEEDS, { at, of: 3 })));
+  const names = parts.flatMap((work) => simulateHunt(work, 50).map((at) => work.nameOf(at)));
+  expect(new Set(names).size).toBe(150);
+  expect(names).toEqual(expect.arrayContaining(["seed 5", "seed 6", "seed 7", "seed 8"]));
+});
+
+test("an explicit seed range runs without regression scripts", async () => {
+  const work = await scheduleSeeds({ kind: "seeds", from: 5, to: 6 }, SINGLE_SHARD);
+  expect([0, 1].map((at) => [work.isKept(at), work.of(at)])).toEqual([
+    [false, { seed: 5 }],
+    [false, { seed: 6 }],
+  ]);
+});

@@ -1,0 +1,94 @@
+/** Tests the summary that the `hunt` command prints. A cell is a combination of a fault and a server phase. */
+import { expect, test } from "vitest";
+import { describeFailureGroups, groupFailures } from "../../../../sim/cli/output/failure-groups.ts";
+import { describeHunt } from "../../../../sim/cli/output/hunt-summary.ts";
+import type { SeedResult } from "../../../../sim/cli/output/seed-result.ts";
+import { FAULT_PHASE_CELLS, FAULT_NAMES } from "../../../../sim/scenarios/script/fault-kinds.ts";
+
+const PASSING_RESULT: SeedResult = {
+  name: "seed 1",
+  trouble: null,
+  digest: "00",
+  steps: 100,
+  time: 60_000_000,
+  serverTime: 180_000_000,
+  excused: 0,
+  excuses: {},
+  convergedAfter: 1_000_000,
+  isValid: true,
+  marks: {},
+  faults: {},
+  cells: {},
+};
+const countOnce = (names: readonly string[]): Record<string, number> =>
+  Object.fromEntries(names.map((each) => [each, 1]));
+
+test("lists the fault and phase combinations that no run covered, out of at least 150", () => {
+  const seen = {
+    ...PASSING_RESULT,
+    cells: countOnce(FAULT_PHASE_CELLS.slice(1)),
+    faults: countOnce(FAULT_NAMES),
+  };
+  const text = describeHunt([seen], 10);
+  expect(FAULT_PHASE_CELLS.length).toBeGreaterThanOrEqual(150);
+  expect(text).toContain(`${FAULT_PHASE_CELLS.length - 1} of ${FAULT_PHASE_CELLS.length} cells seen`);
+  expect(text).toContain("COVERAGE IS INCOMPLETE");
+  expect(text).toContain(
+    `cells never seen, 1 of ${FAULT_PHASE_CELLS.length}: ${FAULT_PHASE_CELLS[0]}\n`.trimEnd(),
+  );
+  expect(text).toContain("marks never seen");
+  expect(text).not.toContain("faults never seen");
+});
+
+test("reports a fault and phase combination that was hit although it is listed as impossible", () => {
+  const text = describeHunt([{ ...PASSING_RESULT, cells: { "pause down": 2 } }], 10);
+  expect(text).toContain("lists them as impossible: pause down");
+});
+
+test("reports a run with no traffic before its first fault, and excludes it from the failure-rate estimate", () => {
+  const results = Array.from({ length: 30 }, (_, at) => ({
+    ...PASSING_RESULT,
+    name: `seed ${at}`,
+    isValid: at !== 7,
+  }));
+  const text = describeHunt(results, 10);
+  expect(text).toContain("before the first fault): 1: seed 7");
+  expect(text).toContain("below 1 in 9 seeds,"); // Estimated from the 29 valid runs.
+});
+
+test("reports the percentage of runs with paths exempt from the convergence check", () => {
+  const text = describeHunt([PASSING_RESULT, { ...PASSING_RESULT, name: "seed 2", excused: 2 }], null);
+  expect(text).toContain("paths exempt from the convergence check: 2, in 50.0 % of the runs: seed 2");
+});
+
+test("reports how CPU time was split between new seeds and regression scripts", () => {
+  expect(describeHunt([PASSING_RESULT], 10, null, { seeds: 6, kept: 4 })).toContain(
+    "CPU time: 6.0 s (60 %) for new seeds, 4.0 s (40 %) for regression scripts",
+  );
+});
+
+test("groups failures by invariant, with the largest group and the shortest run first", () => {
+  const failure = (name: string, code: string, steps: number): SeedResult => ({
+    ...PASSING_RESULT,
+    name,
+    code,
+    steps,
+    trouble: `${code}: cause\nmore`,
+  });
+  const groups = groupFailures([
+    failure("seed 1", "acked_lost", 10),
+    failure("seed 2", "not_converged", 900),
+    { ...PASSING_RESULT, name: "seed 3" },
+    failure("seed 4", "not_converged", 50),
+  ]);
+  expect(describeFailureGroups(groups, ({ name }) => `shrink ${name}`).split("\n")).toEqual([
+    "failures by invariant:",
+    "not_converged: 2 runs",
+    "  seed 4: cause",
+    "  seed 2: cause",
+    "  to reduce the shortest run: shrink seed 4",
+    "acked_lost: 1 run",
+    "  seed 1: cause",
+    "  to reduce the shortest run: shrink seed 1",
+  ]);
+});

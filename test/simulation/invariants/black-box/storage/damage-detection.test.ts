@@ -1,0 +1,74 @@
+/**
+ * Tests the checker that decides which corrupted images a server must have detected, and when it must not send a
+ * receipt for them.
+ */
+import { expect, test } from "vitest";
+import type { Effect } from "../../../../../kernel/boundary/effect.ts";
+import type { ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
+import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame.ts";
+import {
+  createDamageDetectionChecker,
+  type DamageDetectionChecker,
+} from "../../../../../sim/invariants/black-box/storage/damage-detection.ts";
+import { createUploadLedger } from "../../../../../sim/invariants/black-box/upload-ledger.ts";
+import type { CheckedServer } from "../../../../../sim/invariants/black-box/storage/published-trees.ts";
+import { makeTraceInput, makeStepInput } from "../../../support/checker-inputs.ts";
+
+const PATH = "/site/current";
+const IMAGE = "ab".repeat(32);
+const SITE = { host: "n1", key: "site" } as unknown as CheckedServer;
+
+/** Returns a checker for a server whose only image was corrupted at 10 microseconds. */
+function damaged(): DamageDetectionChecker {
+  const ledger = createUploadLedger();
+  ledger.expect({ id: 1, path: PATH, content: new Map(), key: "known", mode: "replace", old: null });
+  ledger.note({ kind: "signed", upload: 1, timestamp: 1_000, image: IMAGE });
+  const damage = createDamageDetectionChecker(ledger, { shownAt: () => ({ ids: [1], isCorrupted: true }) });
+  damage.recordFault("n1", 10);
+  return damage;
+}
+
+function receipt(): readonly Effect[] {
+  const bytes = encodeFrame({
+    kind: "notification",
+    notification: {
+      type: "ReceivedImage",
+      image: IMAGE as ImageId,
+      path: PATH as VPath,
+      machine: "cd".repeat(16) as never,
+      hostname: "n1",
+      forwarded: false,
+    },
+  });
+  return [{ kind: "send_frame", conn: 1 as never, bytes, told: false }];
+}
+
+test("corruption must be detected by a periodic scrub, or by the scrub after an unclean shutdown", () => {
+  const damage = damaged();
+  expect(damage.findUndetected(SITE, false)).toBeNull();
+  expect(damage.findUndetected(SITE, true)).toBe(PATH);
+  damage.said(makeTraceInput("last_run_cut", { time: 20 }));
+  expect(damage.findUndetected(SITE, false)).toBe(PATH);
+  damage.said(makeTraceInput("image_damaged", { path: PATH, time: 30 }));
+  expect(damage.findUndetected(SITE, true)).toBeNull();
+});
+
+test("a scrub may miss corruption if it started earlier or skipped the image during a download", () => {
+  const before = damaged();
+  before.said(makeTraceInput("last_run_cut", { time: 5 }));
+  expect(before.findUndetected(SITE, false)).toBeNull();
+  const busy = damaged();
+  busy.said(makeTraceInput("last_run_cut", { time: 20 }));
+  busy.said(makeTraceInput("download_started", { path: PATH, time: 30 }));
+  expect(busy.findUndetected(SITE, false)).toBeNull();
+});
+
+test("a server must not send a receipt for a re-uploaded image until its corrupted copy is repaired", () => {
+  const damage = damaged();
+  // Allowed: this receipt belongs to a download that finished before the corruption.
+  damage.stepped(makeStepInput({ effects: receipt() }));
+  damage.said(makeTraceInput("upload_accepted", { path: PATH, time: 20 }));
+  expect(() => damage.stepped(makeStepInput({ effects: receipt() }))).toThrow(
+    "n1 confirmed /site/current, but its copy is damaged",
+  );
+});

@@ -1,0 +1,200 @@
+/**
+ * Checks that the simulator detects mutants (injected bugs), and tests its commands on the resulting failures.
+ *
+ * After changing the kernel, run this quick check that every mutant still applies:
+ *
+ *   npx vitest run test/simulation/mutants/mutant-files.test.ts
+ */
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { aroundAll, describe, expect, test } from "vitest";
+import { failureCodeOf } from "../../../sim/cli/output/failure-code.ts";
+import { runTask, withWarmWorkers } from "../../../sim/cli/workers/task-runner.ts";
+import { allMutants } from "../../../sim/cli/mutation/mutant-file.ts";
+import { runSimulatorInProcess, setUpSimulator } from "../cli/run-simulator.ts";
+
+const { simWithInput } = setUpSimulator();
+
+/**
+ * Mutants that are detected by a seed search, each with the oracle that it violates. Each range starts at a seed that
+ * fails in a short run, and includes further seeds in case the scenario generator changes.
+ */
+const BY_SEEDS: Readonly<Record<string, readonly [oracle: RegExp, seeds: string]>> = {
+  files_not_synced: [/mixed_tree/, "208..267"],
+  moved_bytes_not_owed: [/too_fast/, "243..302"],
+  reported_early: [/acked_lost|false_success/, "4..23"],
+};
+const BUGS = allMutants().filter(({ name, scripts }) => scripts.length > 0 || name in BY_SEEDS);
+const SCRIPTS = BUGS.flatMap(({ name, scripts }) => scripts.map((script) => ({ name, ...script })));
+
+const singleMutantGroups = BUGS.map((bug) => [bug]);
+aroundAll((tests) => withWarmWorkers(singleMutantGroups, tests));
+
+describe("mutant detection", { timeout: 240_000 }, () => {
+  test.each(SCRIPTS)("detects $name with its script", async ({ name, oracles, text }) => {
+    expect(failureCodeOf(await runTask({}, { of: { script: text }, hashed: false }))).toBeNull();
+    expect(oracles).toContain(failureCodeOf(await runTask({ mutant: name }, { of: { script: text } })));
+  });
+
+  test.each(Object.entries(BY_SEEDS))("detects %s with a seed search", async (name, [broken, seeds]) => {
+    const { code, out, err } = await runSimulatorInProcess(
+      "--seeds",
+      seeds,
+      "--mutant",
+      name,
+      "--no-shrink",
+      "--jobs",
+      "1",
+    );
+    expect(code, err).toBe(1);
+    expect(out).toMatch(broken);
+    const [, command = ""] = /^to replay: npm run sim -- (.*)$/m.exec(out) ?? [];
+    expect(command).toMatch(new RegExp(`^--seed \\d+ --mutant ${name}$`));
+    // Without the mutant, the same seed passes and prints the run's digest.
+    const seed = command.split(" ")[1] ?? "";
+    const healthy = await runSimulatorInProcess("--seed", seed);
+    expect(healthy.code, healthy.out).toBe(0);
+    expect(healthy.out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
+  });
+});
+
+test("hunt --keep-going runs every seed after a failure and exits with status 1", {
+  timeout: 120_000,
+}, async () => {
+  const mutantArgs = ["--mutant", "reported_early", "--jobs", "1"];
+  const { code, out, err } = await runSimulatorInProcess(
+    "hunt",
+    "--seeds",
+    "3..6",
+    "--keep-going",
+    ...mutantArgs,
+  );
+  expect(code).toBe(1);
+  expect(out).toMatch(/^4 seeds in \d+ s, [2-4] failed/);
+  expect(out).toMatch(/^false_success: \d runs?$/m);
+  expect(out).toMatch(/npm run sim -- shrink --seed \d --mutant reported_early$/m);
+  expect(err).toMatch(/^seed \d: false_success: /m);
+});
+
+test("explains a failure with `why`, and merges the results of sharded runs", {
+  timeout: 120_000,
+}, async () => {
+  const why = await runSimulatorInProcess("why", "--seed", "4", "--mutant", "reported_early");
+  expect(why.code).toBe(1);
+  expect(why.out).toMatch(/n\d sends GetBlocks? to /);
+  expect(why.out).toMatch(/ sends GetBlocks? response to /);
+  expect(why.out).toMatch(
+    /Invariant violated: false_success \(a server that confirms a version has that version\): /,
+  );
+  const directory = await mkdtemp(join(tmpdir(), "ciruela-shards-"));
+  try {
+    const files = ["1/2", "2/2"].map((shard) => join(directory, shard.replace("/", "-")));
+    for (const [at, file] of files.entries()) {
+      const shard = await runSimulatorInProcess(
+        "--seeds",
+        "4..6",
+        "--shard",
+        `${at + 1}/2`,
+        "--jobs",
+        "1",
+        "--out",
+        file,
+      );
+      expect(shard.code, shard.out).toBe(0);
+    }
+    const [first = "", second = ""] = files;
+    const merged = await runSimulatorInProcess("merge", second, first, first);
+    expect(merged.out).toMatch(/^3 seeds, 0 failed/);
+    expect(merged.out).toContain("failure rate: below 1 in 1 seeds, with 95 % confidence");
+  } finally {
+    await rm(directory, { recursive: true });
+  }
+});
+
+test("reports when a saved script no longer fails or contains an unknown verb", async () => {
+  const directory = await mkdtemp(join(tmpdir(), "ciruela-script-"));
+  const file = join(directory, "old.sim");
+  try {
+    await writeFile(file, "// fails: acked_lost\nseed 1\ncluster 2\nat 1s start n1\n");
+    const replayed = await runSimulatorInProcess("replay", file);
+    expect(replayed.code, replayed.err).toBe(0);
+    expect(replayed.out).toContain("had no effect: at 1s start n1");
+    expect(replayed.out).toContain("this script failed with acked_lost when it was saved, and now passes");
+    await writeFile(file, "seed 1\nat 1s crush n1\n");
+    const invalid = await runSimulatorInProcess("replay", file);
+    expect(invalid.code).toBe(64);
+    expect(invalid.err).toContain("old.sim:2: invalid script: crush is not a verb");
+  } finally {
+    await rm(directory, { recursive: true });
+  }
+});
+
+test("prints a reduced script and the command that reproduces a failing run", async () => {
+  const { code, out } = await runSimulatorInProcess("--seed", "4", "--mutant", "reported_early");
+  expect(code).toBe(1);
+  expect(out).toMatch(/^seed 4: false_success: the upload of c[\dx]+ was confirmed for n\d/);
+  expect(out).toMatch(/^at step \d+, \d+(us|ms|s) of simulated time$/m);
+  expect(out).toContain("npm run sim -- --script - --mutant reported_early <<'END'\nseed 4\ncluster");
+  expect(out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
+});
+
+test("exits with status 64 when the mutant or the script does not exist", async () => {
+  const unknown = await runSimulatorInProcess("--seed", "1", "--mutant", "no_such");
+  expect(unknown.code).toBe(64);
+  expect(unknown.err).toContain("winner_reversed");
+  const missing = await runSimulatorInProcess("--script", "/no/such.sim");
+  expect([missing.code, missing.out]).toEqual([64, ""]);
+});
+
+test("prints help to standard output", async () => {
+  const { code, out } = await runSimulatorInProcess("--help");
+  expect(code).toBe(0);
+  expect(out).toContain("Debug a failure:");
+  expect((await runSimulatorInProcess("run", "--help")).out).toContain("--seeds A..B");
+  expect((await runSimulatorInProcess("why", "--help")).out).toMatch(/^Usage: npm run sim -- why /);
+});
+
+test("the demo finds, reduces and explains a mutant's failure, then suggests the next command", async () => {
+  const { code, out, err } = await runSimulatorInProcess("demo", "--jobs", "1");
+  expect(err).toBe("");
+  expect(code).toBe(0);
+  const positions = [
+    "The bug, in kernel/",
+    "Running seeds until one violates an invariant ...",
+    "Reducing the script ...",
+    "enough to reproduce the failure:\n\n  seed ",
+    "What happened",
+    "Invariant violated: false_success",
+    "Without the bug, the same script passes.",
+    "npm run sim -- hunt --minutes 5",
+  ].map((words) => out.indexOf(words));
+  expect(positions).toEqual(positions.toSorted((a, b) => a - b));
+  expect(positions[0]).toBeGreaterThanOrEqual(0);
+  expect(out).toMatch(/the upload of c\d+ was confirmed for n\d/);
+  expect(out).not.toMatch(/#\d+ was confirmed/);
+});
+
+test("replays a mutant's counterexample from a file and from standard input", {
+  timeout: 120_000,
+}, async () => {
+  const mutantArgs = ["--mutant", "reported_early"];
+  const found = await runSimulatorInProcess("property", ...mutantArgs);
+  expect(found.code).toBe(1);
+  expect(found.out).toMatch(/^\/\/ (\w+): [^]*\n\/\/ fails: \1\nseed \d+\ncluster /);
+  const directory = await mkdtemp(join(tmpdir(), "ciruela-found-"));
+  try {
+    const file = join(directory, "found.sim");
+    await writeFile(file, found.out);
+    for (const again of [
+      await runSimulatorInProcess("replay", file, ...mutantArgs),
+      await simWithInput(found.out, "replay", "-", ...mutantArgs),
+    ]) {
+      expect(again.code).toBe(1);
+      const [, code] = /^\/\/ fails: (\w+)$/m.exec(found.out) ?? [];
+      expect(again.out).toContain(`this script failed with ${code} when it was saved, and still does`);
+    }
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+});

@@ -1,0 +1,31 @@
+/** Tests that a failing fast-check property yields a script that reproduces the failure. */
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import {
+  findCounterexample,
+  scriptProperty,
+} from "../../../../sim/scenarios/fast-check/invariant-property.ts";
+import { parseScript } from "../../../../sim/scenarios/script/parse-script.ts";
+import { printScript } from "../../../../sim/scenarios/script/script.ts";
+import { runScript } from "../../../../sim/runner/run.ts";
+import { toyCast } from "../../../../sim/examples/toy-cluster.ts";
+
+const BOUNDS = { nodesMax: 3, linesMax: 4, lengthMs: 5_000 };
+
+test("a counterexample's message contains a script that reproduces the same failure", () => {
+  const cast = toyCast("no_gossip");
+  const found = findCounterexample(cast, { runs: 100, seed: 1, bounds: BOUNDS });
+  if (found === null) throw new Error("the bug was not found");
+  const parsed = parseScript(found.message.slice(found.message.indexOf("\n\n")));
+  if (!parsed.ok) throw new Error(parsed.what);
+  expect(parsed.script).toEqual(found.script);
+  expect(runScript(parsed.script, cast).failure?.code).toBe(found.failure.code);
+  // The error that fast-check itself throws must also contain the script.
+  expect(() => fc.assert(scriptProperty(cast, { bounds: BOUNDS }), { numRuns: 100, seed: 1 })).toThrow(
+    `Counterexample: [\n${printScript(found.script)}]`,
+  );
+});
+
+test("finds no counterexample for a correct protocol", () => {
+  expect(findCounterexample(toyCast("none"), { runs: 20, seed: 1, bounds: BOUNDS })).toBeNull();
+});

@@ -1,0 +1,150 @@
+/** Property tests that run the real kernel in scenarios which fast-check generates, and shrinks on failure. */
+import fc from "fast-check";
+import { afterAll, describe, expect, test } from "vitest";
+import { arbitraryScript } from "../../../sim/scenarios/fast-check/script-arbitrary.ts";
+import { kernelCast } from "../../../sim/runner/protocols/kernel-protocol.ts";
+import { createFastCrypto } from "../../../sim/cli/workers/fast-crypto.ts";
+import { createCrypto } from "../../../sim/world/determinism/cached-crypto.ts";
+import { generateScript } from "../../../sim/scenarios/generators/generate-scenario.ts";
+import { runScript } from "../../../sim/runner/run.ts";
+import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
+import { benchmarkScript } from "../../../sim/scenarios/generators/benchmark-scenario.ts";
+import { printScript, type ClusterSettings, type Script } from "../../../sim/scenarios/script/script.ts";
+
+const fast = await createFastCrypto();
+const crypto = createCrypto(fast);
+const eventCounts = new Map<string, number>();
+
+/** Runs a script, fails if any invariant is violated, and returns the run's digest. */
+function runAndCheck(script: Script): string {
+  const marked = (_: string, mark: string): void =>
+    void eventCounts.set(mark, (eventCounts.get(mark) ?? 0) + 1);
+  const { failure, digest } = runScript(script, kernelCast, { crypto, marked });
+  expect(failure, printScript(script)).toBeNull();
+  return digest;
+}
+
+function scriptOf(cluster: ClusterSettings, lines: readonly string[]): Script {
+  const parsed = parseScript(lines.join("\n"));
+  if (!parsed.ok) throw new Error(`${lines[parsed.line - 1]}: ${parsed.what}`);
+  return { seed: 1, cluster, lines: parsed.script.lines.toSorted((a, b) => a.at - b.at) };
+}
+
+const disk = fc.constantFrom("weak" as const, "ordered" as const);
+const node = fc.integer({ min: 1, max: 3 }).map((number) => `n${number}`);
+/**
+ * Generates a delay in milliseconds after an upload starts, biased towards the first 400 ms, when most of the work
+ * happens.
+ */
+const earlyDelayMs = fc.oneof({ weight: 3, arbitrary: fc.nat(400) }, fc.nat(3_000));
+
+afterAll(() => {
+  // Guard against vacuous scenarios: these trace events must have occurred at least once.
+  const requiredEvents = ["download_done", "download_superseded", "listing_asked", "block_retried"];
+  expect([...eventCounts.keys()]).toEqual(expect.arrayContaining(requiredEvents));
+});
+
+describe("kernel invariants", () => {
+  /**
+   * Clusters of 12 and 20 servers need unusually many gossip rounds until every server knows that no client is waiting.
+   */
+  test.each([
+    [125, 12],
+    [5, 20],
+  ])(
+    "invariants hold for seed %i on %i servers, including after the cluster goes idle",
+    (seed, servers) => void runAndCheck(benchmarkScript(seed, servers, 25)),
+  );
+
+  test("invariants hold for arbitrary generated scripts", () => {
+    fc.assert(
+      fc.property(arbitraryScript(), (script) => void runAndCheck(script)),
+      { numRuns: 16 },
+    );
+  });
+
+  test("invariants hold when the cluster is partitioned during an upload", () => {
+    const sides = fc.uniqueArray(node, { minLength: 1, maxLength: 2 });
+    const scenario = fc.record({
+      disk,
+      sides,
+      after: earlyDelayMs,
+      lasting: fc.nat(8_000),
+      to: node,
+      other: node,
+    });
+    fc.assert(
+      fc.property(scenario, ({ disk, sides, after, lasting, to, other }) => {
+        const rest = ["n1", "n2", "n3"].filter((name) => !sides.includes(name));
+        const cuts = sides.flatMap((a) => rest.map((b) => `at ${500 + after}ms cut ${a} ${b}`));
+        const script = scriptOf({ nodes: 3, levels: 1, append: false, disk }, [
+          `at 500ms upload c1 /site/current #1 files=6 to ${to}`,
+          ...cuts,
+          `at ${600 + after}ms upload c2 /site/current #2 files=6 to ${other}`,
+          `at ${700 + after + lasting}ms heal`,
+        ]);
+        runAndCheck(script);
+      }),
+      { numRuns: 16 },
+    );
+  });
+
+  test("invariants hold when a server joins and crashes during a replace", () => {
+    const scenario = fc.record({
+      disk,
+      join: earlyDelayMs,
+      crash: earlyDelayMs,
+      how: fc.constantFrom("weak", "ordered", "kept"),
+    });
+    fc.assert(
+      fc.property(scenario, ({ disk, join, crash, how }) => {
+        const script = scriptOf({ nodes: 2, levels: 1, append: false, disk }, [
+          "at 500ms upload c1 /site/current #1 files=6 to n1",
+          "at 4s upload c2 /site/current #2 files=6 to n2",
+          `at ${4_000 + join}ms join n3 peers=n1`,
+          `at ${4_000 + join + crash}ms crash n3 disk=${how}`,
+          `at ${5_000 + join + crash}ms start n3`,
+        ]);
+        runAndCheck(script);
+      }),
+      { numRuns: 16 },
+    );
+  });
+
+  test("invariants hold when the power is cut during a commit", () => {
+    const scenario = fc.record({
+      disk,
+      cut: fc.integer({ min: 20_000, max: 250_000 }),
+      slow: fc.integer({ min: 1, max: 50 }),
+      how: disk,
+      again: fc.boolean(),
+    });
+    fc.assert(
+      fc.property(scenario, ({ disk, cut, slow, how, again }) => {
+        const at = 4_000_000 + cut; // In microseconds.
+        const script = scriptOf({ nodes: 2, levels: 1, append: false, disk }, [
+          "at 500ms upload c1 /site/current #1 files=6 to n1",
+          `at 4s slow n2 factor=${slow}`,
+          "at 4s upload c2 /site/current #2 files=6 to n1 n2",
+          `at ${at}us crash n2 disk=${how}`,
+          `at ${at + 500_000}us start n2`,
+          ...(again ? [`at ${at + 520_000 + cut}us crash n2 disk=${how}`] : []),
+        ]);
+        runAndCheck(script);
+      }),
+      { numRuns: 30 },
+    );
+  });
+
+  test("invariants hold for the first twelve seeds, and the digest does not depend on the order of the servers", {
+    timeout: 240_000,
+  }, () => {
+    // Twelve consecutive seeds cover every kind of generated scenario.
+    for (let seed = 1; seed <= 12; seed++) {
+      const script = generateScript(seed);
+      const digest = runAndCheck(script);
+      const other = { crypto: createCrypto(fast), shuffle: 1 + (seed % 3) };
+      expect(runScript(script, kernelCast, other).digest, `seed ${seed}`).toBe(digest);
+    }
+  });
+});

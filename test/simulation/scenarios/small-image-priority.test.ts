@@ -1,0 +1,26 @@
+/** Tests that a small upload overtakes a large one that is still being distributed. */
+import { expect, test } from "vitest";
+import { kernelCast } from "../../../sim/runner/protocols/kernel-protocol.ts";
+import { createCrypto } from "../../../sim/world/determinism/cached-crypto.ts";
+import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
+import { runScript } from "../../../sim/runner/run.ts";
+
+const SCRIPT = `seed 1
+cluster 5 levels=1 append=no disk=weak upload-rate=300000
+at 2s upload c1 /site/large #5 files=8 bytes=1600000 to n1
+at 3s upload c2 /site/small #6 files=3 bytes=60000 to n1
+`;
+
+test("all servers have the small image before any has the large one", { timeout: 120_000 }, () => {
+  const parsed = parseScript(SCRIPT);
+  if (!parsed.ok) throw new Error(parsed.what);
+  const done: string[] = [];
+  const outcome = runScript(parsed.script, kernelCast, {
+    crypto: createCrypto(),
+    marked(_, mark, fields) {
+      if (mark === "download_done") done.push(String(fields["path"]));
+    },
+  });
+  expect(outcome.failure).toBeNull();
+  expect(done).toEqual([...Array(5).fill("/site/small"), ...Array(5).fill("/site/large")]);
+});

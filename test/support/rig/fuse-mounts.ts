@@ -1,0 +1,58 @@
+/** Manages FUSE mounts of an uploaded directory for a test, using the real client. */
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import type { ProcessResult } from "./child-processes.ts";
+import { type ClusterRig, type JsonRow, parseJsonRows } from "./cluster-rig.ts";
+
+export class FuseMounts {
+  readonly #rig: ClusterRig;
+  readonly #path: string;
+  readonly #servers: readonly number[];
+  readonly #begun = new Set<string>();
+
+  /** @param path The virtual path of the uploaded directory to mount. */
+  constructor(rig: ClusterRig, path: string, servers: readonly number[]) {
+    this.#rig = rig;
+    this.#path = path;
+    this.#servers = servers;
+  }
+
+  /** Returns the path of the named mount point, or of a file inside it. */
+  at(name: string, path = ""): string {
+    return this.#rig.path(`${name}${path}`);
+  }
+
+  async mount(name: string, ...options: readonly string[]): Promise<void> {
+    this.#begun.add(name);
+    const hosts = this.#servers.map((server) => this.#rig.addressOf(server));
+    const args = this.#rig.signed("mount", "-d", this.#path, ...options, this.at(name), ...hosts);
+    const { status, stderr } = await this.#rig.client(args);
+    if (status !== 0) throw new Error(`mount ended with ${status}: ${stderr}`);
+  }
+
+  /** Runs the subcommand `mount commit`, `mount discard` or `mount end` on an existing mount. */
+  control(verb: string, name: string, ...options: readonly string[]): Promise<ProcessResult> {
+    return this.#rig.client(["mount", verb, ...options, this.at(name)]);
+  }
+
+  isMounted(name: string): boolean {
+    return readFileSync("/proc/mounts", "utf8").includes(` ${this.at(name)} `);
+  }
+
+  async listed(): Promise<readonly JsonRow[]> {
+    const rows = parseJsonRows(await this.#rig.client(["mount", "--json", "list"]));
+    return rows.filter(({ type }) => type === "mount");
+  }
+
+  /** Returns the PID of the process that serves the mount. */
+  async pidOf(name: string): Promise<number> {
+    const row = (await this.listed()).find(({ directory }) => directory === this.at(name));
+    const record = JSON.parse(readFileSync(`${String(row?.["folder"])}/mount.json`, "utf8")) as JsonRow;
+    return Number(record["pid"]);
+  }
+
+  /** Unmounts any mounts that a failed test has left behind. */
+  close(): void {
+    for (const name of this.#begun) if (this.isMounted(name)) execFileSync("umount", ["-l", this.at(name)]);
+  }
+}

@@ -1,0 +1,85 @@
+/**
+ * Boots systemd in namespaces on an overlay of the host's root file system, for testing the Debian package. Requires
+ * root and the Debian packages `systemd` and `iproute2`.
+ */
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
+import { until } from "../../support/rig/child-processes.ts";
+
+const BOOT_SCRIPT = join(import.meta.dirname, "boot.sh");
+const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
+
+export class SystemdSandbox {
+  readonly #folder: string;
+  readonly #boot: ChildProcess;
+  #pid = 0;
+
+  private constructor() {
+    this.#folder = mkdtempSync(join(tmpdir(), "ciruela-machine-"));
+    this.#boot = spawn("unshare", ["--mount", BOOT_SCRIPT, this.#folder], {
+      stdio: ["ignore", "ignore", "inherit"],
+    });
+  }
+
+  static async boot(): Promise<SystemdSandbox> {
+    const sandbox = new SystemdSandbox();
+    try {
+      await until("systemd has booted", () => sandbox.#isUp());
+    } catch (error) {
+      sandbox.close();
+      throw error;
+    }
+    return sandbox;
+  }
+
+  /** Runs a shell command as root in the sandbox and returns its stdout. Throws if the command fails. */
+  run(line: string, input: string | Uint8Array = ""): string {
+    const args = ["-t", String(this.#pid), "-a", "sh", "-ec", line];
+    return execFileSync("nsenter", args, {
+      input,
+      encoding: "utf8",
+      maxBuffer: OUTPUT_BYTES_MAX,
+      env: { PATH: "/usr/sbin:/usr/bin:/sbin:/bin", HOME: "/root", DEBIAN_FRONTEND: "noninteractive" },
+    });
+  }
+
+  /** Returns true if a shell command succeeds in the sandbox. */
+  succeeds(line: string): boolean {
+    return this.run(`if ${line}; then echo yes; fi`).endsWith("yes\n");
+  }
+
+  close(): void {
+    // Killing PID 1 also kills every other process in its namespace.
+    if (this.#pid !== 0) process.kill(this.#pid, "SIGKILL");
+    this.#boot.kill("SIGKILL");
+    removeCgroups(basename(this.#folder));
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  /** Returns true once systemd has booted. It is the only child of the process that created the namespaces. */
+  #isUp(): boolean {
+    if (this.#boot.exitCode !== null)
+      throw new Error(`no machine: boot.sh ended with ${this.#boot.exitCode}`);
+    const { pid = 0 } = this.#boot;
+    this.#pid = Number(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").trim());
+    if (this.#pid === 0 || readFileSync(`/proc/${this.#pid}/comm`, "utf8") !== "systemd\n") return false;
+    return this.succeeds("systemctl is-active --quiet systemd-journald 2>/dev/null");
+  }
+}
+
+/** Removes the empty cgroups that systemd leaves behind. */
+function removeCgroups(name: string): void {
+  const directory = mkdtempSync(join(tmpdir(), "ciruela-groups-"));
+  const lines = `mount -t cgroup2 cgroup2 ${directory}; find ${directory}/${name} -depth -type d -exec rmdir {} +`;
+  for (let tries = 0; tries < 20; tries++) {
+    try {
+      execFileSync("unshare", ["--mount", "sh", "-ec", lines], { stdio: "ignore" });
+      break;
+    } catch {
+      execFileSync("sleep", ["0.1"]); // The cgroup's processes are still exiting, so retry.
+    }
+  }
+  if (readdirSync(directory).length === 0) rmSync(directory, { recursive: true });
+}

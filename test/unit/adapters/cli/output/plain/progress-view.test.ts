@@ -1,0 +1,90 @@
+/** Tests the layout of the progress bars that the client draws for scans and uploads. */
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import {
+  createOutputState,
+  applyReport,
+  type UploadStatus,
+} from "../../../../../../adapters/cli/output/upload-state.ts";
+import { drawScan, drawUploads } from "../../../../../../adapters/cli/output/plain/progress-view.ts";
+import { displayWidthOf } from "../../../../../../adapters/cli/output/text-formatting.ts";
+import {
+  ABORTED,
+  ACCEPTED,
+  finished,
+  progress,
+  received,
+  rejected,
+  SCAN,
+  SCANNED,
+} from "../report-fixtures.ts";
+import type { UploaderReport } from "../../../../../../kernel/boundary/upload-events.ts";
+
+const PLAIN_SCREEN = { columns: 80, rows: 24, color: false };
+
+function uploadsOf(...reports: readonly UploaderReport[]): readonly UploadStatus[] {
+  const facts = createOutputState();
+  for (const report of reports) applyReport(facts, report);
+  return [...facts.uploads.values()];
+}
+
+test("draws one line with percentage, bytes, rate and remaining time, and one line with server states", () => {
+  const reports = [progress(), ...received(1, ["n2", "n3"]), rejected("no_config")];
+  expect(drawUploads(uploadsOf(...reports), PLAIN_SCREEN)).toEqual([
+    "n1.example.org:/s~ [####------------] 25% 50.0 MiB of 200.0 MiB 10.0 MiB/s 0:15",
+    "  live: n1; waiting for: n2, n3; rejected: 10.0.0.1:24783",
+  ]);
+});
+
+test("draws an empty bar for an accepted upload that has sent nothing yet", () => {
+  expect(drawUploads(uploadsOf(SCANNED, ACCEPTED), PLAIN_SCREEN)[0]).toMatch(/ \[-+\] 0% 0 B of 200.0 MiB$/);
+});
+
+test("shows a server that has aborted, and stops drawing a finished upload", () => {
+  const reports = [progress({ waitingFor: ["n1"] }), ABORTED];
+  expect(drawUploads(uploadsOf(...reports), PLAIN_SCREEN)[1]).toBe("  waiting for: n1; aborted: n2");
+  expect(drawUploads(uploadsOf(progress(), finished(true)), PLAIN_SCREEN)).toEqual([]);
+});
+
+test("summarises server names that do not fit as a count", () => {
+  const waitingFor = Array.from({ length: 100 }, (_, at) => `server-${at}`);
+  expect(drawUploads(uploadsOf(progress({ waitingFor })), { ...PLAIN_SCREEN, columns: 50 })[1]).toBe(
+    "  waiting for: server-0, server-1 and 98 more",
+  );
+});
+
+test("summarises uploads that do not fit on the screen as a count", () => {
+  const many = Array.from(
+    { length: 20 },
+    (_, at) => ({ ...progress(), cluster: `n${at}` }) as UploaderReport,
+  );
+  const lines = drawUploads(uploadsOf(...many), { ...PLAIN_SCREEN, rows: 10 });
+  expect(lines).toHaveLength(9);
+  expect(lines.at(-1)).toBe("and 16 more uploads");
+});
+
+test("uses colour only when it is enabled", () => {
+  const uploads = uploadsOf(progress());
+  expect(drawUploads(uploads, PLAIN_SCREEN).join("")).not.toContain("\u001b");
+  expect(drawUploads(uploads, { ...PLAIN_SCREEN, color: true }).join("")).toContain("\u001b[32m");
+});
+
+test("keeps every line narrower than the terminal for any names, numbers and width", () => {
+  const name = fc.string({ unit: "grapheme", maxLength: 60 });
+  const bytes = fc.nat({ max: 2 ** 50 });
+  fc.assert(
+    fc.property(
+      fc.array(name),
+      bytes,
+      bytes,
+      fc.integer({ min: 2, max: 200 }),
+      (names, one, two, columns) => {
+        const screen = { columns, rows: 24, color: false };
+        const facts = { waitingFor: names, bytes: one, bytesTotal: two, bytesPerSecond: one };
+        const scan = drawScan({ ...SCAN, source: names.join("/") }, screen);
+        for (const line of [scan, ...drawUploads(uploadsOf(progress(facts)), screen)])
+          expect(displayWidthOf(line)).toBeLessThan(columns);
+      },
+    ),
+  );
+});

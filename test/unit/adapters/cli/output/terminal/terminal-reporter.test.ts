@@ -1,0 +1,348 @@
+/**
+ * Tests the concise terminal format in cases that are slow or hard to produce on real servers.
+ * `test/integration/e2e/cli/terminal-output.test.ts` covers the others.
+ */
+import { expect, test } from "vitest";
+import {
+  formatDuration,
+  relativeTime,
+  renderTable,
+} from "../../../../../../adapters/cli/output/terminal/format.ts";
+import { createServerNames } from "../../../../../../adapters/cli/output/terminal/server-names.ts";
+import type { SurveyedServer } from "../../../../../../adapters/cli/output/terminal/server-state.ts";
+import {
+  renderStatus,
+  type StatusView,
+} from "../../../../../../adapters/cli/output/terminal/status-table.ts";
+import {
+  createTerminalReporter,
+  type TerminalReporterOptions,
+} from "../../../../../../adapters/cli/output/terminal/terminal-reporter.ts";
+import { shortId, displayWidthOf } from "../../../../../../adapters/cli/output/text-formatting.ts";
+import type { Reporter } from "../../../../../../adapters/cli/output/reporter.ts";
+import type { ServerHolding } from "../../../../../../kernel/client/survey/survey.ts";
+import { EMPTY_HOOK_REPORT } from "../../../../../../kernel/core/model/hook-report.ts";
+import type { Address, ImageId, MachineId, VPath } from "../../../../../../kernel/core/model/ids.ts";
+import type {
+  OutstandingServer,
+  UploaderReport,
+  ServerName,
+} from "../../../../../../kernel/boundary/upload-events.ts";
+import { finalScreen } from "../../../../../support/rig/terminal-emulator.ts";
+import { finished, IMAGE, captureOutput, progress, SCANNED, REPORT_SUBJECT } from "../report-fixtures.ts";
+
+type FinishedReport = Extract<UploaderReport, { type: "finished" }>;
+
+const NOW = Date.UTC(2026, 0, 1, 12);
+const PREVIOUS = "cd".repeat(32) as ImageId;
+
+function server(number: number): ServerName & { readonly address: Address; readonly machine: MachineId } {
+  const machine = String(number).padStart(32, "0") as MachineId;
+  return { machine, address: `10.0.0.${number}:24783` as Address, hostname: `web${number}` };
+}
+
+function missing(number: number, overrides: Partial<OutstandingServer>): OutstandingServer {
+  return { ...server(number), refusal: null, problems: [], silence: null, ...overrides };
+}
+
+function holding(image: ImageId, minutesAgo: number, overrides: Partial<ServerHolding> = {}): ServerHolding {
+  const since = new Date(NOW - minutesAgo * 60_000).toISOString();
+  return { path: REPORT_SUBJECT.path, image, since, state: "complete", ...overrides };
+}
+
+function surveyedServer(
+  number: number,
+  holdings: readonly ServerHolding[],
+  overrides: Partial<SurveyedServer> = {},
+): SurveyedServer {
+  const flags = {
+    answered: true,
+    isConfigured: true,
+    reportsSilentPeers: true,
+    isHeard: true,
+    isCopy: false,
+  };
+  const empty = {
+    versions: null,
+    refused: null,
+    aheadMs: null,
+    silence: null,
+    denial: null,
+    problems: [],
+    features: [],
+  };
+  return {
+    ...server(number),
+    addresses: [server(number).address],
+    holdings,
+    ...flags,
+    ...empty,
+    ...overrides,
+  };
+}
+
+function finishedReport(overrides: Partial<FinishedReport>): FinishedReport {
+  return {
+    ...(finished(overrides.why === undefined) as FinishedReport),
+    bytes: 0,
+    received: [],
+    known: 0,
+    ...overrides,
+  };
+}
+
+/** Runs a command against the concise format, and returns the screen after it has exited with `status`. */
+async function screenAfter(
+  status: number,
+  act: (reporter: Reporter, screen: () => string) => void,
+  overrides: Partial<TerminalReporterOptions> = {},
+): Promise<string> {
+  const terminal = captureOutput();
+  const reporter = createTerminalReporter({
+    stdout: terminal,
+    stderr: terminal,
+    progressMs: 250,
+    screen: () => ({ columns: 80, rows: 24, color: false }),
+    canRedraw: true,
+    showsScan: true,
+    hasSeveralClusters: false,
+    isCanary: false,
+    now: () => NOW,
+    surveyAfter: () => Promise.resolve([]),
+    lookUpNames: () => Promise.resolve([]),
+    ...overrides,
+  });
+  act(reporter, () => finalScreen(terminal.text));
+  await reporter.terminal?.prepareSummary();
+  reporter.result(status, 0);
+  return finalScreen(terminal.text);
+}
+
+const DOWN = missing(3, {
+  cause: "unreachable",
+  silence: { name: "web3", since: "2026-01-01T11:58:00Z", contact: "unreachable", by: null, isGone: false },
+});
+
+test("explains a wait in the progress display, and replaces it with the outcome at the deadline", async () => {
+  const state = { holders: [server(1), server(2)], missing: [DOWN], unmet: ["hosts" as const] };
+  const survey = [
+    surveyedServer(1, [holding(IMAGE, 0)]),
+    surveyedServer(2, [holding(IMAGE, 0)]),
+    surveyedServer(3, [], { answered: false }),
+  ];
+  const screen = await screenAfter(
+    3,
+    (reporter, current) => {
+      reporter.report(progress(state));
+      expect(current()).toContain(
+        "  live: web1, web2; unreachable: web3\n  Waiting for web3: unreachable (last seen 2 minutes ago)\n",
+      );
+      reporter.report(finishedReport({ ...state, why: "deadline" }));
+    },
+    { surveyAfter: () => Promise.resolve(survey) },
+  );
+  expect(screen).toMatchInlineSnapshot(`
+    "  web1  live
+      web2  live
+      web3  unreachable (last seen 2 minutes ago)
+    Use --confirm 2 to succeed with 2 servers.
+    Error: the deadline passed before enough servers had confirmed abababab. /site/current is serving abababab on 2 of 3 servers.
+    "
+  `);
+});
+
+test("keeps the progress display within a narrow terminal", async () => {
+  const screen = (): ReturnType<TerminalReporterOptions["screen"]> => ({
+    columns: 30,
+    rows: 4,
+    color: false,
+  });
+  await screenAfter(
+    0,
+    (reporter, current) => {
+      reporter.report(progress({ holders: [server(1)], missing: [DOWN], unmet: ["hosts"] }));
+      const lines = current().trimEnd().split("\n");
+      expect(lines).toHaveLength(3);
+      expect(Math.max(...lines.map(displayWidthOf))).toBeLessThan(30);
+    },
+    { screen },
+  );
+});
+
+test("names both live versions when only some servers reject a version", async () => {
+  const survey = [surveyedServer(1, [holding(IMAGE, 0)]), surveyedServer(2, [holding(PREVIOUS, 9)])];
+  const report = finishedReport({
+    why: "rejected",
+    holders: [server(1)],
+    missing: [missing(2, { refusal: "disk_full" })],
+  });
+  const screen = await screenAfter(3, (reporter) => reporter.report(report), {
+    surveyAfter: () => Promise.resolve(survey),
+  });
+  expect(screen).toMatch(
+    /^Rejected by web2 \(disk_full\): .+\nError: abababab was rejected by 1 server\. \/site\/current is serving abababab on web1, and cdcdcdcd on web2\.\n$/,
+  );
+});
+
+test("escapes hook output, and names no live version if no server responds afterwards", async () => {
+  const hooks = {
+    ...EMPTY_HOOK_REPORT,
+    check: "refused",
+    how: "exit code 1",
+    output: "\u001b[2Jbad\nDeployed ok",
+  } as const;
+  const screen = await screenAfter(3, (reporter) => {
+    reporter.report({
+      type: "aborted",
+      ...REPORT_SUBJECT,
+      ...server(1),
+      host: "web1",
+      reason: "check_refused",
+      hooks,
+    });
+    reporter.report(finishedReport({ why: "rejected", missing: [missing(1, { refusal: "check_refused" })] }));
+  });
+  expect(screen).toMatchInlineSnapshot(`
+    "The check hook failed on web1 (exit code 1):
+        \\u001b[2Jbad
+        Deployed ok
+    Error: abababab was rejected. Run \`ciruela status\` to see which version /site/current is serving.
+    "
+  `);
+});
+
+test("keeps the warnings about a source, and groups the servers of a large cluster", async () => {
+  const holders = Array.from({ length: 20 }, (_, index) => server(index + 4));
+  const screen = await screenAfter(0, (reporter) => {
+    reporter.report(SCANNED);
+    reporter.report(finishedReport({ holders, missing: [DOWN] }));
+  });
+  expect(screen).toMatchInlineSnapshot(`
+    "Scanned ./build: 3 files, 200.0 MiB.
+    Warning: "./build": sockets, pipes and devices are not uploaded: "/socket"
+    Warning: "./build": private files will be readable by all users on the servers, because file modes are not copied: "/privkey.pem"
+      web3        unreachable (last seen 2 minutes ago); it will catch up when it returns
+      20 servers  live
+    Deployed abababab to /site/current on 20 of 21 servers in 1.2 s (nothing new to upload).
+    "
+  `);
+});
+
+test("prints a shared cause once for several uploads, with failures last", async () => {
+  const screen = await screenAfter(
+    3,
+    (reporter) => {
+      reporter.report(finishedReport({ cluster: "eu1", why: "unreachable", accepted: [] }));
+      for (const path of ["/site/a", "/site/b"] as VPath[])
+        reporter.report(
+          finishedReport({ cluster: "web1 web2", path, holders: [server(1), server(2)], missing: [DOWN] }),
+        );
+    },
+    { hasSeveralClusters: true },
+  );
+  expect(screen).toMatchInlineSnapshot(`
+    "  web3  unreachable (last seen 2 minutes ago); it will catch up when it returns
+    Deployed abababab to web1:/site/a on 2 of 3 servers in 1.2 s (nothing new to upload).
+    Deployed abababab to web1:/site/b on 2 of 3 servers in 1.2 s (nothing new to upload).
+    Error: no server is reachable, so abababab was not deployed to eu1:/site/current.
+    Error: 1 of 3 deployments failed.
+    "
+  `);
+});
+
+test("reports a lost race as one error, and prints nothing for an attempt that --redo retried", async () => {
+  const lost = finishedReport({
+    why: "rejected",
+    missing: [missing(1, { refusal: "replace_doesnt_match_index" })],
+  });
+  const failed = await screenAfter(75, (reporter) => {
+    reporter.report(lost);
+    reporter.error("superseded", `the servers now have ${PREVIOUS}`, { winner: PREVIOUS });
+  });
+  expect(failed).toBe("Error: the servers now have cdcdcdcd\n");
+  expect(await screenAfter(0, (reporter) => reporter.report(lost))).toBe("");
+});
+
+test("reports whether a deployment continues after an interrupt", async () => {
+  const interrupt = (report: UploaderReport): Promise<string> =>
+    screenAfter(130, (reporter) => {
+      reporter.report(report);
+      reporter.interrupted("SIGINT");
+    });
+  expect(await interrupt(progress())).toMatch(/^Interrupted: no server has confirmed abababab/);
+  expect(await interrupt(progress({ holders: [server(1)], missing: [DOWN], waitingFor: ["web3"] }))).toMatch(
+    /\nInterrupted: \/site\/current has abababab on 1 of 2 servers\. The deployment continues without this client\.\n$/,
+  );
+});
+
+test("status shows a rollout in progress, merges problems, and counts only the servers that have the base directory", () => {
+  const hold = { waitsFor: ["web1.example.org"], step: 1, steps: 2, isChecked: false };
+  const problems = [{ about: "space in /srv", what: "2% free" }];
+  const facts: StatusView = {
+    servers: [
+      surveyedServer(1, [holding(IMAGE, 1)], { problems }),
+      surveyedServer(2, [holding(PREVIOUS, 180), holding(IMAGE, 1, { state: "downloading", hold })], {
+        problems,
+        relayedBy: server(1).address,
+      }),
+      surveyedServer(4, []),
+    ],
+    path: null,
+    mode: "closed",
+    signers: new Map(),
+    configured: new Map([[server(4).machine, new Set(["other"])]]),
+    nowMs: NOW,
+  };
+  expect(renderStatus(facts, 120).join("\n")).toMatchInlineSnapshot(`
+    "Cluster: 3 of 3 servers reachable, traffic encrypted
+
+    PATH           VERSION   DEPLOYED      SERVERS  STATE
+    /site/current  abababab  1 minute ago  1 of 2   live on web1; web2: waiting for web1 (canary step 1 of 2)
+    /site/current  cdcdcdcd  3 hours ago   1 of 2   live on web2
+
+    Note: web2 was reached through web1.
+    Problem on web1 and web2: space in /srv: 2% free
+    web2 is not serving the newest version of /site/current."
+  `);
+});
+
+test("turns a table that does not fit into labelled lines", () => {
+  const render = (columns: number): readonly string[] =>
+    renderTable(["PATH", "BY", "VERSION"], [["/site/current", "", "19076ed6"]], columns);
+  expect(render(80)).toEqual(["PATH           VERSION", "/site/current  19076ed6"]);
+  expect(render(20)).toEqual(["PATH     /site/current", "VERSION  19076ed6"]);
+});
+
+test("adds an address only to a server name that is ambiguous", () => {
+  const servers = [
+    server(1),
+    { ...server(2), hostname: "web1" },
+    { ...DOWN, hostname: null },
+    { ...server(4), hostname: null },
+  ];
+  const names = createServerNames(servers);
+  expect(servers.map((each) => names.of(each))).toEqual([
+    "web1 (10.0.0.1:24783)",
+    "web1 (10.0.0.2:24783)",
+    "web3",
+    "10.0.0.4",
+  ]);
+});
+
+test("lengthens a short ID until it is unambiguous", () => {
+  expect(shortId(IMAGE, [IMAGE, PREVIOUS])).toBe("abababab");
+  expect(shortId(IMAGE, [`ababababa${"0".repeat(55)}`])).toBe("ababababab");
+});
+
+test("formats relative times and durations", () => {
+  const ages = [500, 1_000, 119_000, 86_400_000, -30_000, -7_200_000];
+  expect(ages.map((ms) => relativeTime(NOW - ms, NOW))).toEqual([
+    "just now",
+    "1 second ago",
+    "1 minute ago",
+    "1 day ago",
+    "just now",
+    "in 2 hours",
+  ]);
+  expect([10, 700, 9_990, 200_000].map(formatDuration)).toEqual(["0.1 s", "0.7 s", "10 s", "3 min 20 s"]);
+});

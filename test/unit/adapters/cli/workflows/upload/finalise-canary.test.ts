@@ -1,0 +1,32 @@
+/**
+ * Tests when the client re-signs a canary release to finalise it. The re-signed upload has no canary plan, so it must
+ * not be sent until every step has finished.
+ */
+import { expect, test } from "vitest";
+import { finalisationJobsOf } from "../../../../../../adapters/cli/workflows/upload/finalise-canary.ts";
+import type { ImageId, MachineId } from "../../../../../../kernel/core/model/ids.ts";
+import { UploaderTestBench, IMAGE, PATH } from "../../../../kernel/client/upload/uploader-test-bench.ts";
+
+const [FIRST, SECOND] = ["1".repeat(32), "2".repeat(32)] as [MachineId, MachineId];
+const ROLLBACK = { image: "cd".repeat(32) as ImageId, timestamp: 1_001, signatures: [] };
+
+function finalUploadsAfter(done: readonly MachineId[], ok: boolean, rollback: typeof ROLLBACK | null) {
+  const transfers = new UploaderTestBench(["a"]).state.transfers.map((transfer) => ({
+    ...transfer,
+    signed: { timestamp: 1_000, signatures: [], canary: { steps: [[FIRST], [SECOND]], retreat: rollback } },
+    receipts: new Map(done.map((machine) => [machine, "name"])),
+    finished: { ok, why: "received" as const },
+  }));
+  return finalisationJobsOf(transfers);
+}
+
+test("re-signs a completed release just after its pre-signed rollback, on condition that it is still current", () => {
+  const job = { path: PATH, known: IMAGE, oldImage: IMAGE, signedAt: 1_003 };
+  expect(finalUploadsAfter([FIRST, SECOND], true, ROLLBACK)).toMatchObject([job]);
+});
+
+test("does not re-sign a release that succeeded early, failed, or has no pre-signed rollback", () => {
+  expect(finalUploadsAfter([FIRST], true, ROLLBACK)).toEqual([]);
+  expect(finalUploadsAfter([FIRST, SECOND], false, ROLLBACK)).toEqual([]);
+  expect(finalUploadsAfter([FIRST, SECOND], true, null)).toEqual([]);
+});

@@ -1,0 +1,291 @@
+/**
+ * Tests loading a whole configuration directory from real files: base directories, keys and peers, with their errors
+ * and warnings.
+ */
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join, resolve } from "node:path";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { loadConfigDirectory, readPeers } from "../../../../../adapters/daemon/config/load-config.ts";
+import { readKeyFiles, buildKeyRing } from "../../../../../adapters/daemon/config/credentials/key-files.ts";
+import { describeAccessError } from "../../../../../adapters/daemon/config/warnings/directory-warnings.ts";
+import { formatConfigProblem } from "../../../../../adapters/daemon/config/values/config-problem.ts";
+
+const KEY_1 = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDdGOdLwJln5NYwm6UNXx3chmQSVTG4 one\n";
+const HEX_1 = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8";
+const VALID_CONFIG = "directory: /srv/a\nappend-only: true\nnum-levels: 1\n";
+
+let base = "";
+let directory = "";
+beforeEach(() => {
+  base = mkdtempSync(join(tmpdir(), "folder-"));
+  directory = join(base, "etc");
+  mkdirSync(directory);
+});
+afterEach(() => rmSync(base, { recursive: true }));
+
+function write(files: Readonly<Record<string, string | Uint8Array>>): void {
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    writeFileSync(join(directory, name), text);
+  }
+}
+
+function readKeys(path: string) {
+  const { files, ...rest } = readKeyFiles(path);
+  return { keys: buildKeyRing(files), ...rest };
+}
+
+/** Loads the configuration and returns its messages, with paths relative to the configuration directory. */
+function read(): { ok: boolean; problems: string[]; warnings: string[] } {
+  const result = loadConfigDirectory(directory, join(base, "db"));
+  const stripDirectory = (message: string): string => message.replaceAll(`${directory}/`, "");
+  return {
+    ok: result.ok,
+    problems: result.ok ? [] : result.problems.map(formatConfigProblem).map(stripDirectory),
+    warnings: result.warnings.map(formatConfigProblem).map(stripDirectory),
+  };
+}
+
+test("loads the sorted base directories, the keys and the peers, and ignores backup files", () => {
+  write({
+    "configs/b.yaml": `${VALID_CONFIG.replace("/srv/a", "/srv/b")}upload-keys: [ci]\n`,
+    "configs/a.yaml": VALID_CONFIG,
+    "configs/a b.yaml": VALID_CONFIG.replace("/srv/a", "/srv/ab"),
+    "configs/.hidden.yaml": "no",
+    "configs/c.yaml.bak": "no",
+    "configs/c.yaml~": "no",
+    "configs/#c.yaml#": "no",
+    "keys/ci.key": KEY_1,
+    "keys/README": "no key",
+    "master.key": "# nobody\n",
+    "peers.txt": "10.0.0.1\n",
+  });
+  const result = loadConfigDirectory(directory, join(base, "db"));
+  expect(result).toMatchObject({ ok: true, warnings: [] });
+  if (!result.ok) return;
+  expect(result.config.directories.map(({ key, root }) => [key, root])).toEqual([
+    ["a", "/srv/a"],
+    ["a b", "/srv/ab"],
+    ["b", "/srv/b"],
+  ]);
+  expect(result.config.keys).toEqual({
+    master: [],
+    named: new Map([["ci", [HEX_1]]]),
+    ending: [],
+    comments: new Map([[HEX_1, "one"]]),
+  });
+  expect(result.config.peers).toEqual([{ text: "10.0.0.1", host: "10.0.0.1", port: null }]);
+});
+
+test("warns when enforced download keys refer to a missing base directory or key", () => {
+  write({
+    "configs/a.yaml": `${VALID_CONFIG}download-keys: [ci, ci, gone]\n`,
+    "keys/ci.key": KEY_1,
+    "peers.txt": "",
+  });
+  expect(read()).toEqual({ ok: true, problems: [], warnings: [] });
+  write({ "server.yaml": "enforce-download-keys: [a, b]\n" });
+  const { warnings } = read();
+  expect(warnings.map((each) => each.replace(/: put.*/, ""))).toEqual([
+    'configs/a.yaml:4:25: key "gone" in download-keys not found',
+    'server.yaml:1:28: enforce-download-keys lists "b", which is not a base directory on this server: use the name of a file in configs/ without the .yaml extension',
+  ]);
+  const result = loadConfigDirectory(directory, join(base, "db"));
+  expect(result).toMatchObject({
+    config: {
+      directories: [{ downloadKeys: ["ci", "gone"] }],
+      settings: { enforceDownloadKeys: ["a", "b"] },
+    },
+  });
+});
+
+test("loads retired keys under the same names as active keys, and requires an expiry date for each", () => {
+  const dated = `expiry-time="20260101Z" ${KEY_1}`;
+  const until = Date.UTC(2026, 0, 1);
+  write({
+    "configs/a.yaml": `${VALID_CONFIG}upload-keys: [gone]\n`,
+    "peers.txt": "",
+    "keys/ci.key": dated,
+    "retired-keys/master.key": dated,
+    "retired-keys/gone.key": dated,
+  });
+  const result = loadConfigDirectory(directory, join(base, "db"));
+  expect(result).toMatchObject({ ok: true, toleratedProblems: [] });
+  if (!result.ok) return;
+  expect(result.config.keys.ending).toEqual([
+    { key: HEX_1, until, name: "ci", uploads: true },
+    { key: HEX_1, until, name: "gone", uploads: false },
+    { key: HEX_1, until, name: null, uploads: false },
+  ]);
+  write({ "retired-keys/master.key": KEY_1 });
+  const remedy = 'put expiry-time="YYYYMMDDZ" and a space before each key';
+  expect(read().problems).toEqual([
+    `retired-keys/master.key:1:1: 1 of its keys have no expiry date: ${remedy}`,
+  ]);
+});
+
+test("accepts an empty or missing configuration directory, and warns that there are no base directories or peers", () => {
+  const warnings = [
+    "configs:1:1: no such directory: the server has nothing to serve; create the directory and add a NAME.yaml file to it",
+    "peers.txt:1:1: no such file: this server has no peers; list the other servers in this file, one per line",
+  ];
+  expect(read()).toEqual({ ok: true, problems: [], warnings });
+  rmSync(directory, { recursive: true });
+  expect(read()).toEqual({ ok: true, problems: [], warnings });
+});
+
+test("follows symlinks inside the configuration directory, as used by mounted secrets", () => {
+  write({ "keys/..2024/ci.key": KEY_1, "..2024/master.key": KEY_1, "peers.txt": "" });
+  symlinkSync("..2024", join(directory, "keys/..data"));
+  symlinkSync("..data/ci.key", join(directory, "keys/ci.key"));
+  symlinkSync("..2024", join(directory, "..data"));
+  symlinkSync("..data/master.key", join(directory, "master.key"));
+  expect(readKeys(directory)).toEqual({
+    keys: {
+      master: [HEX_1],
+      named: new Map([["ci", [HEX_1]]]),
+      ending: [],
+      comments: new Map([[HEX_1, "one"]]),
+    },
+    problems: [],
+    warnings: [],
+  });
+});
+
+test("reports the errors of all files in one pass", () => {
+  write({
+    "configs/a.yaml": `${VALID_CONFIG}upload-keys: [nobody]\n`,
+    "configs/b.yaml": "num-levels: 0\n",
+    "configs/x.yml": VALID_CONFIG,
+    "keys/ci.key": `nonsense\n${KEY_1}`,
+    "master.key": "ecdsa-sha2-nistp256 AAAA\n",
+    "peers.txt": "10.0.0.1\nhttp://a\n",
+  });
+  mkdirSync(join(directory, "configs/d.yaml"));
+  writeFileSync(join(base, "outside"), KEY_1);
+  symlinkSync("../../outside", join(directory, "keys/out.key"));
+  symlinkSync("nowhere", join(directory, "keys/dangling.key"));
+  symlinkSync("loop.key", join(directory, "keys/loop.key"));
+  writeFileSync(join(directory, "keys/large.key"), Buffer.alloc(1024 * 1024 + 1));
+  execFileSync("mkfifo", [join(directory, "keys/pipe.key")]);
+  const advice = "use the line from a .pub file created by `ssh-keygen -t ed25519`";
+  expect(read()).toEqual({
+    ok: false,
+    problems: [
+      'configs/b.yaml:1:1: directory is missing: add a line "directory: /srv/images"',
+      'configs/b.yaml:1:1: append-only is missing: add a line "append-only: true"',
+      'configs/b.yaml:1:13: num-levels is "0": use a number from 1 to 16; the 0.6.12 documentation mentions 0, but it never worked',
+      "configs/d.yaml:1:1: not a regular file: replace it with a regular file",
+      `master.key:1:1: unsupported key type "ecdsa-sha2-nistp256": ${advice}`,
+      `keys/ci.key:1:1: not a key: "nonsense": ${advice}`,
+      "keys/dangling.key:1:1: a symbolic link to a missing file: remove it, or fix its target",
+      "keys/large.key:1:1: larger than 1048576 bytes: reduce its size",
+      "keys/loop.key:1:1: a symbolic link loop: replace it with a regular file",
+      "keys/out.key:1:1: a symbolic link to a file outside its directory: copy the file into the directory",
+      "keys/pipe.key:1:1: not a regular file: replace it with a regular file",
+      'configs/a.yaml:4:15: key "nobody" not found: put the public key in keys/nobody.key',
+    ],
+    warnings: [
+      "configs/x.yml:1:1: ignored: only *.yaml files are read: rename it to x.yaml",
+      'peers.txt:2:1: expected a host, but found the URL "http://a", line skipped: write one host name or address per line, such as web1.example.org, 10.0.0.1, ::1 or [::1]:24783',
+    ],
+  });
+});
+
+test("reads peers.txt with CR line endings, and reports a UTF-16 file as such", () => {
+  write({ "configs/a.yaml": VALID_CONFIG, "peers.txt": "# two\r10.0.0.1\r10.0.0.2\r" });
+  expect(readPeers(directory).peers.map(({ text }) => text)).toEqual(["10.0.0.1", "10.0.0.2"]);
+  write({ "peers.txt": Buffer.from("\ufeff10.0.0.1\r\n", "utf16le") });
+  expect(readPeers(directory).problems).toEqual([
+    expect.objectContaining({ what: expect.stringMatching(/UTF-16/) }),
+  ]);
+  expect(read()).toMatchObject({
+    ok: true,
+    warnings: [expect.stringMatching(/^peers\.txt:1:1: encoded as UTF-16/)],
+  });
+});
+
+test("reports a non-UTF-8 file name, a file in place of keys/, and two base directories with the same root", () => {
+  write({ "configs/a.yaml": VALID_CONFIG, "configs/b.yaml": VALID_CONFIG, "peers.txt": "", keys: "a file" });
+  writeFileSync(
+    Buffer.concat([Buffer.from(`${directory}/configs/`), Buffer.from([0xff]), Buffer.from(".yaml")]),
+    VALID_CONFIG,
+  );
+  expect(read()).toEqual({
+    ok: false,
+    problems: [
+      "configs/\ufffd.yaml:1:1: the file name is not valid UTF-8: rename the file",
+      "keys:1:1: not a directory: create a directory that the server's user can read",
+    ],
+    warnings: [
+      'configs/b.yaml:1:1: uses the same directory as "a": give each its own directory: their versions would be mixed up',
+    ],
+  });
+});
+
+test("warns about nested base directories in either order, but not about a shared name prefix", () => {
+  const configFor = (root: string) => `directory: ${root}\nappend-only: false\nnum-levels: 1\n`;
+  const warningsOf = (a: string, b: string) => {
+    write({ "configs/a.yaml": configFor(a), "configs/b.yaml": configFor(b), "peers.txt": "" });
+    return read().warnings;
+  };
+  const expected = [
+    'configs/b.yaml:1:1: the directory overlaps the directory of "a": give each its own directory: a deployment to the outer directory could delete the inner one',
+  ];
+  expect(warningsOf("/srv/site", "/srv/site/sub")).toEqual(expected);
+  expect(warningsOf("/srv/site/sub", "/srv/site")).toEqual(expected);
+  expect(warningsOf("/srv/site", "/srv/site2")).toEqual([]);
+});
+
+test("warns about base directories that overlap through a symlink", () => {
+  mkdirSync(join(base, "site"));
+  symlinkSync("site", join(base, "link"));
+  const configFor = (name: string) => VALID_CONFIG.replace("/srv/a", join(base, name));
+  write({
+    "configs/a.yaml": configFor("site"),
+    "configs/b.yaml": configFor("link"),
+    "configs/c.yaml": configFor("link/new"),
+  });
+  write({ "peers.txt": "" });
+  expect(read().warnings).toEqual([
+    expect.stringContaining('b.yaml:1:1: uses the same directory as "a"'),
+    expect.stringContaining('c.yaml:1:1: the directory overlaps the directory of "a"'),
+    expect.stringContaining('c.yaml:1:1: the directory overlaps the directory of "b"'),
+  ]);
+});
+
+test.each([
+  ["db", "is the database directory"],
+  ["db/signatures", "is inside the database directory"],
+  ["link", "is the database directory"],
+  ["link/not/there", "is inside the database directory"],
+  ["etc", "is the configuration directory"],
+  ["etc/configs", "is inside the configuration directory"],
+  [".", "contains the database directory"],
+  ["/", "contains the configuration directory"],
+])("rejects a base directory that overlaps the database or configuration directory: %s", (name, message) => {
+  mkdirSync(join(base, "db"));
+  symlinkSync("db", join(base, "link"));
+  write({ "configs/a.yaml": VALID_CONFIG.replace("/srv/a", resolve(base, name)), "peers.txt": "" });
+  const { ok, problems } = read();
+  expect(ok).toBe(false);
+  expect(problems).toContainEqual(
+    expect.stringMatching(`^configs/a\\.yaml:1:1: directory "[^"]*" ${message} "`),
+  );
+});
+
+test("readKeyFiles returns the valid keys of a file that also has invalid lines", () => {
+  write({ "keys/ci.key": `nonsense\n${KEY_1}` });
+  const { keys, problems } = readKeys(directory);
+  expect(keys.named.get("ci")).toEqual([HEX_1]);
+  expect(problems.length).toBe(1);
+});
+
+test("suggests ReadWritePaths= for a read-only base directory, and permissions for EACCES", () => {
+  expect(describeAccessError("EROFS").join(": ")).toMatch(/^read-only: .*ReadWritePaths=/);
+  expect(describeAccessError("EACCES").join(": ")).toMatch(
+    /^cannot be used \(EACCES\): give the server's user /,
+  );
+});

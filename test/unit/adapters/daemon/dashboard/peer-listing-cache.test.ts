@@ -1,0 +1,61 @@
+/** Tests the cache through which the dashboard fetches large status pages from peers. */
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import {
+  createPeerListingCache,
+  type PeerListingCache,
+} from "../../../../../adapters/daemon/dashboard/peer-listing-cache.ts";
+
+let pages: PeerListingCache;
+let requests: string[];
+
+beforeEach(() => {
+  vi.useFakeTimers();
+  requests = [];
+  pages = createPeerListingCache({
+    pages: {
+      get(address, path, done) {
+        requests.push(`${address}${path}`);
+        setTimeout(
+          () => done(address === "down:1" ? null : Buffer.from(JSON.stringify({ asked: requests.length }))),
+          100,
+        );
+      },
+    },
+    isListed: (address) => address !== "stranger:1",
+    mono: Date.now,
+  });
+});
+afterEach(() => {
+  vi.useRealTimers();
+});
+
+const PENDING = { later: true };
+
+test("fetches a peer's page once, and serves it to all callers until it expires", () => {
+  expect([pages.get("a:1", "/paths/"), pages.get("a:1", "/paths/")]).toEqual([PENDING, PENDING]);
+  vi.advanceTimersByTime(100);
+  expect([pages.get("a:1", "/paths/"), pages.get("a:1", "/paths/")]).toEqual([{ asked: 1 }, { asked: 1 }]);
+  vi.advanceTimersByTime(6_000);
+  expect(pages.get("a:1", "/paths/")).toEqual(PENDING);
+  vi.advanceTimersByTime(100);
+  expect(pages.get("a:1", "/paths/")).toEqual({ asked: 2 });
+});
+
+test("never contacts an address outside the peer list", () => {
+  expect(pages.get("stranger:1", "/paths/")).toBeNull();
+  expect(requests).toEqual([]);
+});
+
+test("returns null for a peer that is down", () => {
+  pages.get("down:1", "/paths/");
+  vi.advanceTimersByTime(100);
+  expect(pages.get("down:1", "/paths/")).toBeNull();
+});
+
+test("holds at most four pages, and expires them automatically", () => {
+  for (let at = 0; at < 10; at++) expect(pages.get("a:1", `/changes/?after=${at}`)).toEqual(PENDING);
+  expect(requests.length).toBe(4);
+  vi.advanceTimersByTime(31_000);
+  pages.get("a:1", "/changes/?after=9");
+  expect(requests.length).toBe(5);
+});

@@ -1,0 +1,176 @@
+/**
+ * Tests the hook runner with real processes. Any error in starting or running a command must fail the hook, never the
+ * server.
+ */
+import { spawn } from "node:child_process";
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { createHookRunner } from "../../../../adapters/daemon/hook-runner.ts";
+import type { Hook } from "../../../../kernel/boundary/config.ts";
+import type { HookOutcome } from "../../../../kernel/core/model/hook-report.ts";
+import type { ImageId, OpId, VPath } from "../../../../kernel/core/model/ids.ts";
+import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
+import { until } from "../../../support/poll-until.ts";
+
+const root = mkdtempSync(join(tmpdir(), "ciruela-hooks-"));
+const pathOf = (name: string): string => join(root, name);
+const hooks = createHookRunner(300);
+beforeAll(() => {
+  for (const directory of ["version", "empty"]) mkdirSync(pathOf(directory));
+  symlinkSync("loop", pathOf("loop"));
+  writeScript("plain", "exit 0", 0o644);
+  writeScript("good");
+  writeFileSync(pathOf("lost"), "#!/no/such/interpreter\n", { mode: 0o755 });
+});
+afterAll(() => {
+  hooks.close();
+  rmSync(root, { recursive: true });
+});
+
+function writeScript(name: string, text = "exit 0", mode = 0o755): string {
+  writeFileSync(pathOf(name), `#!/bin/sh\n${text}\n`, { mode });
+  return pathOf(name);
+}
+
+let lastOpId = 0;
+/** Runs `command` as a check hook and resolves with its outcome. */
+function run(command: readonly string[], overrides: Partial<Hook> = {}): Promise<HookOutcome> {
+  const location = { path: "/site/version" as VPath, root: root as RootName };
+  const image = "0".repeat(64) as ImageId;
+  const hook = { command, timeoutMs: 20_000, ...overrides };
+  const request = { event: "check", hook, place: location, stage: null, image, old: null } as const;
+  return new Promise((done) =>
+    hooks.run(++lastOpId as OpId, { ...request, changes: new Uint8Array() }, done),
+  );
+}
+
+const OK = { kind: "ok", how: "", output: "" };
+const NOT_A_DIRECTORY = "a component of its path is not a directory";
+
+test.concurrent.each<[string, string, readonly string[], Partial<Hook>, string]>([
+  ["is missing", "/no/such/program", [], {}, "there is no such file"],
+  ["is not in PATH", "no-such-program", [], {}, "it was not found in PATH"],
+  ["has a trailing slash", `${pathOf("good")}/`, [], {}, NOT_A_DIRECTORY],
+  ["is a symbolic link loop", pathOf("loop"), [], {}, "it is a symbolic link loop"],
+  ["is a directory", pathOf("empty"), [], {}, "it is a directory"],
+  ["is not executable", pathOf("plain"), [], {}, "this user is not allowed to execute it"],
+  ["has no interpreter", pathOf("lost"), [], {}, "the interpreter in its #! line is missing"],
+  ["has a NUL byte in an argument", pathOf("good"), ["a\0b"], {}, "an argument contains a NUL byte"],
+  [
+    "has arguments that are too long",
+    pathOf("good"),
+    ["x".repeat(3_000_000)],
+    {},
+    "its arguments are too long",
+  ],
+  ["has a name that is too long", `/${"x".repeat(300)}`, [], {}, "its name is too long"],
+  [
+    "has no working directory",
+    "true",
+    [],
+    { directory: pathOf("no-folder") },
+    `its working directory is ${pathOf("no-folder")}: there is no such directory`,
+  ],
+  [
+    "has a file as its working directory",
+    "true",
+    [],
+    { directory: pathOf("good") },
+    `its working directory is ${pathOf("good")}: it is not a directory`,
+  ],
+])(
+  "fails the hook and reports the cause when the command %s",
+  async (_, program, words, overrides, reason) => {
+    const outcome = await run([program, ...words], overrides);
+    expect(outcome).toMatchObject({ kind: "failed", output: "" });
+    expect(outcome.how).toContain(`${program} cannot be started (E`);
+    expect(outcome.how).toContain(`): ${reason}`);
+  },
+);
+
+test("prefers an installed program to an uploaded file of the same name, even with . in PATH", async () => {
+  writeScript("version/true", "exit 1");
+  writeScript("version/own-check");
+  const before = process.env["PATH"];
+  process.env["PATH"] = `.::${before}`;
+  const outcomes = await Promise.all([run(["true"]), run(["sh", "-c", "env true"]), run(["own-check"])]);
+  process.env["PATH"] = before;
+  expect(outcomes).toEqual([OK, OK, OK]);
+});
+
+test("retries a command whose executable is still open for writing", async () => {
+  const program = writeScript("busy");
+  const writer = openSync(program, "r+");
+  setTimeout(() => closeSync(writer), 300);
+  expect(await run([program])).toEqual(OK);
+});
+
+test("retries a command whose executable is briefly missing while it is replaced", async () => {
+  const program = writeScript("replaced");
+  renameSync(program, pathOf("aside"));
+  setTimeout(() => renameSync(pathOf("aside"), program), 300);
+  expect(await run([program])).toEqual(OK);
+});
+
+test("waits for a free file descriptor before starting a command", async () => {
+  const limit = /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? "";
+  const setLimitCommand = (newLimit: string): string => `prlimit --pid ${process.pid} --nofile=${newLimit}:`;
+  const lowered = pathOf("lowered");
+  spawn("sh", ["-c", `${setLimitCommand("3")}; touch ${lowered}; sleep 0.3; ${setLimitCommand(limit)}`], {
+    stdio: "ignore",
+  });
+  await until(() => existsSync(lowered));
+  const startedAt = performance.now();
+  expect(await run([pathOf("good")])).toEqual(OK);
+  expect(performance.now() - startedAt).toBeGreaterThan(100);
+});
+
+test("stops retrying a command when it times out or is cancelled", async () => {
+  const program = writeScript("held");
+  const writer = openSync(program, "r+");
+  const how = `${program} cannot be started (ETXTBSY): another process is writing it`;
+  const startedAt = performance.now();
+  const outcomes = [run([program], { timeoutMs: 200 }), run([program])];
+  hooks.end(lastOpId as OpId);
+  expect(await Promise.all(outcomes)).toEqual(outcomes.map(() => ({ kind: "failed", how, output: "" })));
+  expect(performance.now() - startedAt).toBeLessThan(2_000);
+  closeSync(writer);
+});
+
+test("kills all processes of a timed-out command, including those that ignore SIGTERM", async () => {
+  const pid = pathOf("pid");
+  const ignoresSigterm = writeScript("deaf", `trap "" TERM; echo $$ > ${pid}; while :; do sleep 0.1; done`);
+  const outcome = await run([writeScript("parent", `${ignoresSigterm} & wait`)], { timeoutMs: 500 });
+  expect(outcome).toMatchObject({ kind: "failed", how: "timed out after 0.5 s" });
+  const words = `/proc/${readFileSync(pid, "utf8").trim()}/cmdline`;
+  // Cmdline is empty once the process exits.
+  const isRunning = (): boolean => existsSync(words) && readFileSync(words, "utf8") !== "";
+  expect(isRunning()).toBe(true);
+  await until(() => !isRunning());
+});
+
+test("runs a command in the version's directory by default, and passes that path when another directory is set", async () => {
+  const program = writeScript("where", `pwd; echo "$CIRUELA_DIR $1"`);
+  const lines = async (overrides: Partial<Hook>) => {
+    const out = pathOf("out");
+    const outcome = await run(["sh", "-c", `${program} "$1" > ${out}`, "sh", "{}"], overrides);
+    expect(outcome).toEqual(OK);
+    return readFileSync(out, "utf8").trim().split("\n");
+  };
+  const version = pathOf("version");
+  expect(await lines({})).toEqual([version, `${version} ${version}`]);
+  expect(await lines({ directory: pathOf("empty") })).toEqual([pathOf("empty"), `${version} ${version}`]);
+});

@@ -1,0 +1,166 @@
+/** Tests how an audit distinguishes real differences between servers from a rollout in progress. */
+import { expect, test } from "vitest";
+import {
+  type AuditFinding,
+  adjustFinding,
+  mayBeChanging,
+  reasonNothingToAudit,
+  stalledImageOf,
+} from "../../../../../kernel/client/survey/audit.ts";
+import type { Address, ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
+import type { ServerHolding, SurveyedServer } from "../../../../../kernel/client/survey/survey.ts";
+
+const [OLD, NEW, OTHER] = ["a", "b", "c"].map((digit) => digit.repeat(64) as ImageId) as [
+  ImageId,
+  ImageId,
+  ImageId,
+];
+const [EARLY, LATE] = ["2026-12-20T10:00:00.000Z", "2026-12-20T11:00:00.000Z"];
+
+function holding(image: ImageId, state: ServerHolding["state"], since: string): ServerHolding {
+  return { path: "/site/current" as VPath, image, state, since };
+}
+
+function server(holdings: readonly ServerHolding[], overrides: Partial<SurveyedServer> = {}): SurveyedServer {
+  return {
+    address: "10.0.0.1:1" as Address,
+    addresses: ["10.0.0.1:1" as Address],
+    machine: null,
+    hostname: null,
+    answered: true,
+    isConfigured: true,
+    holdings,
+    versions: null,
+    refused: null,
+    problems: [],
+    aheadMs: null,
+    reportsSilentPeers: true,
+    features: [],
+    silence: null,
+    isHeard: true,
+    isCopy: false,
+    ...overrides,
+  };
+}
+
+const DOWNLOADING = server([holding(NEW, "downloading", LATE)]);
+const OLD_AND_DOWNLOADING = server([holding(OLD, "complete", EARLY), holding(NEW, "downloading", LATE)]);
+const HAS_OLD = server([holding(OLD, "complete", EARLY)]);
+const HAS_NEW = server([holding(NEW, "complete", LATE)]);
+const EMPTY = server([]);
+const DISK_FULL = server([holding(OLD, "complete", EARLY)], {
+  problems: [{ about: "space in /srv/site", what: "less than 6 MiB are free" }],
+});
+const wrongImage = (image: ImageId): AuditFinding => ({ kind: "wrong_image", image, differences: [] });
+const unlisted: AuditFinding = { kind: "not_as_listed", detail: "" };
+const corrupt: AuditFinding = { kind: "corrupt_index", detail: "", differences: [] };
+
+test.each([
+  [
+    "downloads the newest image and still sends the old one",
+    DOWNLOADING,
+    unlisted,
+    null,
+    [DOWNLOADING],
+    "arriving",
+  ],
+  [
+    "lists the previous version during the download",
+    OLD_AND_DOWNLOADING,
+    null,
+    null,
+    [OLD_AND_DOWNLOADING],
+    "arriving",
+  ],
+  [
+    "lists the previous version, which the user expects",
+    OLD_AND_DOWNLOADING,
+    null,
+    OLD,
+    [OLD_AND_DOWNLOADING],
+    "ok",
+  ],
+  [
+    "has not started while others are downloading",
+    HAS_OLD,
+    wrongImage(OLD),
+    null,
+    [HAS_OLD, DOWNLOADING],
+    "arriving",
+  ],
+  [
+    "has no image yet while others are downloading",
+    EMPTY,
+    { kind: "absent" },
+    NEW,
+    [EMPTY, DOWNLOADING],
+    "arriving",
+  ],
+  [
+    "has the previous version while no server is downloading",
+    HAS_OLD,
+    wrongImage(OLD),
+    null,
+    [HAS_OLD, HAS_NEW],
+    "wrong_image",
+  ],
+  ["has a newer image than the others", HAS_NEW, wrongImage(NEW), null, [HAS_NEW, HAS_OLD], "wrong_image"],
+  [
+    "downloads an image other than the expected one",
+    DOWNLOADING,
+    wrongImage(OLD),
+    OTHER,
+    [DOWNLOADING],
+    "wrong_image",
+  ],
+  [
+    "reports a problem that blocks the download",
+    DISK_FULL,
+    wrongImage(OLD),
+    null,
+    [DISK_FULL, DOWNLOADING],
+    "wrong_image",
+  ],
+  ["sends a corrupted index", DOWNLOADING, corrupt, null, [DOWNLOADING], "corrupt_index"],
+  [
+    "is not configured for the path",
+    server([], { isConfigured: false }),
+    { kind: "absent" },
+    null,
+    [HAS_NEW],
+    "not_configured",
+  ],
+] as const)("classifies a server that %s", (_, own, finding, expectedImage, all, kind) => {
+  expect(adjustFinding(finding, own, expectedImage, all)?.kind ?? "ok").toBe(kind);
+});
+
+test("rechecks servers only if they disagree or one of them is switching versions", () => {
+  expect(mayBeChanging([null, wrongImage(OLD)])).toBe(true);
+  expect(mayBeChanging([unlisted])).toBe(true);
+  expect(mayBeChanging([wrongImage(OLD), wrongImage(OLD)])).toBe(false);
+  expect(mayBeChanging([wrongImage(OLD), { kind: "not_configured" }])).toBe(false);
+  expect(mayBeChanging([null, null])).toBe(false);
+  expect(mayBeChanging([null, corrupt])).toBe(false);
+});
+
+const STALLED = server(DOWNLOADING.holdings, {
+  problems: [{ about: "download /site/current", what: "nothing has arrived" }],
+});
+
+test("treats a download as stalled when its server reports a problem for that path", () => {
+  expect([STALLED, DOWNLOADING, DISK_FULL].map(stalledImageOf)).toEqual([NEW, null, null]);
+});
+
+test.each([
+  [["absent", "not_configured", "silent"], EMPTY, "absent"],
+  [["not_configured", "silent"], EMPTY, "not_configured"],
+  [["absent", "arriving"], EMPTY, null],
+  [["absent", null], EMPTY, null],
+  [["absent"], STALLED, null],
+] as const)(
+  "decides from the findings %j whether the path is absent everywhere (case %#)",
+  (kinds, each, expected) => {
+    const findings = kinds.map((kind): AuditFinding | null => kind && { kind, detail: "" });
+    expect(reasonNothingToAudit(findings.map((finding) => ({ server: each, finding })))).toBe(expected);
+  },
+);

@@ -1,0 +1,210 @@
+/**
+ * Tests how a client derives the newest version, the previous version and the version to re-release from the histories
+ * of several servers.
+ */
+import { expect, test } from "vitest";
+import {
+  findVersionToRerelease,
+  findFallbackVersion,
+  findUnfinishedRollback,
+  newestReleaseIn,
+  findPredecessor,
+  mergeReleaseHistories,
+  findRollbackTarget,
+} from "../../../../../kernel/client/survey/release-history.ts";
+import type { ListedVersion, SurveyedServer } from "../../../../../kernel/client/survey/survey.ts";
+import type { Address, ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
+
+const PATH = "/site/current" as VPath;
+const SECOND_MS = 1_000;
+
+function version(image: string, at: number, overrides: Partial<ListedVersion> = {}): ListedVersion {
+  const signing = { signatures: [], payload: new Uint8Array(), key: null, comment: null };
+  return {
+    image: image as ImageId,
+    timestamp: at,
+    isPresent: false,
+    isTakenBack: false,
+    afterFailed: false,
+    first: null,
+    ...signing,
+    ...overrides,
+  };
+}
+
+/** Builds a survey result for a server that currently serves the first of `versions`. */
+function server(
+  number: number,
+  versions: readonly ListedVersion[],
+  arriving?: readonly [string, number],
+): SurveyedServer {
+  const address = `10.0.0.${number}:1` as Address;
+  const since = (at: number): string => new Date(at).toISOString();
+  return {
+    address,
+    addresses: [address],
+    machine: String(number),
+    hostname: `n${number}`,
+    answered: true,
+    isConfigured: true,
+    holdings:
+      arriving === undefined
+        ? []
+        : [{ path: PATH, image: arriving[0] as ImageId, since: since(arriving[1]), state: "downloading" }],
+    versions: versions.map((each, at) => ({ ...each, isPresent: at === 0 })),
+    refused: null,
+    problems: [],
+    aheadMs: null,
+    reportsSilentPeers: true,
+    features: [],
+    silence: null,
+    isHeard: true,
+    isCopy: false,
+  };
+}
+
+const [ONE, TWO, BAD] = [version("a", SECOND_MS), version("b", 2 * SECOND_MS), version("c", 3 * SECOND_MS)];
+const PRE_SIGNED_ROLLBACK = version("b", BAD.timestamp + 1);
+
+function summarise(...servers: readonly SurveyedServer[]) {
+  const found = mergeReleaseHistories(servers);
+  const newest = newestReleaseIn(found);
+  return {
+    newest: newest?.image,
+    before: newest === null ? null : (findFallbackVersion(found, newest)?.image ?? null),
+    again: findVersionToRerelease(found)?.image ?? null,
+  };
+}
+
+test("uses the listed image of a server that does not report its version history", () => {
+  const { versions, ...old } = { ...server(3, []), versions: null };
+  const lists = { path: PATH, image: TWO.image, since: "", state: "complete" } as const;
+  const servers = [server(1, [TWO, ONE]), server(2, [ONE]), { ...old, versions, holdings: [lists] }];
+  expect(mergeReleaseHistories(servers).versions.map(({ image, shownBy }) => [image, shownBy])).toEqual([
+    ["b", 2],
+    ["a", 1],
+  ]);
+});
+
+test("picks the previous version by signing time, even when a server lags behind", () => {
+  const [ahead, behind] = [server(1, [BAD, TWO, ONE]), server(2, [TWO, ONE])];
+  expect(summarise(behind, ahead)).toEqual({ newest: "c", before: "b", again: "c" });
+  expect(summarise(ahead)).toEqual({ newest: "c", before: "b", again: null });
+});
+
+test.each([
+  ["a server marks it as rolled back", { ...BAD, isTakenBack: true }],
+  ["only its pre-signed rollback is listed, as on older servers", BAD],
+])("never picks a rolled-back version as the previous one: %s", (_, bad) => {
+  const others = server(2, [PRE_SIGNED_ROLLBACK, ONE]);
+  expect(summarise(server(1, [PRE_SIGNED_ROLLBACK, bad, ONE]), others)).toEqual({
+    newest: "b",
+    before: "a",
+    again: "c",
+  });
+});
+
+test("treats a downloading version as the newest, and the served version as the previous one", () => {
+  const waiting = server(2, [TWO, ONE], ["c", BAD.timestamp]);
+  expect(summarise(waiting)).toMatchObject({ newest: "c", before: "b" });
+  // The first server of a canary release already serves the new version.
+  expect(summarise(server(1, [BAD, TWO]), waiting)).toMatchObject({ newest: "c", before: "b" });
+});
+
+test("does not treat a repair of the current version as a new release", () => {
+  expect(mergeReleaseHistories([server(1, [TWO, ONE], ["b", TWO.timestamp])]).arriving).toBeNull();
+});
+
+test("counts each image once, with the time and key of its earliest signature on any server", () => {
+  const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: "k", comment: "ann" };
+  const rollback = version("a", 4 * SECOND_MS, { first });
+  const { versions } = mergeReleaseHistories([
+    server(1, [version("a", 4 * SECOND_MS), TWO, TWO]),
+    server(2, [rollback, TWO]),
+  ]);
+  expect(versions).toMatchObject([
+    { image: "a", first: { comment: "ann" }, holders: { length: 2 } },
+    { image: "b", holders: { length: 2 } },
+  ]);
+});
+
+test("does not pick a version as the previous one if its after hook failed on every server that has it", () => {
+  const failed = { ...TWO, afterFailed: true };
+  const now = version("d", 9 * SECOND_MS);
+  expect(summarise(server(1, [now, failed, ONE]), server(2, [now, failed, ONE]))).toMatchObject({
+    before: "a",
+  });
+  expect(summarise(server(1, [now, failed, ONE]), server(2, [now, TWO, ONE]))).toMatchObject({ before: "b" });
+});
+
+test("uses a version whose after hook failed for comparison, but as a rollback target only as a last resort", () => {
+  const failed = (each: ListedVersion): ListedVersion => ({ ...each, afterFailed: true });
+  const choices = (...versions: readonly ListedVersion[]) => {
+    const found = mergeReleaseHistories([server(1, versions)]);
+    const [compared, stop, rollback] = [findPredecessor, findFallbackVersion, findRollbackTarget].map(
+      (choose) => choose(found, BAD)?.image ?? null,
+    );
+    return { compared, stop, rollback };
+  };
+  expect(choices(failed(BAD), failed(TWO), ONE)).toEqual({ compared: "b", stop: "a", rollback: "a" });
+  expect(choices(failed(BAD), failed(TWO), failed(ONE))).toEqual({ compared: "b", stop: "b", rollback: "b" });
+  expect(choices(BAD, failed(TWO), failed(ONE))).toEqual({ compared: "b", stop: "b", rollback: null });
+  // `BAD` is still in flight, so the servers serve `TWO`.
+  expect(choices(failed(TWO), failed(ONE))).toEqual({ compared: "b", stop: "b", rollback: "b" });
+});
+
+test("offers to re-release a version that a check hook rejected, as long as a server retains it", () => {
+  const refused = { image: "a" as ImageId, timestamp: 9 * SECOND_MS };
+  expect(summarise({ ...server(1, [TWO, ONE]), refused })).toMatchObject({ newest: "b", again: "a" });
+  expect(summarise({ ...server(1, [TWO]), refused })).toMatchObject({ again: null });
+});
+
+test("repeats a rollback that has not reached all servers instead of undoing it", () => {
+  const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: null, comment: null };
+  const rollback = version("a", 9 * SECOND_MS, { first });
+  const found = { ...mergeReleaseHistories([server(1, [rollback, TWO])]), silent: [server(2, [])] };
+  expect(findUnfinishedRollback(found, 10 * SECOND_MS)?.image).toBe("a");
+  expect(findUnfinishedRollback(found, 10_000 * SECOND_MS)).toBeNull();
+  expect(findUnfinishedRollback({ ...found, silent: [] }, 10 * SECOND_MS)).toBeNull();
+  // First one server is still checking the rollback; then no server serves it yet.
+  const [slow, silent] = [server(2, [TWO, ONE], ["a", rollback.timestamp]), [] as const];
+  const unfinishedRollback = (...servers: readonly SurveyedServer[]): string | undefined =>
+    findUnfinishedRollback({ ...mergeReleaseHistories(servers), silent }, 10 * SECOND_MS)?.image;
+  expect(unfinishedRollback(server(1, [rollback, TWO]), slow)).toBe("a");
+  expect(unfinishedRollback(slow)).toBe("a");
+  // Re-releasing a version that was rolled back does not count as a rollback.
+  const again = version("c", 9 * SECOND_MS, { first: { ...first, timestamp: BAD.timestamp } });
+  expect(
+    unfinishedRollback(
+      server(1, [again, PRE_SIGNED_ROLLBACK, ONE]),
+      server(2, [PRE_SIGNED_ROLLBACK, BAD], ["c", 9 * SECOND_MS]),
+    ),
+  ).toBeUndefined();
+});
+
+test("does not pick a version as the previous one if it was superseded while only a canary had it", () => {
+  const [now, canaryVersion] = [version("d", 9 * SECOND_MS), version("c", 4 * SECOND_MS)];
+  const others = [2, 3, 4].map((number) => server(number, [now, TWO, ONE]));
+  expect(summarise(server(1, [now, canaryVersion, TWO, ONE]), ...others).before).toBe("b");
+  // Here most servers had the version, and one missed it because it was down.
+  expect(
+    summarise(server(1, [now, TWO, ONE]), ...[2, 3].map((each) => server(each, [now, canaryVersion, TWO])))
+      .before,
+  ).toBe("c");
+});
+
+test("offers to re-release a rolled-back version, even after a further rollback, until a newer upload arrives", () => {
+  const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: null, comment: null };
+  const [rollback, bad] = [version("a", 9 * SECOND_MS, { first }), { ...BAD, isTakenBack: true }];
+  expect(summarise(server(1, [rollback, PRE_SIGNED_ROLLBACK, bad])).again).toBe("c");
+  expect(summarise(server(1, [version("d", 9 * SECOND_MS), PRE_SIGNED_ROLLBACK, bad])).again).toBeNull();
+});
+
+test("does not treat the automatic rollback of a failed canary as unfinished while a server is down", () => {
+  const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: null, comment: null };
+  const found = {
+    ...mergeReleaseHistories([server(1, [{ ...PRE_SIGNED_ROLLBACK, first }, BAD])]),
+    silent: [server(2, [])],
+  };
+  expect(findUnfinishedRollback(found, 10 * SECOND_MS)).toBeNull();
+});

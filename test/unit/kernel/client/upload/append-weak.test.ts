@@ -1,0 +1,60 @@
+/**
+ * Tests `--append-weak`, which succeeds once any image is committed at the path, but not while another upload to it is
+ * still in progress.
+ */
+import { expect, test } from "vitest";
+import { UploaderTestBench } from "./uploader-test-bench.ts";
+
+const OTHER_UPLOAD_IN_PROGRESS = "already_uploading_different_version";
+
+/** Rejects every open upload request with `reason`, or accepts it if `reason` is null. */
+function respondToAll(bench: UploaderTestBench, reason: string | null): void {
+  for (const { conn, id } of bench.uploadRequests.splice(0)) {
+    const response = { type: "AppendDir", accepted: reason === null, reason, hosts: new Map() } as const;
+    bench.deliver(conn, { kind: "response", id, response });
+  }
+}
+
+function newBench(): UploaderTestBench {
+  return new UploaderTestBench(["a"], [], 0, null, 0, [], "append_weak");
+}
+
+test("succeeds without uploading when the path already has an image", () => {
+  const bench = newBench();
+  respondToAll(bench, "already_exists");
+  expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, servers: [] });
+});
+
+test("retries while another upload is in progress, and succeeds once that upload is committed", () => {
+  const bench = newBench();
+  for (let attempt = 0; attempt < 3; attempt++) {
+    respondToAll(bench, OTHER_UPLOAD_IN_PROGRESS);
+    bench.wait(1_000);
+    expect([bench.stopped, bench.uploadRequests]).toEqual([false, []]);
+    bench.wait(5_000);
+    expect(bench.uploadRequests).toHaveLength(2);
+  }
+  respondToAll(bench, "already_exists");
+  expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
+  expect(bench.reports.filter(({ type }) => type === "rejected")).toHaveLength(2);
+});
+
+test("uploads its own image when the other upload is aborted", () => {
+  const bench = newBench();
+  const conns = bench.uploadRequests.map(({ conn }) => conn);
+  respondToAll(bench, OTHER_UPLOAD_IN_PROGRESS);
+  bench.wait(6_000);
+  respondToAll(bench, null);
+  expect(bench.stopped).toBe(false);
+  for (const [at, conn] of conns.entries()) bench.sendReceipt(conn, at + 1, null);
+  expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, servers: ["n1", "n2"] });
+});
+
+test("fails at the deadline when the other upload never finishes", () => {
+  const bench = newBench();
+  for (let minutes = 0; minutes < 31; minutes++) {
+    respondToAll(bench, OTHER_UPLOAD_IN_PROGRESS);
+    bench.wait(60_000);
+  }
+  expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "deadline" });
+});

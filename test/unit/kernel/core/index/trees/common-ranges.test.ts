@@ -1,0 +1,63 @@
+/** Tests the ranges of entries that two indexes have in common, against a reference that compares entry by entry. */
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import type { IndexBody } from "../../../../../../kernel/core/index/builder.ts";
+import {
+  composeRanges,
+  previousEntryOf,
+  findCommonRanges,
+  uncoveredRanges,
+} from "../../../../../../kernel/core/index/trees/common-ranges.ts";
+import { entryOf, hashesOf } from "../../../../../../kernel/core/index/accessors.ts";
+import { anyTree, indexOf, mixTrees } from "../../../tree-fixtures.ts";
+
+function linesOf(index: IndexBody): readonly string[] {
+  return Array.from({ length: index.entryCount }, (_, at) =>
+    JSON.stringify([entryOf(index, at), [...hashesOf(index, at)]]),
+  );
+}
+
+test("puts exactly the unchanged entries in common ranges, and all others in gaps", () => {
+  fc.assert(
+    fc.property(anyTree, anyTree, fc.nat(5), (one, two, left) => {
+      const [before, after] = [indexOf(one), indexOf(mixTrees(one, two, left))];
+      const [old, own] = [linesOf(before), linesOf(after)];
+      const ranges = findCommonRanges(before, after);
+      expect(own.map((_, at) => previousEntryOf(ranges, at))).toEqual(own.map((line) => old.indexOf(line)));
+      const inGaps = (side: "before" | "after", lines: readonly string[]) =>
+        uncoveredRanges(ranges, side, lines.length).flatMap(({ first, end }) => lines.slice(first, end));
+      expect(inGaps("before", old)).toEqual(old.filter((line) => !own.includes(line)));
+      expect(inGaps("after", own)).toEqual(own.filter((line) => !old.includes(line)));
+      expect(findCommonRanges(after, after)).toEqual([{ before: 0, after: 0, count: after.entryCount }]);
+    }),
+    { numRuns: 300 },
+  );
+});
+
+test("orders a directory's contents before a sibling whose name extends the directory's name", () => {
+  const file = { size: 1, mark: 1, executable: false };
+  const ranges = findCommonRanges(indexOf({ "/a/b/c": file, "/a-b/c": file }), indexOf({ "/a-b/c": file }));
+  expect(ranges).toEqual([
+    { before: 0, after: 0, count: 1 },
+    { before: 4, after: 1, count: 2 },
+  ]);
+});
+
+test("composes ranges so that they cover the entries common to three indexes", () => {
+  fc.assert(
+    fc.property(anyTree, anyTree, anyTree, fc.nat(5), (one, two, three, left) => {
+      const between = mixTrees(one, two, left);
+      const [first, second, third] = [
+        indexOf(one),
+        indexOf(between),
+        indexOf(mixTrees(between, three, left)),
+      ];
+      const ranges = composeRanges(findCommonRanges(first, second), findCommonRanges(second, third));
+      const wanted = linesOf(third).map((line) =>
+        linesOf(second).includes(line) ? linesOf(first).indexOf(line) : -1,
+      );
+      expect(wanted.map((_, at) => previousEntryOf(ranges, at))).toEqual(wanted);
+    }),
+    { numRuns: 200 },
+  );
+});

@@ -1,0 +1,132 @@
+/** Tests how gossip avoids redundant traffic when a cluster has more servers than one round reaches. */
+import { expect, test } from "vitest";
+import { DEFAULT_LIMITS } from "../../../../kernel/boundary/config.ts";
+import type { Effect } from "../../../../kernel/boundary/effect.ts";
+import type { Digest, VPath } from "../../../../kernel/core/model/ids.ts";
+import { encodePacket } from "../../../../kernel/core/wire/packets/packet.ts";
+import {
+  addressOf,
+  createRig,
+  machineOf,
+  foundImage,
+  imageOf,
+  EMPTY_GOSSIP,
+  pathOf,
+  type Rig,
+  sentPackets,
+  stateOf,
+  START_WALL_MS,
+} from "../node-rig.ts";
+
+const { gossipFanout, gossipIntervalMs, quietAfterMs, quietFanout } = DEFAULT_LIMITS;
+const LARGE_PEER_COUNT = 3 * gossipFanout;
+const SITE = "/site" as VPath;
+const IMAGE_PATH = pathOf("x");
+
+/** Returns a server that has one image and has received gossip from each of its `peers`. */
+function rigWithPeers(peers: number): Rig {
+  const rig = createRig({ peers });
+  rig.start([foundImage(IMAGE_PATH, stateOf(imageOf(1), START_WALL_MS))]);
+  for (let at = 1; at <= peers; at++) rig.gossip(at, EMPTY_GOSSIP);
+  return rig;
+}
+
+const typesIn = (effects: readonly Effect[]) => sentPackets(effects).map(({ packet }) => packet.message.type);
+
+function quietRound(rig: Rig): readonly Effect[] {
+  for (let passed = 0; passed < quietAfterMs; passed += gossipIntervalMs) rig.wait(gossipIntervalMs);
+  return rig.wait(gossipIntervalMs);
+}
+
+test("reduces the fan-out after a quiet period, and restores it when there is an update", () => {
+  const rig = rigWithPeers(LARGE_PEER_COUNT);
+  expect(typesIn(rig.wait(gossipIntervalMs))).toHaveLength(gossipFanout);
+  expect(typesIn(quietRound(rig))).toHaveLength(quietFanout);
+  rig.gossip(1, { ...EMPTY_GOSSIP, watching: [IMAGE_PATH] });
+  // The round goes to the waiting peer and to random peers, which may include the same one.
+  expect(typesIn(rig.wait(gossipIntervalMs)).length).toBeGreaterThanOrEqual(gossipFanout);
+});
+
+test("keeps the full fan-out while a client is waiting", () => {
+  const rig = rigWithPeers(LARGE_PEER_COUNT);
+  rig.open(2);
+  rig.upload(2, 1, "x", imageOf(2), START_WALL_MS + 1);
+  rig.commit(imageOf(2));
+  expect(typesIn(quietRound(rig))).toHaveLength(gossipFanout);
+});
+
+test("gossips to every peer in every round in a small cluster, as 0.6.12 does", () => {
+  const rig = rigWithPeers(gossipFanout);
+  expect(typesIn(quietRound(rig))).toHaveLength(gossipFanout);
+});
+
+test("sends ConfigSync to a new peer first, and regular gossip after that", () => {
+  const rig = createRig({ peers: 1 });
+  rig.start();
+  const [greeting] = sentPackets(rig.wait(gossipIntervalMs));
+  expect([greeting?.packet.message.type, greeting?.packet.yourConfig]).toEqual(["ConfigSync", null]);
+  expect(typesIn(rig.wait(gossipIntervalMs))).toEqual(["BaseDirs"]);
+  // The peer's reply completes the handshake, because it already has our config list.
+  const replies = sentPackets(rig.gossip(1, { type: "ConfigSync", paths: [] }));
+  expect(replies).toEqual([]);
+});
+
+test("resends ConfigSync to peers that never reply, one peer per round", () => {
+  const rig = createRig({ peers: 3 });
+  rig.start();
+  rig.wait(gossipIntervalMs);
+  const rounds = Array.from({ length: 20 }, () => sentPackets(rig.wait(gossipIntervalMs)));
+  const recipientsByRound = (type: string) =>
+    rounds.map((sent) => sent.filter(({ packet }) => packet.message.type === type).map(({ to }) => to));
+  const greeted = recipientsByRound("ConfigSync");
+  expect(greeted.flat().toSorted()).toEqual([1, 1, 2, 2, 3, 3].map(addressOf));
+  expect(greeted.every((each) => each.length <= 1)).toBe(true);
+  // Regular gossip must continue: base directories rotate, so a peer that missed every tenth round might never see some
+  // of them.
+  expect(recipientsByRound("BaseDirs")).toEqual(rounds.map(() => [1, 2, 3].map(addressOf)));
+});
+
+test("replies immediately to a peer's ConfigSync when its own was lost", () => {
+  const rig = createRig({ peers: 1 });
+  rig.start();
+  expect(typesIn(rig.wait(gossipIntervalMs))).toEqual(["ConfigSync"]);
+  const message = { type: "ConfigSync", paths: [SITE] } as const;
+  const replies = encodePacket({ machine: machineOf(1), yourConfig: null, message });
+  const [reply, ...more] = sentPackets(rig.feed({ kind: "datagram", from: addressOf(1), bytes: replies }));
+  expect([reply?.packet.message, reply?.packet.yourConfig]).toEqual([message, rig.node.directories.digest]);
+  expect(more).toEqual([]);
+});
+
+test("acknowledges a gossiped complete image in a large cluster only if a client is waiting or recently left", () => {
+  const complete = new Map([[IMAGE_PATH, imageOf(1)]]);
+  const acknowledged = (rig: Rig): boolean =>
+    typesIn(rig.gossip(1, { ...EMPTY_GOSSIP, complete })).includes("CompleteAck");
+  expect(acknowledged(rigWithPeers(gossipFanout))).toBe(true);
+  const rig = rigWithPeers(LARGE_PEER_COUNT);
+  expect(acknowledged(rig)).toBe(false);
+  rig.open(2);
+  rig.upload(2, 1, "x", imageOf(2), START_WALL_MS + 1);
+  expect(acknowledged(rig)).toBe(true);
+  rig.feed({ kind: "conn_closed", conn: 2 as never, why: "closed" });
+  expect(acknowledged(rig)).toBe(true);
+  for (let passed = 0; passed <= 600_000; passed += 60_000) rig.wait(60_000);
+  expect(acknowledged(rig)).toBe(false);
+  // An explicit `Complete` message is always acknowledged, because its sender waits for the reply.
+  expect(typesIn(rig.gossip(1, { type: "Complete", path: IMAGE_PATH, image: imageOf(1) }))).toContain(
+    "CompleteAck",
+  );
+});
+
+test("does nothing for gossip that matches the local digests, until the local state changes", () => {
+  const rig = rigWithPeers(LARGE_PEER_COUNT);
+  const digest = rig.node.antiEntropy.digests.get(SITE)?.digest as Digest;
+  const matching = { ...EMPTY_GOSSIP, baseDirs: new Map([[SITE, digest]]) };
+  expect(rig.gossip(1, matching)).toEqual([]);
+  expect(rig.gossip(2, matching)).toEqual([]);
+  const other = { ...matching, baseDirs: new Map([[SITE, "ab".repeat(32) as Digest]]) };
+  expect(rig.gossip(2, other).map(({ kind }) => kind)).toContain("dial");
+  rig.open(2);
+  rig.upload(2, 1, "x", imageOf(2), START_WALL_MS + 1);
+  rig.commit(imageOf(2));
+  expect(rig.gossip(3, matching)).not.toEqual([]);
+});

@@ -1,0 +1,62 @@
+/**
+ * Tests that startup detects when the tree at a path is not the committed one, for example after a restore from backup
+ * or a disk swap.
+ */
+import { beforeEach, describe, expect, test } from "vitest";
+import * as calls from "../../../../../kernel/storage/io/syscalls.ts";
+import { putFloor, readFloor } from "../../../../../kernel/storage/database/replay-protection.ts";
+import {
+  useFreshWorld,
+  inDirectory,
+  locationAt,
+  uploadTree,
+  restartAndRecover,
+  runDiskRequest,
+  type SealedSource,
+  signedStateOf,
+  runUpload,
+  STORAGE_WORLDS,
+} from "../storage-fixtures.ts";
+
+describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
+  const world = useFreshWorld(make);
+  let sealed: SealedSource;
+  let starts = 0;
+  beforeEach(() => {
+    sealed = uploadTree(world, { file: "one" });
+  });
+
+  function isSubstituted(): boolean | undefined {
+    const { found, problems } = restartAndRecover(world, `r${++starts}`);
+    expect(problems).toEqual([]);
+    expect(found).toMatchObject([{ committed: {}, missing: false }]);
+    return found[0]?.isOther;
+  }
+
+  /** Changes the tree's modification time, as restoring an older copy would. */
+  function simulateRestore(): void {
+    inDirectory(world, world.roots.images, "group/app", (tree) => calls.setTimes(tree, 1_000_000));
+  }
+
+  test("recognises the committed tree after it is re-signed and across restarts", () => {
+    expect(isSubstituted()).toBe(false);
+    const state = signedStateOf(sealed.index.image, 50);
+    runDiskRequest(world, { kind: "put_state", place: locationAt(world), state, supersedes: null });
+    expect([isSubstituted(), isSubstituted()]).toEqual([false, false]);
+  });
+
+  test("reports a restored tree as substituted until the image is committed again", () => {
+    simulateRestore();
+    expect([isSubstituted(), isSubstituted()]).toEqual([true, true]);
+    runUpload(world, { sealed, stage: "s2" });
+    expect(isSubstituted()).toBe(false);
+  });
+
+  test("does not report a substitution when the floor file has no tree time", () => {
+    inDirectory(world, world.roots.db, "signatures/key/group", function* (states) {
+      yield* putFloor(states, "app", { ...(yield* readFloor(states, "app")), treeTime: null });
+    });
+    simulateRestore();
+    expect(isSubstituted()).toBe(false);
+  });
+});
