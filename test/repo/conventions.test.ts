@@ -1,54 +1,62 @@
+/** Checks the whole repository against its conventions, and checks that each rule detects a violation. */
 import { existsSync, readFileSync, readdirSync } from "node:fs";
-import { basename } from "node:path";
 import { expect, test } from "vitest";
-import { codeOf, type Source, violations } from "./conventions.ts";
+import { codeOf, importsOf, resolveImport, type Source, violations } from "./conventions.ts";
+import { followsServerOrder, UPWARD_IMPORTS } from "./layers.ts";
 
 function readTree(): readonly Source[] {
-  const rooms = ["kernel", "adapters", "readers", "sim", "test"].filter((room) => existsSync(room));
-  return rooms.flatMap((room) => {
-    const names = readdirSync(room, { recursive: true, encoding: "utf8" }).filter((name) =>
+  const roots = ["kernel", "adapters", "readers", "sim", "test"].filter((root) => existsSync(root));
+  return roots.flatMap((root) => {
+    const names = readdirSync(root, { recursive: true, encoding: "utf8" }).filter((name) =>
       /\.ts$|reader\.js$/.test(name),
     );
-    return names.map((name) => ({ path: `${room}/${name}`, text: readFileSync(`${room}/${name}`, "utf8") }));
+    return names.map((name) => ({ path: `${root}/${name}`, text: readFileSync(`${root}/${name}`, "utf8") }));
   });
 }
 
 const tree = readTree();
-const pages = [...readdirSync("."), ...readdirSync("docs", { recursive: true, encoding: "utf8" })].map(
-  (path) => basename(path),
-);
+const pages = [
+  ...readdirSync("."),
+  ...readdirSync("docs", { recursive: true, encoding: "utf8" }).map((path) => `docs/${path}`),
+];
 
-test("the fences hold in the whole tree", () => {
+test("the repository follows all conventions", () => {
   expect(tree.filter((source) => source.path.startsWith("kernel/")).length).toBeGreaterThan(5);
   expect(violations(tree, pages)).toEqual([]);
 });
 
-/** Each rule, with a violation that it must catch. */
+/** Each rule, with a violation that it must detect. */
 const planted: readonly (readonly [rule: string, path: string, text: string])[] = [
-  ["import direction", "kernel/gossip/x.ts", 'import { a } from "../fetch/slots.ts";'],
-  ["import direction", "kernel/wire/x.ts", 'import { a } from "../gossip/round.ts";'],
-  ["import direction", "kernel/core/model/ids.ts", 'import { a } from "../adapters/port.ts";'],
-  ["import direction", "kernel/index/x.ts", 'import { a } from "../node.ts";'],
-  ["import direction", "kernel/x.ts", 'import fs from "node:fs";'],
-  ["import direction", "kernel/x.ts", 'import { WebSocket } from "ws";'],
-  ["import direction", "adapters/x.ts", 'import { a } from "../kernel/wire/frame.ts";'],
-  ["import direction", "adapters/x.ts", 'import { a } from "../sim/world/world.ts";'],
-  ["import direction", "adapters/x.ts", 'import _ from "lodash";'],
-  ["import direction", "readers/x.js", 'import { a } from "../kernel/text.ts";'],
-  ["import direction", "readers/x.js", 'import { open } from "koffi";'],
-  ["import direction", "adapters/runtime/driver.ts", 'import fs from "node:fs";'],
-  ["import direction", "sim/world/hosts/world.ts", 'import fs from "node:fs";'],
-  ["import direction", "sim/world/hosts/world.ts", 'import { build } from "esbuild";'],
+  ["import direction", "kernel/gossip/x.ts", 'import { a } from "../block-scheduling/scheduler.ts";'],
+  ["import direction", "kernel/core/wire/x.ts", 'import { a } from "../../gossip/rounds.ts";'],
+  ["import direction", "kernel/core/x.ts", 'import { a } from "../../adapters/runtime/ports.ts";'],
+  ["import direction", "kernel/reconciliation/x.ts", 'import { a } from "../storage/disk-requests.ts";'],
+  ["import direction", "kernel/client/x.ts", 'import { a } from "../server/dispatch/step.ts";'],
+  ["import direction", "kernel/server/dispatch/x.ts", 'import { a } from "../../client/read/reader.ts";'],
+  ["import direction", "kernel/server/state/x.ts", 'import { a } from "../dispatch/timers.ts";'],
   [
     "import direction",
-    "sim/world/determinism/cached-crypto.ts",
-    'import { createBLAKE2b } from "hash-wasm";',
+    "kernel/server/maintenance/gc/x.ts",
+    'import { a } from "../../replication/admission/admission.ts";',
   ],
-  ["import direction", "sim/reports/html/main.ts", 'import fs from "node:fs";'],
-  ["import direction", "sim/world/hosts/world.ts", 'import { a } from "../../kernel/wire/message.ts";'],
-  ["import direction", "sim/world/hosts/world.ts", 'import { a } from "../../adapters/net/udp.ts";'],
+  ["import direction", "kernel/server/unlisted/x.ts", 'import { a } from "../state/node-state.ts";'],
+  ["import direction", "kernel/unlisted/x.ts", 'import { a } from "../core/base/text.ts";'],
+  ["import direction", "kernel/core/x.ts", 'import { a } from "node:fs";'],
+  ["import direction", "kernel/core/x.ts", 'import { a } from "ws";'],
+  ["import direction", "adapters/x.ts", 'import { a } from "../kernel/core/wire/messages/frame.ts";'],
+  ["import direction", "adapters/x.ts", 'import { a } from "../sim/world/hosts/world.ts";'],
+  ["import direction", "adapters/x.ts", 'import { a } from "lodash";'],
+  ["import direction", "readers/x.js", 'import { a } from "../kernel/core/base/text.ts";'],
+  ["import direction", "readers/x.js", 'import { a } from "koffi";'],
+  ["import direction", "adapters/runtime/driver.ts", 'import { a } from "node:fs";'],
+  ["import direction", "sim/world/x.ts", 'import { a } from "node:fs";'],
+  ["import direction", "sim/world/x.ts", 'import { a } from "esbuild";'],
+  ["import direction", "sim/world/x.ts", 'import { a } from "hash-wasm";'],
+  ["import direction", "sim/reports/html/x.ts", 'import { a } from "node:fs";'],
+  ["import direction", "sim/world/x.ts", 'import { a } from "../../kernel/core/wire/messages/message.ts";'],
+  ["import direction", "sim/world/x.ts", 'import { a } from "../../adapters/net/udp/socket.ts";'],
   ["no Date", "kernel/x.ts", "const now = Date.now();"],
-  ["no Math.random", "kernel/x.ts", "const dice = Math.random();"],
+  ["no Math.random", "kernel/x.ts", "const roll = Math.random();"],
   ["no async", "kernel/x.ts", "export async function f() {}"],
   ["no async", "kernel/x.ts", "export function f(): Promise<void> { return g(); }"],
   ["no any", "kernel/x.ts", "export function f(value: any) {}"],
@@ -59,8 +67,16 @@ const planted: readonly (readonly [rule: string, path: string, text: string])[] 
   ["no bare sort", "kernel/x.ts", "names.toSorted();"],
   ["no weak references", "kernel/x.ts", "new WeakRef(x);"],
   ["no timers", "kernel/x.ts", "setTimeout(f, 1);"],
-  ["a room changes its own state", "kernel/serving/x.ts", "node.chores.oldTrees.push(tree);"],
-  ["a room changes its own state", "kernel/server/dispatch/step.ts", "node.gossip.rounds.nextAt = now.mono;"],
+  [
+    "a module modifies only its own state",
+    "kernel/server/replication/serving/x.ts",
+    "node.gc.oldTrees.push(tree);",
+  ],
+  [
+    "a module modifies only its own state",
+    "kernel/server/dispatch/x.ts",
+    "node.gossip.rounds.nextAt = now.mono;",
+  ],
   ["a comment names a page that exists", "kernel/x.ts", "/** Source: design of limits, section 9. */"],
   [
     "a comment names a page that exists",
@@ -70,37 +86,48 @@ const planted: readonly (readonly [rule: string, path: string, text: string])[] 
   ["a comment names a page that exists", "test/x.ts", "// as wire.md 4 says"],
 ];
 
-test.each(planted)("%s is caught in %s: %s", (rule, path, text) => {
+test.each(planted)("detects a violation of the rule '%s' in %s: %s", (rule, path, text) => {
   expect(violations([{ path, text }]).map((found) => found.rule)).toContain(rule);
 });
 
-test("an import cycle is caught", () => {
+test("detects an import cycle", () => {
   const found = violations([
-    { path: "kernel/a.ts", text: 'import { b } from "./b.ts";' },
-    { path: "kernel/b.ts", text: 'import { a } from "./a.ts";' },
+    { path: "kernel/core/a.ts", text: 'import { b } from "./b.ts";' },
+    { path: "kernel/core/b.ts", text: 'import { a } from "./a.ts";' },
   ]);
   expect(found.map((each) => each.rule)).toEqual(["import cycle"]);
 });
 
-test("a loopback subnet of two test files is caught, one of a single file is not", () => {
+test("detects a loopback subnet that two test files share, but allows repeated use in one file", () => {
   const text = 'const rig = await Rig.create("127.0.99"); // and "127.0.99.1"';
   const found = violations([
     { path: "test/a.test.ts", text },
     { path: "test/b.test.ts", text: 'const other = "127.0.99.7"; const here = "127.0.0.1";' },
   ]);
   expect(found).toEqual([
-    { path: "test/b.test.ts", rule: "one file a subnet", what: "127.0.99 of test/a.test.ts" },
+    { path: "test/b.test.ts", rule: "one file per subnet", what: "127.0.99 of test/a.test.ts" },
   ]);
   expect(violations([{ path: "test/a.test.ts", text: text.repeat(2) }])).toEqual([]);
 });
 
-test("words in comments and in quotes are not code", () => {
+test("ignores banned words in comments and string literals", () => {
   expect(codeOf('// a Date\nconst x = "Math.random()"; /* any */')).not.toMatch(/Date|random|any/);
 });
 
-test("no file of the project leaves a test out", () => {
+test("no test is disabled with skip, only or todo", () => {
   const left = /\b(test|it|describe)\.(skip|only|todo)\(/;
   expect(tree.filter((source) => left.test(codeOf(source.text))).map((source) => source.path)).toEqual([]);
   const planted = ["only", "skip", "todo"].map((how) => codeOf(`test.${how}("x", f)`));
   for (const text of planted) expect(text).toMatch(left);
 });
+
+test.each(UPWARD_IMPORTS)(
+  "the exception for $from importing $to is still needed and documented",
+  ({ from, to }) => {
+    const imports = importsOf(readFileSync(from, "utf8")).map((name) => resolveImport(from, name));
+    expect(imports).toContain(to);
+    expect(followsServerOrder(from, to)).toBe(false);
+    const guide = readFileSync("docs/dev/architecture.md", "utf8").split("\n");
+    expect(guide.filter((line) => line.includes(from) && line.includes(to))).not.toEqual([]);
+  },
+);

@@ -1,47 +1,15 @@
 /**
- * The fences between the rooms, as functions of a tree of sources, so that the test can show each one a planted
- * violation. The compiler holds the rest: kernel/ and sim/ see only the ES library.
+ * Checks the conventions that the compiler and the linter cannot: import rules, the purity of the kernel, ownership of
+ * server state, references in comments, and separate subnets for tests.
+ *
+ * The checks are functions of a list of source files, so that the test can show that each one detects a violation.
  */
+import { mayImportFile, mayImportPackage } from "./layers.ts";
+
 export type Source = { readonly path: string; readonly text: string };
 export type Violation = { readonly path: string; readonly rule: string; readonly what: string };
 
-/** Machines that run without the state of a server: each imports only itself and the shared rooms. */
-const MACHINES = ["fetch", "gossip", "rpc"];
-/** Rooms of a server: each reads its whole state, and may call all rooms but those of the client. */
-const SERVER = [
-  "canary",
-  "chores",
-  "directories",
-  "downloads",
-  "history",
-  "hooks",
-  "node",
-  "peers",
-  "problems",
-  "publish",
-  "receipts",
-  "reconcile",
-  "recording",
-  "retention",
-  "scrub",
-  "serving",
-  "standstill",
-  "trust",
-];
-/** Rooms that a machine may use. */
-const SHARED = ["catalog", "features", "index", "signature", "wire"];
-/** What is asked of a disk, and its names for directories. */
-const DISK_WORDS = /^kernel\/storage\/(request|call)\.ts$/;
-const KERNEL_PACKAGES = [/^@noble\/hashes\//, /^@noble\/ed25519$/, /^cbor-x\/index-no-eval$/];
-/** Every package of production code has its reason in `docs/dev/architecture.md`. */
-const ADAPTER_PACKAGES = [
-  /^node:/,
-  /^(@peculiar\/x509|reflect-metadata|ws|koffi|hash-wasm|commander|yaml|bcrypt-pbkdf|pino)$/,
-];
-const KERNEL_SEEN_BY_ADAPTERS =
-  /^kernel\/(features|index|storage)\/|^kernel\/(catalog\/image-name|signature\/(payload|public-key)|wire\/limits)\.ts$|^kernel\/client\/(uploader|reader|survey|releases|audit|settle)\.ts$|^kernel\/(node|contact|echoes|peer-list|event|effect|config|keep-list|hook-events|hook-report|canary-plan|log-events|page|ids|assert|bounded|brand|result|text|status|overview|relay|report|recording|security|shared-name|zone)\.ts$/;
-
-/** Names that bring the clock, entropy, the locale or hidden order into the kernel. */
+/** Constructs that would make the kernel depend on the clock, randomness, the locale or an implicit order. */
 const BANNED: readonly (readonly [rule: string, pattern: RegExp])[] = [
   ["no Date", /\bDate\b/],
   ["no Math.random", /\bMath\s*\.\s*random\b|\bcrypto\b/],
@@ -53,19 +21,19 @@ const BANNED: readonly (readonly [rule: string, pattern: RegExp])[] = [
   ["no timers", /\b(setTimeout|setInterval|setImmediate|queueMicrotask)\b/],
 ];
 
-/** @param pages  the names of the repository's Markdown files, without their folders */
+/** Returns all violations in `tree`. `pages` lists the paths of the repository's Markdown files. */
 export function violations(tree: readonly Source[], pages: readonly string[] = []): readonly Violation[] {
   return [
-    ...tree.flatMap(importsOutOfBounds),
-    ...tree.flatMap(bannedNames),
-    ...tree.flatMap(foreignWrites),
-    ...missingPages(tree, pages),
-    ...cycles(tree),
-    ...sharedSubnets(tree),
+    ...tree.flatMap(findForbiddenImports),
+    ...tree.flatMap(findBannedConstructs),
+    ...tree.flatMap(findForeignWrites),
+    ...findBrokenCitations(tree, pages),
+    ...findCycles(tree),
+    ...findSharedSubnets(tree),
   ];
 }
 
-/** Code without comments and without what stands in quotes, line by line. */
+/** Blanks out comments and string literals, and preserves line numbers. */
 export function codeOf(text: string): string {
   return text.replace(/\/\*[\s\S]*?\*\/|\/\/[^\n]*|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'/g, (hidden) =>
     hidden.startsWith('"') || hidden.startsWith("'") ? '""' : hidden.replace(/[^\n]/g, " "),
@@ -78,7 +46,7 @@ export function importsOf(text: string): readonly string[] {
   return Array.from(found, (match) => match[1] ?? "");
 }
 
-/** The tree path that a relative import means. */
+/** Resolves a relative import to a path from the repository root. */
 export function resolveImport(from: string, to: string): string {
   const parts = from.split("/").slice(0, -1);
   for (const part of to.split("/")) {
@@ -88,7 +56,7 @@ export function resolveImport(from: string, to: string): string {
   return parts.join("/");
 }
 
-function importsOutOfBounds(source: Source): readonly Violation[] {
+function findForbiddenImports(source: Source): readonly Violation[] {
   const out: Violation[] = [];
   for (const name of importsOf(source.text)) {
     const relative = name.startsWith(".");
@@ -99,55 +67,7 @@ function importsOutOfBounds(source: Source): readonly Violation[] {
   return out;
 }
 
-function mayImportFile(from: string, to: string): boolean {
-  const [room, second] = from.split("/");
-  const [toRoom, toSecond] = to.split("/");
-  if (room === "test") return true;
-  if (room === "kernel") {
-    if (toRoom !== "kernel") return false;
-    if (to.split("/").length === 2) return to !== "kernel/server/dispatch/step.ts";
-    if (from.split("/").length === 2) return true;
-    if (MACHINES.includes(second ?? ""))
-      return toSecond === second || SHARED.includes(toSecond ?? "") || DISK_WORDS.test(to);
-    if (SERVER.includes(second ?? "")) return toSecond !== "client";
-    if (second === "client" && toSecond === "rpc") return true;
-    return !MACHINES.includes(toSecond ?? "") && !SERVER.includes(toSecond ?? "");
-  }
-  // Applications copy a reader alone, and the client uses it like them.
-  if (room === "readers") return to === from;
-  if (room === "adapters")
-    return toRoom === "adapters" || toRoom === "readers" || KERNEL_SEEN_BY_ADAPTERS.test(to);
-  if (room === "sim") {
-    if (toRoom === "sim") return true;
-    // The model runs the downloads without the machine around them.
-    if (from.startsWith("sim/experiments/swarm-model/")) return toRoom === "kernel";
-    return (
-      KERNEL_SEEN_BY_ADAPTERS.test(to) ||
-      /^kernel\/(prng|rfc3339|catalog\/version|node\/known)\.ts$|^kernel\/signature\//.test(to) ||
-      /^adapters\/(port|driver|page\/browser\/dom)\.ts$/.test(to)
-    );
-  }
-  return false;
-}
-
-function mayImportPackage(from: string, name: string): boolean {
-  const room = from.split("/")[0];
-  if (room === "test") return true;
-  if (room === "kernel") return KERNEL_PACKAGES.some((allowed) => allowed.test(name));
-  if (room === "readers") return name.startsWith("node:");
-  if (room === "adapters") {
-    if (/^adapters\/(port|driver)\.ts$/.test(from)) return false;
-    return ADAPTER_PACKAGES.some((allowed) => allowed.test(name));
-  }
-  if (room === "sim") {
-    if (name.startsWith("node:")) return /^sim\/(main|start)\.ts$/.test(from) || from.startsWith("sim/cli/");
-    if (name === "esbuild" || name === "hash-wasm") return from.startsWith("sim/cli/");
-    return name === "fast-check" || name.startsWith("@noble/");
-  }
-  return false;
-}
-
-function bannedNames(source: Source): readonly Violation[] {
+function findBannedConstructs(source: Source): readonly Violation[] {
   if (!source.path.startsWith("kernel/")) return [];
   const code = codeOf(source.text);
   return BANNED.filter(([, pattern]) => pattern.test(code)).map(([rule, pattern]) => ({
@@ -157,27 +77,30 @@ function bannedNames(source: Source): readonly Violation[] {
   }));
 }
 
-/** The parts of a server's state, each with the room that alone changes it; the others call its functions. */
+/**
+ * Maps each field of a server's state to the module that owns it. Other modules may read the field, but must call the
+ * owner's functions to modify it.
+ */
 const OWNERS: Readonly<Record<string, string>> = {
-  catalog: "catalog",
-  chores: "chores",
+  admission: "admission",
+  antiEntropy: "anti-entropy",
+  auth: "auth",
+  canary: "canary",
+  catalog: "reconciliation",
+  connections: "rpc",
   directories: "directories",
   downloads: "downloads",
+  gc: "gc",
   gossip: "gossip",
-  life: "node",
-  links: "rpc",
-  peers: "peers",
+  hooks: "hooks",
+  membership: "membership",
   problems: "problems",
-  publish: "publish",
-  reconcile: "reconcile",
+  receipts: "receipts",
   retention: "retention",
+  runtime: "dispatch",
   scrub: "scrub",
   serving: "serving",
-  standstill: "standstill",
-  trust: "trust",
-  hooks: "hooks",
-  canary: "canary",
-  watch: "receipts",
+  stalls: "stalls",
 };
 const WRITE = new RegExp(
   `\\bnode\\.(${Object.keys(OWNERS).join("|")})\\.\\w+(?:\\.\\w+)*` +
@@ -185,37 +108,36 @@ const WRITE = new RegExp(
   "g",
 );
 
-function foreignWrites({ path, text }: Source): readonly Violation[] {
+function findForeignWrites({ path, text }: Source): readonly Violation[] {
   if (!path.startsWith("kernel/")) return [];
-  const parts = path.split("/");
-  const room = parts.length === 2 ? "node" : parts[1];
+  const directories = path.split("/").slice(0, -1);
   return Array.from(codeOf(text).matchAll(WRITE))
-    .filter(([, part]) => OWNERS[part ?? ""] !== room)
-    .map(([what]) => ({ path, rule: "a room changes its own state", what }));
+    .filter(([, field = ""]) => !directories.includes(OWNERS[field] ?? ""))
+    .map(([what]) => ({ path, rule: "a module modifies only its own state", what }));
 }
 
-/** A source that a reader can look up begins like one of these: a standard, a manual, a paper, a file of the repository. */
+/** Matches a citation that a reader can look up: a standard, a manual, a paper or a file of the repository. */
 const PUBLIC_SOURCE =
   /^(RFC \d|draft-|OpenSSH|Linux|Unicode|\w+\(\d\)|`?(docs|test)\/|[A-Z]\w+(, \w+)* and [A-Z])/;
 const PRIVATE_NOTES =
   /\bspecification(,| of )|\b(reliability|algorithm|ecosystem) notes|architecture decisions/;
 
-/** A comment gives its reason in place, or names a page that a reader of the repository can open. */
-function missingPages(tree: readonly Source[], pages: readonly string[]): readonly Violation[] {
+/** Finds comments that cite a document which a reader of the repository cannot open. */
+function findBrokenCitations(tree: readonly Source[], pages: readonly string[]): readonly Violation[] {
   return tree.flatMap(({ path, text }) => {
     const comments = (text.match(/^\s*(\/\*\*|\* |\/\/).*/gm) ?? []).join("\n");
     const sources = Array.from(comments.matchAll(/\bSource: (.*)/g), ([, source = ""]) => source);
-    const named = comments.match(/\b[a-z][\w-]*\.md\b/g) ?? [];
+    const named = comments.match(/\b[a-z][\w/-]*\.md\b/g) ?? [];
     return [
       ...sources.filter((source) => !PUBLIC_SOURCE.test(source)),
-      ...named.filter((page) => !pages.includes(page)),
+      ...named.filter((page) => !pages.some((path) => `/${path}`.endsWith(`/${page}`))),
       ...(PRIVATE_NOTES.exec(comments)?.slice(0, 1) ?? []),
     ].map((what) => ({ path, rule: "a comment names a page that exists", what }));
   });
 }
 
-/** Test files run beside each other: what listens at addresses like `127.0.20.1` has the first three numbers alone. */
-function sharedSubnets(tree: readonly Source[]): readonly Violation[] {
+/** Finds loopback subnets that two files use. Test files run in parallel, so each needs its own /24. */
+function findSharedSubnets(tree: readonly Source[]): readonly Violation[] {
   const out: Violation[] = [];
   const owners = new Map<string, string>();
   for (const { path, text } of tree) {
@@ -223,14 +145,14 @@ function sharedSubnets(tree: readonly Source[]): readonly Violation[] {
     for (const [subnet] of code.matchAll(/\b127\.0\.[1-9][0-9]*\b/g)) {
       const owner = owners.get(subnet) ?? path;
       owners.set(subnet, owner);
-      if (owner !== path) out.push({ path, rule: "one file a subnet", what: `${subnet} of ${owner}` });
+      if (owner !== path) out.push({ path, rule: "one file per subnet", what: `${subnet} of ${owner}` });
     }
   }
   return out;
 }
 
-/** Each file that imports itself through others, once. */
-function cycles(tree: readonly Source[]): readonly Violation[] {
+/** Finds import cycles, and reports each one once. */
+function findCycles(tree: readonly Source[]): readonly Violation[] {
   const edges = new Map<string, readonly string[]>();
   for (const source of tree) {
     const relative = importsOf(source.text).filter((name) => name.startsWith("."));

@@ -1,0 +1,207 @@
+/**
+ * The import rules of the repository. `docs/dev/architecture.md` explains them and must name every exception.
+ *
+ * The kernel's top-level directories form layers without cycles. The server's modules are ordered too, but a few of them
+ * call upwards, and `UPWARD_IMPORTS` lists each such import.
+ */
+
+/** For each top-level directory of the kernel, the path prefixes that it may import besides itself. */
+const KERNEL_LAYERS: Readonly<Record<string, readonly string[]>> = {
+  core: [],
+  signatures: ["core/"],
+  reconciliation: ["core/"],
+  storage: ["core/", "reconciliation/"],
+  boundary: [
+    "core/",
+    "signatures/",
+    "reconciliation/",
+    "storage/disk-requests.ts",
+    "storage/io/syscall-types.ts",
+  ],
+  rpc: ["core/", "boundary/"],
+  gossip: ["core/", "boundary/"],
+  "block-scheduling": ["core/", "boundary/", "reconciliation/", "storage/disk-requests.ts"],
+  client: ["core/", "signatures/", "reconciliation/", "storage/", "boundary/", "rpc/"],
+  server: [
+    "core/",
+    "signatures/",
+    "reconciliation/",
+    "storage/",
+    "boundary/",
+    "rpc/",
+    "gossip/",
+    "block-scheduling/",
+  ],
+  "api.ts": [""],
+};
+
+/** The modules of `kernel/server/`, lowest first. A module may import those before it. */
+const SERVER_MODULES = [
+  "state/",
+  "monitoring/problems/",
+  "cluster/membership/",
+  "releases/canary/",
+  "cluster/auth/",
+  "replication/receipts/",
+  "monitoring/outdated-paths.ts",
+  "maintenance/gc/",
+  "maintenance/scrub/",
+  "releases/hooks/",
+  "replication/serving/",
+  "releases/history/",
+  "replication/downloads/",
+  "replication/admission/",
+  "replication/anti-entropy/",
+  "maintenance/retention/",
+  "maintenance/directories/",
+  "monitoring/stalls/",
+  "monitoring/status/",
+  "recording/",
+  "dispatch/",
+];
+
+const SERVER = "kernel/server/";
+
+/** Imports from a server module of a higher one: each imported file with the files that may import it. */
+const UPWARD: Readonly<Record<string, readonly string[]>> = {
+  "dispatch/domain-events.ts": [
+    "maintenance/directories/reload.ts",
+    "maintenance/directories/startup-recovery.ts",
+    "maintenance/retention/retention.ts",
+    "releases/canary/canary.ts",
+    "releases/hooks/check-hook.ts",
+    "replication/admission/admission.ts",
+    "replication/downloads/downloads.ts",
+  ],
+  "releases/history/eviction.ts": ["maintenance/gc/space-reservations.ts"],
+  "releases/history/retained-versions.ts": ["maintenance/gc/space.ts"],
+  "releases/hooks/persistent-state.ts": ["releases/canary/canary.ts", "replication/receipts/receipts.ts"],
+  "replication/admission/admission.ts": ["releases/canary/canary.ts", "replication/serving/requests.ts"],
+  "replication/downloads/downloads.ts": [
+    "releases/hooks/check-hook.ts",
+    "replication/serving/serve-checksums.ts",
+  ],
+  "replication/downloads/retry-backoff.ts": [
+    "maintenance/gc/space-reservations.ts",
+    "monitoring/problems/messages.ts",
+    "releases/hooks/settings-reload.ts",
+  ],
+};
+
+/** The exceptions to the order of the server's modules, as paths from the repository root. */
+export const UPWARD_IMPORTS: readonly { readonly from: string; readonly to: string }[] = Object.entries(
+  UPWARD,
+).flatMap(([to, importers]) => importers.map((from) => ({ from: SERVER + from, to: SERVER + to })));
+
+/** The parts of the kernel that adapters may import. They exclude the wire format and the internals of the state machines. */
+const KERNEL_INTERFACE = [
+  "api.ts",
+  "boundary/",
+  "client/read/reader.ts",
+  "client/survey/audit.ts",
+  "client/survey/release-history.ts",
+  "client/survey/survey.ts",
+  "client/upload/replace-outcome.ts",
+  "client/upload/uploader.ts",
+  "core/base/assert.ts",
+  "core/base/bounded-map.ts",
+  "core/base/brand.ts",
+  "core/base/result.ts",
+  "core/base/text.ts",
+  "core/features/",
+  "core/index/",
+  "core/model/",
+  "core/wire/limits.ts",
+  "gossip/peer-list.ts",
+  "reconciliation/image-name.ts",
+  "server/dispatch/step.ts",
+  "server/monitoring/status/dashboard-data.ts",
+  "server/monitoring/status/status.ts",
+  "server/recording/recording.ts",
+  "signatures/payload.ts",
+  "signatures/public-key.ts",
+  "storage/",
+].map((prefix) => `kernel/${prefix}`);
+
+/** The simulator may not import the kernel's wire codecs, so that its checkers decode traffic independently. */
+const SIMULATOR_IMPORTS = [
+  ...KERNEL_INTERFACE,
+  "kernel/core/base/",
+  "kernel/reconciliation/version.ts",
+  "kernel/server/state/comparison-fields.ts",
+  "kernel/signatures/",
+  "adapters/daemon/dashboard/browser/components/dom.ts",
+  "adapters/runtime/driver.ts",
+  "adapters/runtime/ports.ts",
+  "sim/",
+];
+
+const KERNEL_PACKAGES = /^(@noble\/hashes\/.*|@noble\/ed25519|cbor-x\/index-no-eval)$/;
+/** `docs/dev/architecture.md` gives the reason for each of these dependencies. */
+const ADAPTER_PACKAGES =
+  /^(node:.*|@peculiar\/x509|reflect-metadata|ws|koffi|hash-wasm|commander|yaml|bcrypt-pbkdf|pino)$/;
+
+const startsWithAny = (path: string, prefixes: readonly string[]): boolean =>
+  prefixes.some((prefix) => path.startsWith(prefix));
+
+/** Returns true if the file `from` may import the file `to`. Both are paths from the repository root. */
+export function mayImportFile(from: string, to: string): boolean {
+  switch (from.split("/")[0]) {
+    case "test":
+      return true;
+    case "kernel":
+      return mayImportWithinKernel(from, to);
+    case "readers":
+      return false; // Applications copy a reader as a single file.
+    case "adapters":
+      return startsWithAny(to, [...KERNEL_INTERFACE, "adapters/", "readers/"]);
+    case "sim":
+      // The swarm model runs the block scheduler without a server around it.
+      if (from.startsWith("sim/experiments/swarm-model/")) return startsWithAny(to, ["kernel/", "sim/"]);
+      return startsWithAny(to, SIMULATOR_IMPORTS);
+    default:
+      return false;
+  }
+}
+
+function mayImportWithinKernel(from: string, to: string): boolean {
+  if (from.startsWith(SERVER) && to.startsWith(SERVER))
+    return (
+      followsServerOrder(from, to) || UPWARD_IMPORTS.some((each) => each.from === from && each.to === to)
+    );
+  const layer = from.split("/")[1] ?? "";
+  const lower = KERNEL_LAYERS[layer];
+  if (lower === undefined) return false;
+  return startsWithAny(
+    to,
+    [`${layer}/`, ...lower].map((prefix) => `kernel/${prefix}`),
+  );
+}
+
+/** Returns true if both files belong to listed server modules, and `to` is not in a higher module than `from`. */
+export function followsServerOrder(from: string, to: string): boolean {
+  const rankOf = (path: string): number =>
+    SERVER_MODULES.findIndex((module) => path.startsWith(SERVER + module));
+  return rankOf(to) >= 0 && rankOf(to) <= rankOf(from);
+}
+
+/** Returns true if the file `from` may import the npm package or Node.js module `name`. */
+export function mayImportPackage(from: string, name: string): boolean {
+  switch (from.split("/")[0]) {
+    case "test":
+      return true;
+    case "kernel":
+      return KERNEL_PACKAGES.test(name);
+    case "readers":
+      return name.startsWith("node:");
+    case "adapters":
+      // The simulator runs these two files, so they must not depend on Node.js.
+      return !/^adapters\/runtime\/(ports|driver)\.ts$/.test(from) && ADAPTER_PACKAGES.test(name);
+    case "sim":
+      if (name.startsWith("node:")) return /^sim\/(main\.ts|start\.ts|cli\/)/.test(from);
+      if (["esbuild", "hash-wasm", "commander"].includes(name)) return from.startsWith("sim/cli/");
+      return name === "fast-check" || name.startsWith("@noble/");
+    default:
+      return false;
+  }
+}
