@@ -261,7 +261,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       checkProblemLogs(checkedServers);
       checkVersionHistories(cluster, checkedServers);
       checkPeerViews(cluster, checkedServers);
-      cluster.whiteBox.settle(hostsOf(checkedServers.map(({ host }) => host)), "rests");
+      cluster.whiteBox.settle(hostsOf(checkedServers.map(({ host }) => host)), "checkQuiescent");
       if (allowances.isStable()) oracle.checkClientsExited(waitingClients());
       if (allowances.isCalm()) oracle.checkFaultFreeEnd(checkedServers.map(({ host }) => host));
     }
@@ -287,7 +287,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     if (protocol.speaks && cluster.hostile.size === 0 && !isReconfigured && script.cluster.core === undefined)
       checkLevelMismatchReported(cluster, coreServers(cluster));
     if (end.exemptions.length === 0 && cluster.hostile.size === 0 && script.cluster.core === undefined)
-      cluster.whiteBox.settle(hostsOf(checkedServers.map(({ host }) => host)), "healed");
+      cluster.whiteBox.settle(hostsOf(checkedServers.map(({ host }) => host)), "checkConverged");
     const isKnown = end.exemptions.length === 0 && cluster.hostile.size === 0 && !isReconfigured;
     if (protocol.speaks && isKnown) checkFinalScrub(cluster, coreServers(cluster), limits);
     return {

@@ -6,29 +6,29 @@
  */
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
-import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import type { FsCall } from "../../../kernel/storage/io/syscall-types.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
+import type { LoggedTraceEvent } from "../dispatch.ts";
 import type { CheckedServer } from "./storage/published-trees.ts";
 
 export type CheckerHandlers = {
   /** Called when a process starts. `server` is undefined for a client. */
-  started(host: string, time: number, server?: CheckedServer): void;
+  onStart(host: string, time: number, server?: CheckedServer): void;
   /** Called after a server or client has handled an event and returned its effects. */
-  stepped(step: ObservedStep): void;
-  /** Called instead of `stepped` for a datagram that produced no effects. */
-  heard(step: ObservedStep): void;
+  onStep(step: ObservedStep): void;
+  /** Called instead of `onStep` for a datagram that produced no effects. */
+  onIdleDatagram(step: ObservedStep): void;
   /** Called for each trace event that any server logs, including Byzantine servers. */
-  claimed(event: ObservedTraceEvent): void;
+  onAnyTraceEvent(event: ObservedTraceEvent): void;
   /** Called for each trace event that an honest (non-Byzantine) server logs. */
-  said(event: ObservedTraceEvent): void;
+  onTraceEvent(event: ObservedTraceEvent): void;
   /** Called after each file-system call of a storage routine. */
-  performed(server: CheckedServer, call: FsCall, request: DiskRequest["kind"]): void;
+  onFsCall(server: CheckedServer, call: FsCall, request: DiskRequest["kind"]): void;
   /**
-   * Called when the tree at a path changes to match the uploads `ids`. `isTruncated` is true after a power cut, which may
-   * restore an older version.
+   * Called when the tree at a path changes to match the uploads `ids`. `afterPowerCut` is true after a power cut, which
+   * may restore an older version.
    */
-  shows(
+  onTreeChange(
     server: CheckedServer,
     path: string,
     ids: readonly number[],
@@ -36,15 +36,15 @@ export type CheckerHandlers = {
     time: number,
   ): void;
   /** Called when the addresses in a server's peer file change. */
-  listed(host: string, addresses: readonly string[], time: number): void;
+  onPeerListChange(host: string, addresses: readonly string[], time: number): void;
   /** Called when a server's wall clock is stepped by `step` milliseconds. */
-  clockSet(host: string, step: number, time: number): void;
+  onClockStep(host: string, step: number, time: number): void;
   /** Called when an injected fault makes a disk call fail. */
-  disturbed(host: string): void;
+  onDiskFault(host: string): void;
   /** Called when a fault destroys a server's images and pending uploads, either all of them or those at `path`. */
-  forget(host: string, path?: string): void;
+  onDataLoss(host: string, path?: string): void;
   /** Called when the disk of server `to` is replaced with a clone of the disk of server `from`. */
-  copied(from: string, to: string): void;
+  onDiskClone(from: string, to: string): void;
 };
 
 /** A checker that implements the named handlers. */
@@ -62,28 +62,11 @@ export type ObservedStep = {
   readonly isHostile: boolean;
 };
 
-export type ObservedTraceEvent = {
+export type ObservedTraceEvent = LoggedTraceEvent & {
   readonly host: string;
   readonly server: CheckedServer;
-  readonly mark: string;
-  readonly fields: TraceFields;
-  /** `path`, `image` and `reason` are copied from `fields`, and are empty if the trace event does not have them. */
-  readonly path: string;
-  readonly image: string;
-  readonly reason: string;
   readonly time: number;
   /** The latest signature timestamp that this server currently accepts, in Unix milliseconds. */
   readonly latest: number;
   readonly mayBeCorrupt: boolean;
 };
-
-/** Returns a function that calls the named handler of every checker, in order. */
-export function combineHandlers<Name extends keyof CheckerHandlers>(
-  checkers: readonly Partial<CheckerHandlers>[],
-  name: Name,
-): CheckerHandlers[Name] {
-  const handlers = checkers.flatMap((checker) => checker[name] ?? []) as ((...args: unknown[]) => void)[];
-  return (...args: unknown[]) => {
-    for (const handler of handlers) handler(...args);
-  };
-}

@@ -2,8 +2,8 @@
  * The oracle: creates the black-box checkers and dispatches the events of a run to them.
  *
  * The checkers are written independently of the code that they check. Each invariant has its own file, and its code is
- * listed in `violation.ts`. To add a checker, append it to `judges` below; `checker.ts` defines the events that it can
- * handle.
+ * listed in `violation.ts`. To add a checker, append it to `checkers` below; `checker.ts` defines the events that it
+ * can handle.
  */
 import type { Limits } from "../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
@@ -14,6 +14,7 @@ import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import type { FsCall, RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import type { Content } from "../../world/disk/content/generated-trees.ts";
+import { combineHandlers, parseTraceEvent } from "../dispatch.ts";
 import { createImageAgeTracker } from "./retention/image-ages.ts";
 import { createLegacyPeerChecker, checkAccusation } from "./reporting/false-accusations.ts";
 import { createAnnouncementChecker } from "./network/block-announcements.ts";
@@ -31,13 +32,7 @@ import { createDatabaseChecker } from "./storage/database-durability.ts";
 import { createRejectedVersionChecker } from "./releases/rejected-versions.ts";
 import { createVersionHistoryChecker, type VersionHistoryChecker } from "./retention/version-history.ts";
 import { createHookChecker, type HookChecker, isRejectedByCheckHook } from "./releases/hook-execution.ts";
-import {
-  type CheckerHandlers,
-  type Checker,
-  type ObservedTraceEvent,
-  type ObservedStep,
-  combineHandlers,
-} from "./checker.ts";
+import type { CheckerHandlers, Checker, ObservedTraceEvent, ObservedStep } from "./checker.ts";
 import {
   createUploadLedger,
   pathDepthOf,
@@ -111,7 +106,7 @@ export type TraceEventTime = { readonly time: number; readonly latest: number };
 /**
  * The interface through which the runner drives the checkers. Methods throw `Violation` if an invariant is violated.
  */
-export type Oracle = Checker<"started" | "clockSet" | "disturbed" | "performed"> & {
+export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCall"> & {
   expectUpload(upload: LedgerUpload): void;
   /** Registers the canary plan of an upload: the servers of each step, in order. */
   expectCanary(upload: number, steps: readonly (readonly string[])[], isFirst: boolean): void;
@@ -136,8 +131,8 @@ export type Oracle = Checker<"started" | "clockSet" | "disturbed" | "performed">
   isFetchingRefused(servers: readonly CheckedServer[]): boolean;
   /** Checks that auto-clean has removed every image that no retention rule protects. */
   checkAutoCleanDone(servers: readonly CheckedServer[]): void;
-  stepped(host: string, server: CheckedServer | undefined, event: Event, effects: readonly Effect[]): void;
-  said(server: CheckedServer, mark: string, fields: TraceFields, moment: TraceEventTime): void;
+  onStep(host: string, server: CheckedServer | undefined, event: Event, effects: readonly Effect[]): void;
+  onTraceEvent(server: CheckedServer, mark: string, fields: TraceFields, moment: TraceEventTime): void;
   /** Checks a progress or result report that a client prints for its upload. */
   reported(
     upload: number,
@@ -149,7 +144,7 @@ export type Oracle = Checker<"started" | "clockSet" | "disturbed" | "performed">
   /** Checks the exit status of a client. `ok` is true if the status indicates success. */
   ended(upload: number, ok: boolean): void;
   /** Records the addresses in a server's peer file. */
-  listed(host: string, addresses: readonly string[]): void;
+  onPeerListChange(host: string, addresses: readonly string[]): void;
   /**
    * Records that a fault has corrupted a file. Trees that currently contain the file may differ from their image there.
    */
@@ -161,7 +156,7 @@ export type Oracle = Checker<"started" | "clockSet" | "disturbed" | "performed">
   /** Records that another program created a directory at an image path. The server must never delete it. */
   recordForeignDirectory(server: CheckedServer, path: string): void;
   /** Records that a fault destroyed a server's images and pending uploads, either all of them or those at `path`. */
-  forget(server: CheckedServer, path?: string): void;
+  onDataLoss(server: CheckedServer, path?: string): void;
   check(server: CheckedServer): void;
   readonly clientReads: ReadResultChecker;
   readonly hooks: HookChecker;
@@ -218,7 +213,7 @@ export function createOracle(options: OracleOptions): Oracle {
   const trees = createPublishedTreeChecker({
     ledger,
     isHostile,
-    shows: (server, path, ids) => shows(server, path, ids, afterPowerCut, clock()),
+    shows: (server, path, ids) => dispatchTreeChange(server, path, ids, afterPowerCut, clock()),
     vanished(server, path, ids) {
       if (!retention.isRemoval(server, path, ids)) return false;
       releasePath(server.host, path);
@@ -287,11 +282,11 @@ export function createOracle(options: OracleOptions): Oracle {
   /** All checkers, in the order in which they receive events. */
   const checkers: readonly Partial<CheckerHandlers>[] = [
     {
-      started,
-      claimed,
-      performed,
-      disturbed: (host) => ages.invalidate(host),
-      forget: (...args) => ages.invalidate(...args),
+      onStart,
+      onAnyTraceEvent,
+      onFsCall,
+      onDiskFault: (host) => ages.invalidate(host),
+      onDataLoss: (...args) => ages.invalidate(...args),
     },
     quiescence,
     problems,
@@ -304,31 +299,35 @@ export function createOracle(options: OracleOptions): Oracle {
     createAnnouncementChecker(),
     createMachineIdChecker(),
     damage,
-    { ...silence, heard: silence.stepped },
+    { ...silence, onIdleDatagram: silence.onStep },
     faultFree,
     createNewestFirstChecker(ledger, trees),
-    { said: beforeAdmission, stepped: configured },
+    { onTraceEvent: beforeAdmission, onStep: configured },
     retention,
-    { shows: ({ host }, path, ids, _, time) => clientReads.shows(host, path, ids, time) },
+    { onTreeChange: ({ host }, path, ids, _, time) => clientReads.shows(host, path, ids, time) },
     hooks,
     histories,
     admission,
     {
-      said: afterAdmission,
-      clockSet: (host, step) => trees.clockSet(host, step),
-      disturbed: (host) => void hostsWithDiskFaults.add(host),
+      onTraceEvent: afterAdmission,
+      onClockStep: (host, step) => trees.clockSet(host, step),
+      onDiskFault: (host) => void hostsWithDiskFaults.add(host),
     },
     canaries,
     spares,
     fileWrites,
-    runsKernel ? database : { forget: database.forget, copied: database.copied },
+    runsKernel ? database : { onDataLoss: database.onDataLoss, onDiskClone: database.onDiskClone },
   ];
   const all = <Name extends keyof CheckerHandlers>(name: Name): CheckerHandlers[Name] =>
     combineHandlers(checkers, name);
-  const [shows, stepped, heard] = [all("shows"), all("stepped"), all("heard")];
-  const [dispatchAnyTraceEvent, dispatchHonestTraceEvent] = [all("claimed"), all("said")];
+  const [dispatchTreeChange, dispatchStep, dispatchIdleDatagram] = [
+    all("onTreeChange"),
+    all("onStep"),
+    all("onIdleDatagram"),
+  ];
+  const [dispatchAnyTraceEvent, dispatchHonestTraceEvent] = [all("onAnyTraceEvent"), all("onTraceEvent")];
 
-  function started(host: string, _: number, server?: CheckedServer): void {
+  function onStart(host: string, _: number, server?: CheckedServer): void {
     partlyRecovered.delete(host);
     if (server?.levels === 0) partlyRecovered.add(host);
     ages.invalidate(host);
@@ -338,7 +337,7 @@ export function createOracle(options: OracleOptions): Oracle {
     if (event.kind === "config_changed") retention.configured(host, event.directories);
   }
 
-  function claimed({ host, mark }: ObservedTraceEvent): void {
+  function onAnyTraceEvent({ host, mark }: ObservedTraceEvent): void {
     if (mark === "recovered") retention.recovered(host);
     if (mark === "looks_again") hooks.recordRescan(host);
     if (mark === "directory_added") ages.invalidate(host); // the server rescans the directory, as it does at startup
@@ -375,7 +374,7 @@ export function createOracle(options: OracleOptions): Oracle {
     if (mark === "download_aborted") database.recordAborted(host, path, image);
   }
 
-  function performed(server: CheckedServer, call: FsCall, request: DiskRequest["kind"]): void {
+  function onFsCall(server: CheckedServer, call: FsCall, request: DiskRequest["kind"]): void {
     if (request === "drop_index" && call.call === "unlink" && runsKernel)
       database.checkIndexDeletion(
         server,
@@ -390,12 +389,12 @@ export function createOracle(options: OracleOptions): Oracle {
   /** Releases a server from its receipts and pending uploads at a path, after the image was removed. */
   function releasePath(host: string, path: string): void {
     ledger.releaseReports(host, path);
-    database.forget(host, path);
+    database.onDataLoss(host, path);
     admission.vanished(host, path);
   }
 
-  function forget(server: CheckedServer, path?: string): void {
-    all("forget")(server.host, path);
+  function onDataLoss(server: CheckedServer, path?: string): void {
+    all("onDataLoss")(server.host, path);
     trees.forget(server, path);
   }
 
@@ -425,10 +424,10 @@ export function createOracle(options: OracleOptions): Oracle {
     allowCorruptMessages() {
       mayBeCorrupt = true;
     },
-    started: all("started"),
-    clockSet: all("clockSet"),
-    disturbed: all("disturbed"),
-    performed: all("performed"),
+    onStart: all("onStart"),
+    onClockStep: all("onClockStep"),
+    onDiskFault: all("onDiskFault"),
+    onFsCall: all("onFsCall"),
     timeUntilExpiry: (servers) => Math.max(0, ...servers.map((server) => retention.timeUntilExpiry(server))),
     isCleaningHeld(servers) {
       return servers.some((server) => {
@@ -460,17 +459,17 @@ export function createOracle(options: OracleOptions): Oracle {
           );
       }
     },
-    stepped(host, server, event, effects) {
+    onStep(host, server, event, effects) {
       if (!runsKernel) return;
       // Take a fast path for datagrams without effects, which make up most events in an idle cluster.
-      const dispatch = event.kind === "datagram" && effects.length === 0 ? heard : stepped;
+      const dispatch =
+        event.kind === "datagram" && effects.length === 0 ? dispatchIdleDatagram : dispatchStep;
       dispatch({ host, server, event, effects, time: clock(), mayBeCorrupt, isHostile: isHostile(host) });
     },
-    said(server, mark, fields, { time, latest }) {
+    onTraceEvent(server, mark, fields, { time, latest }) {
       if (!runsKernel) return;
       const { host } = server;
-      const fieldOf = (name: string): string => String(fields[name] ?? "");
-      const [path, image, reason] = [fieldOf("path"), fieldOf("image"), fieldOf("reason")];
+      const { path, image, reason } = parseTraceEvent(mark, fields);
       const traceEvent = {
         host,
         server: serverDirectoryAt(server, path),
@@ -489,7 +488,7 @@ export function createOracle(options: OracleOptions): Oracle {
     reported: (upload, report, serverOf, wanted) =>
       clients.reported(upload, report, (host) => (isHostile(host) ? undefined : serverOf(host)), wanted),
     ended: (upload, ok) => clients.ended(upload, ok),
-    listed: (host, addresses) => all("listed")(host, addresses, clock()),
+    onPeerListChange: (host, addresses) => all("onPeerListChange")(host, addresses, clock()),
     damaged(server, file) {
       hasCorruptedFile = true;
       damage.recordFault(server.host, clock());
@@ -501,13 +500,13 @@ export function createOracle(options: OracleOptions): Oracle {
       trees.indexDamaged(server);
     },
     recordForeignDirectory: (server, path) => trees.recordForeignDirectory(server, path),
-    forget,
+    onDataLoss,
     replaced(server, from) {
       damage.recordFault(server.host, clock());
       if (from !== null) trees.copied(from, server.host); // this must precede the check of the cloned trees
-      forget(server);
+      onDataLoss(server);
       retention.diskReplaced(server);
-      if (from !== null) all("copied")(from, server.host);
+      if (from !== null) all("onDiskClone")(from, server.host);
     },
     check: (server) => trees.review(server, false),
     crashed(server) {

@@ -161,12 +161,12 @@ const IDLE_RULES: AccountingRules = {
 
 export function createAccountingChecker(): WhiteBoxChecker {
   return {
-    polled({ name }, state) {
+    onPoll({ name }, state) {
       const brokenRule = findBrokenRule(STEP_RULES, state);
       if (brokenRule !== undefined)
         throw new Violation("books_differ", `${name} has inconsistent accounting of its ${brokenRule}`);
     },
-    rests({ name }, state) {
+    checkQuiescent({ name }, state) {
       const brokenRule = findBrokenRule(IDLE_RULES, state);
       return brokenRule === undefined
         ? null

@@ -4,6 +4,7 @@ import type { Event } from "../../../kernel/boundary/event.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
+import { combineHandlers, parseTraceEvent } from "../dispatch.ts";
 import { createConfirmationChecker } from "./confirmations.ts";
 import { createAccountingChecker } from "./accounting.ts";
 import { createProblemCauseChecker } from "./problem-causes.ts";
@@ -45,13 +46,15 @@ const SERVERS_MAX = 20;
 const SETTLE_LIMIT_MICROS = 135 * SECOND;
 const SETTLE_STEP_MICROS = 3 * SECOND;
 
+type FinalCheck = "checkConverged" | "checkQuiescent";
+
 export type WhiteBoxCheckers = Required<
-  Pick<WhiteBoxChecker, "started" | "ending" | "stepped" | "reported">
+  Pick<WhiteBoxChecker, "onStart" | "onExit" | "onStep" | "onClientReport">
 > & {
   /**
    * Continues the run until the checkers find no violation on these servers, and fails if one persists for too long.
    */
-  settle(hosts: readonly Host[], when: "healed" | "rests"): void;
+  settle(hosts: readonly Host[], check: FinalCheck): void;
 };
 
 /** @param runsKernel  true if the servers run Ciruela's kernel */
@@ -62,54 +65,43 @@ export function createWhiteBoxCheckers(cluster: InspectedCluster, runsKernel: bo
   const checkers = isOn ? CHECKER_FACTORIES.map((create) => create(cluster, has)) : [];
   const polledAt = new Map<string, number>();
   const isChecked = ({ name }: Host): boolean => isOn && nodes.has(name) && !hostile.has(name);
+  const dispatchTraceEvent = combineHandlers(checkers, "onTraceEvent");
+  const dispatchStep = combineHandlers(checkers, "onStep");
+  const dispatchPoll = combineHandlers(checkers, "onPoll");
+  const dispatchExit = combineHandlers(checkers, "onExit");
 
-  function stepped(host: Host, event: Event, effects: readonly Effect[]): void {
+  function onStep(host: Host, event: Event, effects: readonly Effect[]): void {
     if (!isChecked(host) || (event.kind === "datagram" && effects.length === 0)) return;
-    for (const effect of effects) {
-      if (effect.kind !== "trace") continue;
-      const { mark, fields } = effect;
-      const fieldOf = (name: string): string => String(fields[name] ?? "");
-      const traceEvent = {
-        mark,
-        fields,
-        path: fieldOf("path"),
-        image: fieldOf("image"),
-        reason: fieldOf("reason"),
-      };
-      for (const checker of checkers) checker.said?.(host, traceEvent);
-    }
-    for (const checker of checkers) checker.stepped?.(host, event, effects);
+    for (const effect of effects)
+      if (effect.kind === "trace") dispatchTraceEvent(host, parseTraceEvent(effect.mark, effect.fields));
+    dispatchStep(host, event, effects);
     const now = world.timeline.now();
     if (event.kind !== "wake" || now - (polledAt.get(host.name) ?? 0) < 0.9 * SECOND) return;
     polledAt.set(host.name, now);
     const state = stateOf(host);
-    if (state !== null) for (const checker of checkers) checker.polled?.(host, state);
+    if (state !== null) dispatchPoll(host, state);
   }
 
-  function findViolation(hosts: readonly Host[], when: "healed" | "rests"): Error | undefined {
+  function findViolation(hosts: readonly Host[], check: FinalCheck): Error | undefined {
     return hosts.filter(isChecked).flatMap((host) => {
       const state = stateOf(host);
-      return state === null ? [] : checkers.flatMap((checker) => checker[when]?.(host, state) ?? []);
+      return state === null ? [] : checkers.flatMap((checker) => checker[check]?.(host, state) ?? []);
     })[0];
   }
 
   return {
-    stepped,
-    started(host) {
-      for (const checker of checkers) checker.started?.(host);
+    onStep,
+    onStart: combineHandlers(checkers, "onStart"),
+    onClientReport: combineHandlers(checkers, "onClientReport"),
+    onExit(host) {
+      if (isChecked(host)) dispatchExit(host);
     },
-    ending(host) {
-      if (isChecked(host)) for (const checker of checkers) checker.ending?.(host);
-    },
-    reported(client, report) {
-      for (const checker of checkers) checker.reported?.(client, report);
-    },
-    settle(hosts, when) {
+    settle(hosts, check) {
       const until = world.timeline.now() + SETTLE_LIMIT_MICROS;
       for (
-        let violation = findViolation(hosts, when);
+        let violation = findViolation(hosts, check);
         violation !== undefined;
-        violation = findViolation(hosts, when)
+        violation = findViolation(hosts, check)
       ) {
         if (world.timeline.now() >= until) throw violation;
         world.runUntil(world.timeline.now() + SETTLE_STEP_MICROS);

@@ -8,11 +8,11 @@
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
-import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { utf8Decode } from "../../../kernel/core/base/text.ts";
 import type { Content } from "../../world/disk/content/generated-trees.ts";
+import type { LoggedTraceEvent } from "../dispatch.ts";
 import type { LedgerVersion } from "../black-box/upload-ledger.ts";
 import type { Oracle, CheckedServer, Violation } from "../black-box/oracle.ts";
 import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
@@ -26,34 +26,25 @@ import type { World } from "../../world/hosts/world.ts";
  */
 export type WhiteBoxChecker = Partial<{
   /** Called when a server or client process starts. */
-  started(host: Host): void;
+  onStart(host: Host): void;
   /** Called just before a server process exits. */
-  ending(host: Host): void;
+  onExit(host: Host): void;
   /** Called after a server has handled an event and returned its effects. */
-  stepped(host: Host, event: Event, effects: readonly Effect[]): void;
-  /** Called for each trace event that a server logs, before `stepped` is called for the same step. */
-  said(host: Host, event: LoggedTraceEvent): void;
+  onStep(host: Host, event: Event, effects: readonly Effect[]): void;
+  /** Called for each trace event that a server logs, before `onStep` is called for the same step. */
+  onTraceEvent(host: Host, event: LoggedTraceEvent): void;
   /** Called about once a second for each server that has finished recovery. */
-  polled(host: Host, state: NodeState): void;
+  onPoll(host: Host, state: NodeState): void;
   /** Called for each report that a client makes to its user. */
-  reported(client: ClientSpec, report: UploaderReport): void;
+  onClientReport(client: ClientSpec, report: UploaderReport): void;
   /**
    * Called after the faults have ended and the servers have converged. A returned violation fails the run only if it
    * persists.
    */
-  healed(host: Host, state: NodeState): Violation | null;
-  /** Like `healed`, but called only once the cluster is also quiescent. */
-  rests(host: Host, state: NodeState): Violation | null;
+  checkConverged(host: Host, state: NodeState): Violation | null;
+  /** Like `checkConverged`, but called only once the cluster is also quiescent. */
+  checkQuiescent(host: Host, state: NodeState): Violation | null;
 }>;
-
-/** A trace event. `path`, `image` and `reason` are copied from `fields`, and are empty if it does not have them. */
-export type LoggedTraceEvent = {
-  readonly mark: string;
-  readonly fields: TraceFields;
-  readonly path: string;
-  readonly image: string;
-  readonly reason: string;
-};
 
 /** The parts of the cluster that white-box checkers can inspect. */
 export type InspectedCluster = {

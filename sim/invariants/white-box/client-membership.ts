@@ -102,7 +102,7 @@ export function createMembershipChecker(cluster: InspectedCluster, has: HasFault
   }
 
   return {
-    said(host, { mark, fields, path }) {
+    onTraceEvent(host, { mark, fields, path }) {
       if (mark !== "upload_accepted" || typeof fields["client"] !== "string") return;
       const { gossip } = host.inspect() as NodeState;
       const directory = `/${keyOf(path as VPath)}` as VPath;
@@ -114,13 +114,13 @@ export function createMembershipChecker(cluster: InspectedCluster, has: HasFault
       const earlier = byClient.get(client) ?? peers;
       named.set(host.name, byClient.set(client, new Set([...peers].filter((each) => earlier.has(each)))));
     },
-    stepped(host, event) {
+    onStep(host, event) {
       if (event.kind !== "peers_resolved") return;
       for (const peers of named.get(host.name)?.values() ?? [])
         for (const address of peers)
           if (!event.peers.some((peer) => peer.address === address)) peers.delete(address);
     },
-    reported(client, report) {
+    onClientReport(client, report) {
       const add = (sets: Map<string, Set<string>>, address: string): void =>
         void sets.set(client.name, (sets.get(client.name) ?? new Set<string>()).add(address));
       // Servers that leave together are reported one at a time, so defer the check until the next report of another

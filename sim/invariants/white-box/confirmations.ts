@@ -100,7 +100,7 @@ export function createConfirmationChecker(
   });
 
   return {
-    started({ name }) {
+    onStart({ name }) {
       const checkedServer = checkedServers.get(name);
       if (checkedServer === undefined) return;
       // Skip servers whose recovery may miss part of a failing disk, or may finish a removal later.
@@ -109,10 +109,10 @@ export function createConfirmationChecker(
       const emptyPaths = new Set(paths.filter((path) => treeAt(checkedServer, path) === null));
       states.set(name, { emptyPaths, indexRequests: new Map() });
     },
-    said({ name }, { mark, path }) {
+    onTraceEvent({ name }, { mark, path }) {
       if (mark === "download_done") states.get(name)?.emptyPaths.delete(path);
     },
-    stepped(host, event, effects) {
+    onStep(host, event, effects) {
       const state = states.get(host.name);
       if (state === undefined) return;
       const request = event.kind === "frame" && isShort(event.bytes) ? readFrame(event.bytes) : null;
@@ -126,7 +126,7 @@ export function createConfirmationChecker(
         if (frame !== null) checkSentFrame(host, state, effect.conn, frame);
       }
     },
-    polled({ name }, state) {
+    onPoll({ name }, state) {
       for (const path of states.get(name)?.emptyPaths ?? []) {
         const { committed, promised } = catalogImagesAt(state, path);
         if (committed !== null && promised === null && isEmptyPath(name, path))
@@ -136,7 +136,7 @@ export function createConfirmationChecker(
           );
       }
     },
-    reported({ name }, report) {
+    onClientReport({ name }, report) {
       if (report.type !== "confirmed") return;
       const server = world.network.endpointAt(report.host)?.name;
       const isByReceipt =

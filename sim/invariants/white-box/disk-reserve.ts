@@ -104,7 +104,7 @@ export function createDiskReserveChecker(cluster: InspectedCluster, has: HasFaul
   }
 
   return {
-    started({ name }) {
+    onStart({ name }) {
       disks.set(name, {
         looks: 0,
         freeBytes: Infinity,
@@ -115,7 +115,7 @@ export function createDiskReserveChecker(cluster: InspectedCluster, has: HasFaul
         downloads: new Map(),
       });
     },
-    stepped({ name }, event) {
+    onStep({ name }, event) {
       const disk = disks.get(name);
       if (event.kind !== "space" || disk === undefined) return;
       const freeByVolume = event.places.map(({ root, freeBytes }) =>
@@ -134,7 +134,7 @@ export function createDiskReserveChecker(cluster: InspectedCluster, has: HasFaul
         download.freeMin = Math.min(download.freeMin, disk.freeBytes);
       }
     },
-    said(host, { mark, path, image, reason }) {
+    onTraceEvent(host, { mark, path, image, reason }) {
       const { name } = host;
       const disk = disks.get(name);
       if (disk === undefined) return;

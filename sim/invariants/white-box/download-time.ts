@@ -75,8 +75,8 @@ export function createDownloadTimeChecker(cluster: InspectedCluster): WhiteBoxCh
   }
 
   return {
-    started: ({ name }) => void running.delete(name),
-    said({ name }, { mark, path, image }) {
+    onStart: ({ name }) => void running.delete(name),
+    onTraceEvent({ name }, { mark, path, image }) {
       if (mark === "download_started")
         running.set(name, {
           bytes: contentBytes(contentAt(cluster, path, image)),
@@ -86,6 +86,6 @@ export function createDownloadTimeChecker(cluster: InspectedCluster): WhiteBoxCh
       checkDuration(name);
       running.delete(name);
     },
-    polled: ({ name }) => checkDuration(name),
+    onPoll: ({ name }) => checkDuration(name),
   };
 }

@@ -175,7 +175,7 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
 
   return {
     // A server may abort an upload in the step that accepts it. The reason for that abort is checked separately.
-    stepped(host, _, effects) {
+    onStep(host, _, effects) {
       const accepted = new Map<string, string>();
       for (const effect of effects) {
         if (effect.kind !== "trace") continue;
@@ -190,7 +190,7 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
             `${host.name} accepted an image for ${path}, but neither has it nor is downloading it`,
           );
     },
-    said({ name }, { mark, path, image, reason }) {
+    onTraceEvent({ name }, { mark, path, image, reason }) {
       const [location, now] = [`${name} ${path}`, world.timeline.now()];
       if (mark === "download_started") startedAt.set(location, now);
       if (mark !== "download_aborted") return;
@@ -202,7 +202,7 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
         );
     },
     // If all servers respond, a client that cannot supply the data must get its result promptly.
-    polled({ name }, state) {
+    onPoll({ name }, state) {
       if (!isResponsive) return;
       for (const { path, pending, phase } of state.downloads.running.values()) {
         const since = Math.max(startedAt.get(`${name} ${path}`) ?? Infinity, lastRestartAt);
@@ -220,7 +220,7 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
       }
     },
     // A client with `--confirm` polls each server at least twice a minute, so it must have exited by now.
-    rests() {
+    checkQuiescent() {
       if (has("*", ...UNCONFIRMABLE_CAUSES)) return null;
       const waiting = [...cluster.clients.values()].find(
         ({ name, upload: { path, confirm } }) =>
@@ -236,7 +236,7 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
         `${waiting.name} is still waiting, although every server can confirm its image`,
       );
     },
-    reported(client, report) {
+    onClientReport(client, report) {
       if (!hasUniqueIdentities) return;
       const none = {
         rejections: new Map(),

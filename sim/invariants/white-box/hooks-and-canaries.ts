@@ -118,11 +118,11 @@ export function createReleaseChecker(cluster: InspectedCluster, has: HasFault): 
   }
 
   return {
-    started({ name }) {
+    onStart({ name }) {
       for (const key of replaced.keys()) if (key.startsWith(`${name} `)) replaced.delete(key);
       for (const key of startedHooks) if (key.startsWith(`${name} `)) startedHooks.delete(key);
     },
-    said(host, { mark, fields, path, image }) {
+    onTraceEvent(host, { mark, fields, path, image }) {
       const location = `${host.name} ${path}`;
       if (FAILURE_EVENTS.includes(mark)) failed.add(`${location} ${image}`);
       if (mark === "hook_failed") startedHooks.delete(`${location} ${image}`);
@@ -135,7 +135,7 @@ export function createReleaseChecker(cluster: InspectedCluster, has: HasFault): 
       const server = [...nodes.values()].find(({ machine }) => machine === fields["machine"])?.name ?? "";
       blamed.push({ server, path, image });
     },
-    stepped(host, event, effects) {
+    onStep(host, event, effects) {
       const ended = event.kind === "hook_done" ? running.get(`${host.name} ${event.op}`) : undefined;
       if (event.kind === "hook_done" && ended?.event === "after" && event.end.kind === "ok")
         passed.add(`${host.name} ${ended.place.path} ${ended.image}`);

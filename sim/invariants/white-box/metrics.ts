@@ -18,10 +18,10 @@ import {
   DISK_FAULT_CAUSES,
   FALSE_MESSAGE_CAUSES,
   readStatusPage,
-  type LoggedTraceEvent,
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import type { LoggedTraceEvent } from "../dispatch.ts";
 
 /** Bytes fetched and linked by the downloads that one process has completed. */
 type TransferTotals = { fetched: number; linked: number };
@@ -121,8 +121,8 @@ export function createMetricsChecker(cluster: InspectedCluster, has: HasFault): 
   }
 
   return {
-    started: ({ name }) => void totals.set(name, { fetched: 0, linked: 0 }),
-    ending(host) {
+    onStart: ({ name }) => void totals.set(name, { fetched: 0, linked: 0 }),
+    onExit(host) {
       if (host.station.state === "closed") return; // recovery has not finished
       historyAtExit.delete(host.name);
       // A commit may have finished on disk while its result is still waiting for the server's next tick.
@@ -132,7 +132,7 @@ export function createMetricsChecker(cluster: InspectedCluster, has: HasFault): 
       if (host.requests().size === 0 && !has(host.name, ...DISK_FAULT_CAUSES, "reload"))
         historyAtExit.set(host.name, serialisedHistoriesOf(host));
     },
-    said(host, event) {
+    onTraceEvent(host, event) {
       const { mark, fields } = event;
       checkFetchedBytes(host, event);
       const own = totals.get(host.name);
@@ -151,7 +151,7 @@ export function createMetricsChecker(cluster: InspectedCluster, has: HasFault): 
           `${host.name} reports different versions or signatures of ${path} after a restart`,
         );
     },
-    rests(host) {
+    checkQuiescent(host) {
       const path = findWrongHookResult(host);
       if (path !== undefined)
         return new Violation("wrong_history", `${host.name} reports the wrong hook result for ${path}`);

@@ -234,7 +234,7 @@ export function createProblemCauseChecker(cluster: InspectedCluster, has: HasFau
   }
 
   return {
-    started: ({ name }) =>
+    onStart: ({ name }) =>
       void processes.set(name, {
         errorMs: null,
         isUp: false,
@@ -242,7 +242,7 @@ export function createProblemCauseChecker(cluster: InspectedCluster, has: HasFau
         failing: new Set(),
         since: new Map(),
       }),
-    said({ name }, { mark, fields, path, image }) {
+    onTraceEvent({ name }, { mark, fields, path, image }) {
       const process = processes.get(name);
       const detected = process?.detected;
       if (mark === "recovered" && process !== undefined) process.isUp = true;
@@ -274,7 +274,7 @@ export function createProblemCauseChecker(cluster: InspectedCluster, has: HasFau
           `${name} reports a problem that has no cause, ${about}: ${fields["what"]}`,
         );
     },
-    polled(host, state) {
+    onPoll(host, state) {
       const server = serverOf(host);
       if (server === null) return;
       const { life: process } = server;
@@ -292,7 +292,7 @@ export function createProblemCauseChecker(cluster: InspectedCluster, has: HasFau
           );
       }
     },
-    healed(host, state) {
+    checkConverged(host, state) {
       const server = serverOf(host);
       const staleProblem = problemsOf(state).find(
         (about) => server !== null && ruleFor(about).mayPersist?.(server, about) !== true,

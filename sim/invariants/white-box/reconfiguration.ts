@@ -137,7 +137,7 @@ export function createReconfigurationChecker(cluster: InspectedCluster, has: Has
   }
 
   return {
-    stepped(host, event, effects) {
+    onStep(host, event, effects) {
       const own = receivedConfigs.get(host.name);
       if (own === undefined) return;
       if (event.kind === "conn_open" && event.proof?.by === "user") own.users.add(event.conn);
@@ -152,7 +152,7 @@ export function createReconfigurationChecker(cluster: InspectedCluster, has: Has
       const isClosed = nodes.get(host.name)?.security?.mode === "closed";
       if (own.isLocked && own.root !== undefined && isClosed) checkReadsDenied(host, own, event, effects);
     },
-    started({ name }) {
+    onStart({ name }) {
       const { directories = [], settings } = nodes.get(name) ?? {};
       const isLocked = settings?.enforceDownloadKeys.includes(SITE_KEY) === true;
       receivedConfigs.set(name, {
@@ -168,7 +168,7 @@ export function createReconfigurationChecker(cluster: InspectedCluster, has: Has
         new Map(Array.from(nodes, ([server, spec]) => [server, { spec, wall: wallOf(server) }])),
       );
     },
-    said(host, { mark, fields, path, image, reason }) {
+    onTraceEvent(host, { mark, fields, path, image, reason }) {
       if (!mark.startsWith("upload_")) return;
       const timestamp = Number(fields["timestamp"]);
       const signers = signersOf(cluster, path, image);

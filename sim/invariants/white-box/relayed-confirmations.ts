@@ -34,7 +34,7 @@ export function createRelayedConfirmChecker(cluster: InspectedCluster): WhiteBox
   }
 
   return {
-    polled() {
+    onPoll() {
       const servers = [...nodes.keys()];
       for (const { name, upload } of clients.values()) {
         const isConfirmable =

@@ -135,7 +135,7 @@ export function createRetentionChecker(cluster: InspectedCluster, has: HasFault)
   }
 
   return {
-    started({ name }) {
+    onStart({ name }) {
       const retained = servers.get(name)?.retained ?? new Map<string, TrackedVersion>();
       for (const each of retained.values()) if (each.record === "dropped") each.record = "asked";
       const limit = nodes.get(name)?.settings?.everywhere.keepVersions ?? 0;
@@ -150,13 +150,13 @@ export function createRetentionChecker(cluster: InspectedCluster, has: HasFault)
           ended: [],
         });
     },
-    said({ name }, { mark, image }) {
+    onTraceEvent({ name }, { mark, image }) {
       const server = servers.get(name);
       if (server === undefined) return;
       if (mark === "recovered" || mark === "directory_added") server.ended = null;
       else if (/^download_(done|aborted|superseded)$/.test(mark)) server.ended?.push(image);
     },
-    stepped(host, event, effects) {
+    onStep(host, event, effects) {
       const server = servers.get(host.name);
       if (server === undefined) return;
       if (event.kind === "config_changed" && event.settings !== undefined) {
@@ -192,7 +192,7 @@ export function createRetentionChecker(cluster: InspectedCluster, has: HasFault)
       for (const retained of dropped) checkVersionDrop(host, server, retained);
       if (server.ended?.length !== 0) server.ended = [];
     },
-    polled(host) {
+    onPoll(host) {
       const lost = mayAutoClean ? undefined : findMissingVersion(host);
       if (lost !== undefined)
         throw new Violation(

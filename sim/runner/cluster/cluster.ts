@@ -207,27 +207,27 @@ export function createCluster(
         coverage.performed(host.name, call, request, op);
         triggers.performed(host.name, call.call, request);
         const checkedServer = checkedServers.get(host.name);
-        if (checkedServer !== undefined) oracle.performed(checkedServer, call, request);
+        if (checkedServer !== undefined) oracle.onFsCall(checkedServer, call, request);
         if (call.call === "write" && DOWNLOAD_WRITE_REQUESTS.includes(request))
           stallChecker.recordProgress(host.name);
       },
       started(host) {
         stallChecker.started(host.name);
-        whiteBox.started(host);
+        whiteBox.onStart(host);
         clusterAuth.started(host.name, nodes.get(host.name)?.security ?? OPEN_SECURITY, world.timeline.now());
         withDeletedImages.delete(host.name); // recovery detects the deleted images
-        oracle.started(host.name, world.timeline.now(), checkedServers.get(host.name));
+        oracle.onStart(host.name, world.timeline.now(), checkedServers.get(host.name));
       },
       stepped(host, rawEvent, rawEffects) {
         const { event, effects } = unwrapEncrypted(host, { event: rawEvent, effects: rawEffects });
-        oracle.stepped(host.name, checkedServers.get(host.name), event, effects);
-        whiteBox.stepped(host, event, effects);
+        oracle.onStep(host.name, checkedServers.get(host.name), event, effects);
+        whiteBox.onStep(host, event, effects);
         if (nodes.has(host.name)) customChecker?.stepped();
         if (event.kind !== "datagram" || effects.length > 0) readers.stepped(cluster, host, event);
       },
       ending(host) {
         if (protocol.speaks) recordHistoryAtExit(cluster, host);
-        whiteBox.ending(host);
+        whiteBox.onExit(host);
       },
       settled(host, mode) {
         const spec = nodes.get(host.name);
@@ -263,7 +263,7 @@ export function createCluster(
           time: world.timeline.now(),
           latest: host.clock.now().wall + FUTURE_SIGNATURE_MAX_MS,
         };
-        if (checkedServer !== undefined) oracle.said(checkedServer, mark, fields, eventTime);
+        if (checkedServer !== undefined) oracle.onTraceEvent(checkedServer, mark, fields, eventTime);
         if (mark === "download_superseded" || mark === "download_aborted")
           for (const [client, { image }] of logObserver.signed)
             if (image === fields["image"]) abandonedClients.add(client);
@@ -279,7 +279,7 @@ export function createCluster(
       reported(host, report) {
         logObserver.reported(cluster, host, report);
         const client = clients.get(host.name);
-        if (client !== undefined) whiteBox.reported(client, report);
+        if (client !== undefined) whiteBox.onClientReport(client, report);
       },
       stopped(host) {
         if (!nodes.has(host.name)) return readers.stopped(cluster, host);

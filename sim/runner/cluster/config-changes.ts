@@ -35,7 +35,7 @@ export function setPeers(cluster: SimulatedCluster, name: string, listed: NodeSp
   if (!cluster.peerFiles.has(name)) cluster.peerFiles.set(name, spec.peers);
   cluster.nodes.set(name, { ...spec, peers });
   const addresses = peers.map(({ address }) => address);
-  cluster.oracle.listed(name, addresses);
+  cluster.oracle.onPeerListChange(name, addresses);
   const errors =
     peers.length < listed.length ? [{ name: UNRESOLVABLE_NAME, what: "the name leads to no address" }] : [];
   cluster.world.host(name)?.feed({ kind: "peers_resolved", peers, troubles: errors });

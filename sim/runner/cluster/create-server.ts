@@ -66,7 +66,7 @@ export function addNode(
     security: scriptedSecurityOf(cluster.securityChanges, name, overrides?.old === true),
   };
   cluster.nodes.set(name, spec);
-  cluster.oracle.listed(name, peers.map(addressOf));
+  cluster.oracle.onPeerListChange(name, peers.map(addressOf));
   const host = world.addHost({
     name,
     address: addressOf(name),

@@ -17,7 +17,7 @@ export type InjectedDiskError = {
 type Cluster = {
   readonly faults: ReadonlyMap<string, readonly InjectedDiskError[]>;
   readonly coverage: FaultCoverage;
-  readonly oracle: Pick<Oracle, "disturbed">;
+  readonly oracle: Pick<Oracle, "onDiskFault">;
 };
 
 export function installDiskErrorHook(cluster: Cluster, host: Host): void {
@@ -31,7 +31,7 @@ export function installDiskErrorHook(cluster: Cluster, host: Host): void {
     if (fault === undefined) return null;
     fault.left -= 1;
     cluster.coverage.hit(fault.code, host);
-    cluster.oracle.disturbed(host.name);
+    cluster.oracle.onDiskFault(host.name);
     const rareEvent = rareEventOf(call, fault.code);
     if (rareEvent !== null) cluster.coverage.countRareEvent(rareEvent);
     return fault.code;

@@ -72,7 +72,7 @@ function notifyResolvedPeers(cluster: SimulatedCluster, host: Host, list: PeerLi
   if (spec === undefined || update === null) return;
   if (!cluster.peerFiles.has(host.name)) cluster.peerFiles.set(host.name, spec.peers);
   cluster.nodes.set(host.name, { ...spec, peers: update.peers });
-  cluster.oracle.listed(
+  cluster.oracle.onPeerListChange(
     host.name,
     update.peers.map(({ address }) => address),
   );

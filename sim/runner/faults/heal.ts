@@ -39,7 +39,7 @@ export function healCluster(cluster: SimulatedCluster): void {
     const error = host.clock.errorMs();
     if (Math.abs(error) > CLOCK_ERROR_MS_MAX) {
       host.clock.stepWall(-error);
-      cluster.oracle.clockSet(name, -error, world.timeline.now());
+      cluster.oracle.onClockStep(name, -error, world.timeline.now());
     }
     if (cluster.withDeletedImages.has(name)) host.crash("kept"); // a restart makes the server detect its deleted images
     host.start();

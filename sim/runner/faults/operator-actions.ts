@@ -171,7 +171,7 @@ export function restoreFreeSpace(cluster: SimulatedCluster, host: Host): void {
 function reportFreeSpace(cluster: SimulatedCluster, host: Host): void {
   const volumes = cluster.nodes.get(host.name)?.space ?? [];
   if (volumes.length === 0) return;
-  if (!cluster.healed) cluster.oracle.disturbed(host.name); // low disk space is a valid reason to reject an upload
+  if (!cluster.healed) cluster.oracle.onDiskFault(host.name); // low disk space is a valid reason to reject an upload
   const frozen = host.isFrozen() ? ({ isFrozen: true } as const) : {};
   host.feed({ kind: "space", places: volumes.map((volume) => ({ ...volume, ...frozen })) });
   cluster.world.timeline.after(SPACE_POLL_MICROS, () => reportFreeSpace(cluster, host));

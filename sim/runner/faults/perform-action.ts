@@ -139,7 +139,7 @@ export function performAction(
       if (Math.abs(verb.step) >= YEAR_MICROS) coverage.countRareEvent("clock_stepped_years");
       else if (Math.abs(verb.step) >= HOUR_MICROS) coverage.countRareEvent("clock_stepped_hours");
       cluster.clockSteppedAt.set(host.name, world.timeline.now());
-      cluster.oracle.clockSet(host.name, Math.round(verb.step / MILLISECOND), world.timeline.now());
+      cluster.oracle.onClockStep(host.name, Math.round(verb.step / MILLISECOND), world.timeline.now());
       host.clock.stepWall(Math.round(verb.step / MILLISECOND));
       host.clock.setDrift(verb.drift);
       return true;
@@ -163,7 +163,7 @@ export function performAction(
     }
     case "lose":
       recordHit();
-      cluster.oracle.disturbed(host.name);
+      cluster.oracle.onDiskFault(host.name);
       host.disk.loseWrites(verb.isTold);
       return true;
     case "rot":
@@ -295,7 +295,7 @@ export function leaveCluster(cluster: SimulatedCluster, host: Host): boolean {
   if (server === undefined || left.has(host.name)) return false;
   cluster.coverage.hit("leave", host);
   left.add(host.name);
-  oracle.forget(server);
+  oracle.onDataLoss(server);
   host.crash("kept");
   for (const { name, peers } of nodes.values()) {
     if (peers.some((peer) => peer.name === host.name)) {
@@ -383,7 +383,7 @@ function deleteImage(cluster: SimulatedCluster, host: Host, path: string): boole
   cluster.coverage.hit("remove", host);
   cluster.withDeletedImages.add(host.name);
   cluster.hasDataLoss = true;
-  cluster.oracle.forget(server, path);
+  cluster.oracle.onDataLoss(server, path);
   return true;
 }
 

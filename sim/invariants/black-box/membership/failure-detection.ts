@@ -9,7 +9,7 @@ import { cborFieldOf, readCborItem } from "../network/frame-decoder.ts";
 import type { Checker } from "../checker.ts";
 import { Violation } from "../violation.ts";
 
-export type FailureDetectionChecker = Checker<"started" | "listed" | "stepped" | "said">;
+export type FailureDetectionChecker = Checker<"onStart" | "onPeerListChange" | "onStep" | "onTraceEvent">;
 
 type PeerObservations = {
   /** For each listed address, the time at which it was listed or the process started, whichever is later. */
@@ -75,19 +75,19 @@ export function createFailureDetectionChecker(): FailureDetectionChecker {
   }
 
   return {
-    started(host, time) {
+    onStart(host, time) {
       const { since } = stateOf(host);
       servers.delete(host);
       const fresh = stateOf(host);
       for (const address of since.keys()) fresh.since.set(address, time);
       fresh.lastStep = time;
     },
-    listed(host, addresses, time) {
+    onPeerListChange(host, addresses, time) {
       const { since } = stateOf(host);
       for (const address of since.keys()) if (!addresses.includes(address)) since.delete(address);
       for (const address of addresses) if (!since.has(address)) since.set(address, time);
     },
-    stepped({ host, event, effects, time, mayBeCorrupt, isHostile }) {
+    onStep({ host, event, effects, time, mayBeCorrupt, isHostile }) {
       const isUntrusted = mayBeCorrupt || isHostile;
       const state = stateOf(host);
       for (const effect of effects) {
@@ -125,7 +125,7 @@ export function createFailureDetectionChecker(): FailureDetectionChecker {
           );
       }
     },
-    said({ host, mark, fields, time, mayBeCorrupt }) {
+    onTraceEvent({ host, mark, fields, time, mayBeCorrupt }) {
       const [about, what] = [String(fields["about"] ?? ""), String(fields["what"] ?? "")];
       const state = stateOf(host);
       if (about === NETWORK_SUBJECT && mark === "problem" && !what.includes(UDP_ONLY_TEXT)) {

@@ -46,7 +46,7 @@ export function findPeerViewError(
   return missing === undefined ? null : `${own.host} does not know ${missing.host}`;
 }
 
-export type MachineIdChecker = Checker<"started" | "stepped" | "heard" | "said">;
+export type MachineIdChecker = Checker<"onStart" | "onStep" | "onIdleDatagram" | "onTraceEvent">;
 
 /** Byte range of the machine ID in a packet. It directly follows the name of the first field. */
 const MACHINE_ID_START = 13;
@@ -62,12 +62,12 @@ export function createMachineIdChecker(): MachineIdChecker {
   }
 
   return {
-    started(host) {
+    onStart(host) {
       loggedChanges.delete(host);
     },
-    stepped: onStep,
-    heard: onStep,
-    said({ host, mark, fields: { address, before, machine }, mayBeCorrupt }) {
+    onStep,
+    onIdleDatagram: onStep,
+    onTraceEvent({ host, mark, fields: { address, before, machine }, mayBeCorrupt }) {
       if (mark !== "peer_id_changed" || mayBeCorrupt) return;
       const changes = loggedChanges.get(host) ?? new Map<string, Set<string>>();
       loggedChanges.set(host, changes);

@@ -10,7 +10,7 @@ import { Violation } from "../violation.ts";
 /** Bandwidth limits in bytes per second. Null means unlimited. */
 export type BandwidthLimits = { readonly uploadRate: number | null; readonly downloadRate: number | null };
 
-export type BandwidthChecker = Checker<"started" | "stepped">;
+export type BandwidthChecker = Checker<"onStart" | "onStep">;
 
 type Transfer = { readonly time: number; readonly bytes: number };
 type HostTransfers = {
@@ -56,8 +56,8 @@ export function createBandwidthChecker(
   }
 
   return {
-    started: (host) => void all.delete(host),
-    stepped({ host, event, effects, time, isHostile }) {
+    onStart: (host) => void all.delete(host),
+    onStep({ host, event, effects, time, isHostile }) {
       const rates = isHostile ? undefined : ratesOf(host);
       if (rates === undefined || (rates.uploadRate === null && rates.downloadRate === null)) return;
       const { uploadRate, downloadRate } = rates;

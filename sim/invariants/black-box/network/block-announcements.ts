@@ -8,7 +8,7 @@ import { cborFieldOf, type DecodedCbor, readFrame } from "./frame-decoder.ts";
 import type { Checker } from "../checker.ts";
 import { Violation } from "../violation.ts";
 
-export type AnnouncementChecker = Checker<"started" | "stepped">;
+export type AnnouncementChecker = Checker<"onStart" | "onStep">;
 
 /**
  * Progress of one download: the number of stored blocks, and the blocks announced to each subscriber, by connection.
@@ -40,8 +40,8 @@ export function createAnnouncementChecker(): AnnouncementChecker {
   }
 
   return {
-    started: (host) => void hosts.delete(host),
-    stepped({ host, event, effects, mayBeCorrupt, isHostile }) {
+    onStart: (host) => void hosts.delete(host),
+    onStep({ host, event, effects, mayBeCorrupt, isHostile }) {
       const isUntrusted = mayBeCorrupt || isHostile;
       const downloads = downloadsOf(host);
       if (event.kind === "disk_done") {

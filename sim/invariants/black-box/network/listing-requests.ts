@@ -10,7 +10,7 @@ import { toHex } from "../../../../kernel/core/base/text.ts";
 import { cborFieldOf, type DecodedCbor, readCborItem } from "./frame-decoder.ts";
 import type { Checker } from "../checker.ts";
 
-export type ListingRequestChecker = Checker<"started" | "stepped"> & {
+export type ListingRequestChecker = Checker<"onStart" | "onStep"> & {
   /**
    * Returns the digest that a server last gossiped for a base directory, or null if its recent packets contain none.
    */
@@ -61,8 +61,8 @@ export function createListingRequestChecker(): ListingRequestChecker {
   }
 
   return {
-    started: (host) => void sentPackets.delete(host),
-    stepped({ host, event, effects, time }) {
+    onStart: (host) => void sentPackets.delete(host),
+    onStep({ host, event, effects, time }) {
       if (event.kind === "datagram") checkRequests(host, event.bytes, effects);
       recordPackets(host, effects, time);
     },

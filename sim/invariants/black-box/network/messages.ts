@@ -22,7 +22,7 @@ import type { UploadLedger } from "../upload-ledger.ts";
 import { checkDuplicateBlockRequests, type SentFrame } from "./block-deduplication.ts";
 import { Violation } from "../violation.ts";
 
-export type MessageChecker = Checker<"listed" | "started" | "stepped"> & {
+export type MessageChecker = Checker<"onPeerListChange" | "onStart" | "onStep"> & {
   /** Returns true if a server has sent blocks from a tree that a fault substituted for the image at this path. */
   hasSentReplaced(path: string): boolean;
   /** Returns the number of datagrams that a server has sent so far. */
@@ -306,19 +306,19 @@ export function createMessageChecker({
   }
 
   return {
-    listed(host, addresses) {
+    onPeerListChange(host, addresses) {
       const list = peerLists.get(host) ?? new Set();
       for (const address of addresses) list.add(address);
       peerLists.set(host, list);
     },
-    started(host) {
+    onStart(host) {
       const traffic = trafficByHost.get(host);
       if (traffic === undefined) return;
       traffic.connections.clear();
       traffic.failedAt.clear();
       traffic.dials = [];
     },
-    stepped({ host, event, effects, time, mayBeCorrupt }) {
+    onStep({ host, event, effects, time, mayBeCorrupt }) {
       const traffic = trafficOf(host);
       recordEvent(traffic, event, time, mayBeCorrupt);
       const list = effects.length === 0 ? undefined : peerLists.get(host);

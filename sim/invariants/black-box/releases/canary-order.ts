@@ -4,7 +4,7 @@ import type { UploadLedger } from "../upload-ledger.ts";
 import type { PublishedTreeChecker } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
 
-export type CanaryOrderChecker = Checker<"said"> & {
+export type CanaryOrderChecker = Checker<"onTraceEvent"> & {
   /** Registers the canary plan of an upload. `steps` lists the server names of each step. */
   expect(upload: number, steps: readonly (readonly string[])[], isFirst: boolean): void;
   /**
@@ -45,7 +45,7 @@ export function createCanaryOrderChecker(
     },
     hasAbandoned: (host, path, image) => abandoned.has(`${host} ${path} ${image}`),
     hasAnyAbandoned: () => abandoned.size > 0,
-    said({ host, mark, path, image }) {
+    onTraceEvent({ host, mark, path, image }) {
       if (mark === "canary_failed" && ledger.uploadsOf(path, image).every(({ id }) => firstVersions.has(id)))
         abandoned.add(`${host} ${path} ${image}`);
       if (mark !== "download_done") return;

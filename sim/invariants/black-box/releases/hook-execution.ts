@@ -28,7 +28,7 @@ import {
 } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
 
-export type HookChecker = Checker<"shows" | "said" | "started" | "stepped" | "forget"> & {
+export type HookChecker = Checker<"onTreeChange" | "onTraceEvent" | "onStart" | "onStep" | "onDataLoss"> & {
   /** Checks a hook that is starting. Returns the contents of the files that it sees in the directory. */
   onHookStart(server: CheckedServer, run: HookRun): ReadonlyMap<string, Uint8Array>;
   /** Records that a hook has exited or timed out. */
@@ -187,7 +187,7 @@ export function createHookChecker(
       if (now?.image === image)
         present.set(location, { image, after: now.after === "over" ? "over" : "ended" });
     },
-    shows(server, path, ids, afterPowerCut) {
+    onTreeChange(server, path, ids, afterPowerCut) {
       const { host, hooks } = server;
       const image = imageOf(ids);
       const location = locationKey(host, path);
@@ -218,7 +218,7 @@ export function createHookChecker(
       return now?.image === image && now.after === "due" && !signaturesAtFailure.has(locationKey(host, path));
     },
     // Signing an image again makes its failed `after` hook due once more.
-    said({ host, server, mark, fields, path, image }) {
+    onTraceEvent({ host, server, mark, fields, path, image }) {
       const location = locationKey(host, path);
       if (mark !== "upload_accepted" || present.get(location)?.image !== image || server.isChanged) return;
       const times = ledger.uploadsOf(path, image).map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0);
@@ -228,7 +228,7 @@ export function createHookChecker(
       if (signaturesAtFailure.has(location) && isNewerSignature && !hasDiskFault(host))
         present.set(location, { image, after: "due" });
     },
-    started(host) {
+    onStart(host) {
       pendingWrites.delete(host);
       for (const [location, now] of present)
         if (location.startsWith(`${host} `) && signaturesAtFailure.delete(location) && now.after === "due")
@@ -254,7 +254,7 @@ export function createHookChecker(
           present.set(location, { image, after: "unknown" });
       }
     },
-    stepped({ host, event, effects }) {
+    onStep({ host, event, effects }) {
       const own = pendingWrites.get(host) ?? new Map<number, HookStateWrite>();
       pendingWrites.set(host, own);
       if (event.kind === "disk_done") {
@@ -288,7 +288,7 @@ export function createHookChecker(
       if (hasDiskFault(host)) return;
       refused.set(locationKey(host, path), { image, signings: countSignatures(path, image) });
     },
-    forget(host, path) {
+    onDataLoss(host, path) {
       const isGone = (location: string): boolean =>
         path === undefined ? location.startsWith(`${host} `) : location === locationKey(host, path);
       for (const states of [present, refused])

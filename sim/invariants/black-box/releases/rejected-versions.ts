@@ -7,7 +7,7 @@ import type { Checker } from "../checker.ts";
 import { locationKey } from "../upload-ledger.ts";
 import { Violation } from "../violation.ts";
 
-export type RejectedVersionChecker = Checker<"said" | "forget">;
+export type RejectedVersionChecker = Checker<"onTraceEvent" | "onDataLoss">;
 
 export function createRejectedVersionChecker(): RejectedVersionChecker {
   /**
@@ -21,7 +21,7 @@ export function createRejectedVersionChecker(): RejectedVersionChecker {
   }
 
   return {
-    said({ host, mark, fields }) {
+    onTraceEvent({ host, mark, fields }) {
       if (mark === "config_changed") return forget(host); // the check hook may have been changed or removed
       const version = `${locationKey(host, String(fields["path"]))} ${String(fields["image"])}`;
       if (mark === "download_started") downloading.set(version, Number(fields["timestamp"]));
@@ -34,6 +34,6 @@ export function createRejectedVersionChecker(): RejectedVersionChecker {
           `${version} was rejected, but is served again under the same signature`,
         );
     },
-    forget,
+    onDataLoss: forget,
   };
 }

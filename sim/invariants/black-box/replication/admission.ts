@@ -18,7 +18,7 @@ import {
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
 
-export type AdmissionChecker = Checker<"started" | "said"> & {
+export type AdmissionChecker = Checker<"onStart" | "onTraceEvent"> & {
   /** Records that the image at a path was removed, together with any download to that path. */
   vanished(host: string, path: string): void;
   /** Returns the image that a server is downloading to a path, or null. */
@@ -213,12 +213,12 @@ export function createAdmissionChecker(
   }
 
   return {
-    started(host) {
+    onStart(host) {
       for (const location of downloads.keys())
         if (location.startsWith(`${host} `)) downloads.delete(location);
     },
     vanished: (host, path) => void downloads.delete(locationKey(host, path)),
-    said(traceEvent) {
+    onTraceEvent(traceEvent) {
       const { host, server, mark, path, image, time } = traceEvent;
       if (path === "" || image === "") return;
       const location = locationKey(host, path);

@@ -14,7 +14,7 @@ export type DownloadSlotLimits = {
   readonly idleMs: number;
 };
 
-export type DownloadSlotChecker = Checker<"started" | "said">;
+export type DownloadSlotChecker = Checker<"onStart" | "onTraceEvent">;
 
 const DOWNLOAD_END_EVENTS = ["download_done", "download_aborted", "download_superseded"];
 /** Fraction of the idle timeout that the checker relies on, because a server's clock may run fast. */
@@ -39,8 +39,8 @@ export function createDownloadSlotChecker({ perBaseMax, idleMs }: DownloadSlotLi
     return known;
   };
   return {
-    started: (host) => void slots.delete(host),
-    said({ host, mark, path, time }) {
+    onStart: (host) => void slots.delete(host),
+    onTraceEvent({ host, mark, path, time }) {
       const paths = slotsOf(host);
       const location = `${host} ${path}`;
       const before = paths.get(path);

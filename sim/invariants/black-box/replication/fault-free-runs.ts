@@ -7,7 +7,7 @@ import type { UploadLedger } from "../upload-ledger.ts";
 import type { ListingRequestChecker } from "../network/listing-requests.ts";
 import { Violation } from "../violation.ts";
 
-export type FaultFreeChecker = Checker<"said"> & {
+export type FaultFreeChecker = Checker<"onTraceEvent"> & {
   /** Runs the checks at the end of a run. `servers` lists every server. */
   checkAtEnd(servers: readonly string[]): void;
 };
@@ -28,7 +28,7 @@ export function createFaultFreeChecker(
   let isOnlyUpload = true;
 
   return {
-    said({ host, mark, path, image, time }) {
+    onTraceEvent({ host, mark, path, image, time }) {
       if (mark !== "download_started") return;
       if (first === null) first = { path, image, startedAt: new Map() };
       const startTime = first.startedAt.values().next().value ?? time;

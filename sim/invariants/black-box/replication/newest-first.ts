@@ -9,7 +9,7 @@ import { type UploadLedger, locationKey } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
 
-export type NewestFirstChecker = Checker<"started" | "said" | "stepped">;
+export type NewestFirstChecker = Checker<"onStart" | "onTraceEvent" | "onStep">;
 
 /** A version that a server first learnt of from a listing. `listing` is the sequence number of that listing. */
 type ListedVersion = {
@@ -91,13 +91,13 @@ export function createNewestFirstChecker(
   }
 
   return {
-    started(host) {
+    onStart(host) {
       listedVersions.delete(host);
     },
-    said({ host, mark, path }) {
+    onTraceEvent({ host, mark, path }) {
       if (mark === "upload_accepted" || mark === "download_started") exemptPath(host, path);
     },
-    stepped({ host, server, event, effects, mayBeCorrupt, isHostile }) {
+    onStep({ host, server, event, effects, mayBeCorrupt, isHostile }) {
       // Skip servers with auto-clean, where the decision to download an image depends on the other images.
       if (server?.clean !== null || mayBeCorrupt || isHostile) return;
       if (event.kind === "frame") {

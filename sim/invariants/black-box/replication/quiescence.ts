@@ -14,7 +14,7 @@ import type { CheckedServer, PublishedTreeChecker } from "../storage/published-t
 import { checkRetainedTrees } from "../retention/retained-versions.ts";
 import { Violation } from "../violation.ts";
 
-export type QuiescenceChecker = Checker<"started" | "claimed" | "disturbed"> & {
+export type QuiescenceChecker = Checker<"onStart" | "onAnyTraceEvent" | "onDiskFault"> & {
   /** Starts the period during which the servers must be idle. */
   begin(checkedServers: readonly CheckedServer[], time: number): void;
   end(end: QuiescenceReport): void;
@@ -163,13 +163,13 @@ export function createQuiescenceChecker({
   }
 
   return {
-    started(host) {
+    onStart(host) {
       mayHaveLeftovers.delete(host);
       // A restart cancels any repair in progress, and the server must detect the damage again.
       for (const [location, found] of detectedDamage)
         if (found.host === host) detectedDamage.delete(location);
     },
-    claimed({ host, mark, path, time }) {
+    onAnyTraceEvent({ host, mark, path, time }) {
       if (mark === "disk_failed" || mark === "problem") mayHaveLeftovers.add(host);
       if (mark === "image_damaged") {
         damaged.set(host, (damaged.get(host) ?? 0) + 1);
@@ -182,7 +182,7 @@ export function createQuiescenceChecker({
       if (mark === "download_started") downloadCounts.set(host, (downloadCounts.get(host) ?? 0) + 1);
     },
     // After a disk fault, temporary files may remain until the next start removes them.
-    disturbed(host) {
+    onDiskFault(host) {
       mayHaveLeftovers.add(host);
       everFailed.add(host);
     },

@@ -23,10 +23,10 @@ const CORRUPTION_EVENTS = ["block_refused", "index_refused"];
 export function createLegacyPeerChecker(
   ledger: UploadLedger,
   hasLegacyPeer: (host: string) => boolean,
-): Checker<"said"> {
+): Checker<"onTraceEvent"> {
   const uploadedDirectly = new Set<string>();
   return {
-    said({ host, server: { isLegacy }, mark, fields }) {
+    onTraceEvent({ host, server: { isLegacy }, mark, fields }) {
       const path = `${host} ${String(fields["path"])}`;
       // Even if the server rejects the upload, it has already requested the index from the client.
       if (mark === "upload_accepted" || mark === "upload_refused") uploadedDirectly.add(path);

@@ -5,7 +5,7 @@
 import type { Checker } from "../checker.ts";
 import { Violation } from "../violation.ts";
 
-export type ProblemLogChecker = Checker<"started" | "said"> & {
+export type ProblemLogChecker = Checker<"onStart" | "onTraceEvent"> & {
   /** Returns the problems that have left the status page but are not yet logged as resolved, which may take a while. */
   unresolved(host: string, page: readonly string[]): readonly string[];
 };
@@ -17,8 +17,8 @@ export function createProblemLogChecker(): ProblemLogChecker {
   const problemsOf = (host: string): Map<string, Set<string>> => open.get(host) ?? new Map();
 
   return {
-    started: (host) => void open.set(host, new Map()),
-    said({ host, mark, fields }) {
+    onStart: (host) => void open.set(host, new Map()),
+    onTraceEvent({ host, mark, fields }) {
       if (mark !== "problem" && mark !== "problem_over") return;
       const [about, what] = [String(fields["about"]), String(fields["what"])];
       const problems = problemsOf(host);

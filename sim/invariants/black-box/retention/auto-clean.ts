@@ -38,7 +38,7 @@ import {
 import { Violation } from "../violation.ts";
 
 export type AutoCleanChecker = Checker<
-  "started" | "disturbed" | "clockSet" | "stepped" | "shows" | "forget" | "copied"
+  "onStart" | "onDiskFault" | "onClockStep" | "onStep" | "onTreeChange" | "onDataLoss" | "onDiskClone"
 > & {
   /** Records that a disk was replaced, so the images and the database may be from different times. */
   diskReplaced(server: CheckedServer): void;
@@ -357,7 +357,7 @@ export function createAutoCleanChecker(
   }
 
   return {
-    started(_, time, server) {
+    onStart(_, time, server) {
       if (server === undefined) return;
       const ranUntil = lastRunOf(server, db);
       const start = { isStarting: true, isUnsure: false, stepsBefore: 0, behind: 0 };
@@ -393,14 +393,14 @@ export function createAutoCleanChecker(
       const state = states.get(host);
       if (state !== undefined) state.isStarting = false;
     },
-    disturbed(host) {
+    onDiskFault(host) {
       const state = states.get(host);
       if (state?.isStarting === true) state.isUnsure = true;
     },
-    clockSet(host, ms, time) {
+    onClockStep(host, ms, time) {
       steps.set(host, [...(steps.get(host) ?? []), { time, ms }]);
     },
-    stepped({ server, event, effects, time }) {
+    onStep({ server, event, effects, time }) {
       if (server === undefined || server.clean === null) return;
       const state = states.get(server.host);
       if (event.kind === "disk_done" && event.result.ok && event.result.value.kind === "recovered")
@@ -432,7 +432,7 @@ export function createAutoCleanChecker(
       state.lists.length = 0;
       state.hadNames = false;
     },
-    shows({ host }, path, ids, _, time) {
+    onTreeChange({ host }, path, ids, _, time) {
       deletedExternally.delete(locationKey(host, path));
       recordServed(host, path, ids, time);
     },
@@ -501,7 +501,7 @@ export function createAutoCleanChecker(
         isListIncomplete(host, time, false) || isKeepListAmbiguous(listsOf(host), time);
       return wasStepped || (clean?.list === true && isBlockedByKeepList());
     },
-    forget(host, path) {
+    onDataLoss(host, path) {
       if (path !== undefined) {
         deletedExternally.add(locationKey(host, path)); // the image still counts until the server notices the deletion
         return;
@@ -510,7 +510,7 @@ export function createAutoCleanChecker(
       for (const map of [requestedRemovals, tombstones])
         for (const location of map.keys()) if (location.startsWith(`${host} `)) map.delete(location);
     },
-    copied(from, to) {
+    onDiskClone(from, to) {
       // A server that starts with the cloned disk completes any removal that was in progress on it.
       for (const map of [requestedRemovals, tombstones])
         for (const [location, version] of map)

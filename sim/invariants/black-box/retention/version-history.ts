@@ -14,7 +14,7 @@ export type RetainedVersionRow = {
   readonly isRolledBack: boolean;
 };
 
-export type VersionHistoryChecker = Checker<"shows" | "forget"> & {
+export type VersionHistoryChecker = Checker<"onTreeChange" | "onDataLoss"> & {
   /** Records that a server learnt of a failed canary release. The next version at that path counts as a rollback. */
   recordCanaryFailure(host: string, path: string, image: string): void;
   /** Records the retained versions when a process exits. `kept` is null if a disk operation is about to change them. */
@@ -49,7 +49,7 @@ export function createVersionHistoryChecker(
   }
 
   return {
-    shows({ host }, path, ids, afterPowerCut) {
+    onTreeChange({ host }, path, ids, afterPowerCut) {
       const location = locationKey(host, path);
       const image = ids.flatMap((id) => ledger.signed.get(id)?.image ?? [])[0];
       const now = currentVersions.get(location);
@@ -111,7 +111,7 @@ export function createVersionHistoryChecker(
           );
       }
     },
-    forget(host) {
+    onDataLoss(host) {
       retainedAtExit.delete(host);
       for (const location of currentVersions.keys())
         if (location.startsWith(`${host} `)) currentVersions.delete(location);

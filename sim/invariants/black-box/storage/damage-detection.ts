@@ -12,7 +12,7 @@ import { type UploadLedger, locationKey } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
 import { Violation } from "../violation.ts";
 
-export type DamageDetectionChecker = Checker<"started" | "said" | "stepped"> & {
+export type DamageDetectionChecker = Checker<"onStart" | "onTraceEvent" | "onStep"> & {
   /** Records that a fault has modified a server's files or replaced its disk. */
   recordFault(host: string, time: number): void;
   /**
@@ -113,14 +113,14 @@ export function createDamageDetectionChecker(
   }
 
   return {
-    started(host, time) {
+    onStart(host, time) {
       firstPassAt.set(host, time + 0.9 * scrubAfterMs * MILLISECOND);
       uncleanStartAt.delete(host);
       for (const map of [detected, acceptedAt, committedAt])
         for (const location of map.keys()) if (location.startsWith(`${host} `)) map.delete(location);
     },
     recordFault: (host, time) => void changedAt.set(host, time),
-    said({ host, mark, path, time }) {
+    onTraceEvent({ host, mark, path, time }) {
       if (mark === "last_run_cut") uncleanStartAt.set(host, time);
       const location = locationKey(host, path);
       if (mark === "image_damaged") detected.add(location);
@@ -130,7 +130,7 @@ export function createDamageDetectionChecker(
       if (mark === "upload_accepted" && !acceptedAt.has(location)) acceptedAt.set(location, time);
       if (ACTIVITY_EVENTS.includes(mark)) busyAt.set(location, time);
     },
-    stepped({ host, event, effects, isHostile }) {
+    onStep({ host, event, effects, isHostile }) {
       const result = event.kind === "disk_done" && event.result.ok ? event.result.value : null;
       // After an unclean shutdown, the first scrub pass starts immediately.
       if (result?.kind === "recovered" && !result.wasClean) firstPassAt.delete(host);

@@ -22,7 +22,7 @@ import {
 import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
 import { Violation } from "../violation.ts";
 
-export type DatabaseChecker = Checker<"performed" | "forget" | "copied"> & {
+export type DatabaseChecker = Checker<"onFsCall" | "onDataLoss" | "onDiskClone"> & {
   /**
    * Records that a server accepted an upload. The upload record must now be durable, because the client relies on it.
    */
@@ -173,7 +173,7 @@ export function createDatabaseChecker(
         if (before === undefined || isOlderVersion(before, least)) floors.set(location, least);
       }
     },
-    performed({ host, disk }, call) {
+    onFsCall({ host, disk }, call) {
       if (call.call === "write" || call.call === "truncate") {
         if (disk.rootOf(call.handle) !== db) return;
         const inode = disk.inodeOf(call.handle);
@@ -234,7 +234,7 @@ export function createDatabaseChecker(
         );
       }
     },
-    forget(host, path) {
+    onDataLoss(host, path) {
       for (const location of pendingUploads.keys()) {
         if (path === undefined ? location.startsWith(`${host} `) : location === locationKey(host, path))
           pendingUploads.delete(location);
@@ -244,7 +244,7 @@ export function createDatabaseChecker(
       for (const file of publishedBytes.keys()) if (file.startsWith(`${host} `)) publishedBytes.delete(file);
       scannedHosts.delete(host);
     },
-    copied(from, to) {
+    onDiskClone(from, to) {
       for (const [location, floor] of floors)
         if (location.startsWith(`${from} `)) floors.set(`${to}${location.slice(from.length)}`, floor);
     },

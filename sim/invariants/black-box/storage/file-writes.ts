@@ -9,7 +9,7 @@ import type { UploadLedger } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
 import { Violation } from "../violation.ts";
 
-export type FileWriteChecker = Checker<"performed"> & {
+export type FileWriteChecker = Checker<"onFsCall"> & {
   /** Records that a fault has corrupted an image file on this host. */
   damaged(host: string): void;
 };
@@ -62,7 +62,7 @@ export function createFileWriteChecker(
 
   return {
     damaged: (host) => void damagedHosts.add(host),
-    performed(server, call) {
+    onFsCall(server, call) {
       const outside = server.disk.volumeWrite();
       if (outside !== null)
         throw new Violation("outside_modified", `${server.host} modified a mounted volume: ${outside}`);

@@ -14,7 +14,7 @@ import { type UploadLedger, locationKey } from "../upload-ledger.ts";
 import { relativeDiskPath, type CheckedServer, type PublishedTreeChecker } from "./published-trees.ts";
 import { Violation } from "../violation.ts";
 
-export type SpareTreeChecker = Checker<"shows" | "forget"> & {
+export type SpareTreeChecker = Checker<"onTreeChange" | "onDataLoss"> & {
   /** Returns the on-disk paths of the hidden trees that may remain as spare trees. Retained versions are excluded. */
   staying(server: CheckedServer, retained: ReadonlySet<string>): ReadonlySet<string>;
 };
@@ -33,7 +33,7 @@ export function createSpareTreeChecker(
     ledger.uploadsAt(path).find(({ id }) => ids.includes(id))?.content;
 
   return {
-    shows(server, path, ids, afterPowerCut) {
+    onTreeChange(server, path, ids, afterPowerCut) {
       const location = locationKey(server.host, path);
       if (afterPowerCut) histories.delete(location);
       const content = contentOf(path, ids);
@@ -45,7 +45,7 @@ export function createSpareTreeChecker(
       histories.set(location, history);
       checkDirectoryReuse(location, history, subtree, content);
     },
-    forget(host) {
+    onDataLoss(host) {
       for (const location of histories.keys())
         if (location.startsWith(`${host} `)) histories.delete(location);
     },

@@ -43,14 +43,18 @@ test("a server may report the same machine ID change again only after a late dat
   const before = "0a".repeat(16);
   const packet = new Uint8Array(40).fill(0x0a, 13, 29);
   const notice = (): void =>
-    identities.said(makeTraceInput("peer_id_changed", { fields: { address: "n2:1", before, machine: "b" } }));
+    identities.onTraceEvent(
+      makeTraceInput("peer_id_changed", { fields: { address: "n2:1", before, machine: "b" } }),
+    );
   notice();
-  identities.heard(makeStepInput({ event: { kind: "datagram", from: "n2:1" as Address, bytes: packet } }));
+  identities.onIdleDatagram(
+    makeStepInput({ event: { kind: "datagram", from: "n2:1" as Address, bytes: packet } }),
+  );
   notice();
-  identities.heard(
+  identities.onIdleDatagram(
     makeStepInput({ event: { kind: "datagram", from: "n2:1" as Address, bytes: new Uint8Array(40) } }),
   );
   expect(notice).toThrow("n1 reported a new machine ID at n2:1 again");
-  identities.started("n1", 0);
+  identities.onStart("n1", 0);
   expect(notice).not.toThrow();
 });

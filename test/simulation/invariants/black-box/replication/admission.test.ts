@@ -38,7 +38,7 @@ function supersededBy(timestamp: number): () => void {
     () => [],
   );
   const report = (mark: string, image: string): void =>
-    verdicts.said(
+    verdicts.onTraceEvent(
       makeTraceInput(mark, {
         server: SITE,
         path: PATH,
@@ -81,8 +81,12 @@ function refusedAfter(later: number, isWhole: boolean): () => void {
   const reason = "already_uploading_different_version";
   const about = { path: PATH, reason, latest: 9_000, mayBeCorrupt: false };
   return () => {
-    verdicts.said(makeTraceInput("download_started", { server: SITE, ...about, image: "aa", time: 5 }));
-    verdicts.said(makeTraceInput("upload_refused", { server: SITE, ...about, image: "bb", time: later }));
+    verdicts.onTraceEvent(
+      makeTraceInput("download_started", { server: SITE, ...about, image: "aa", time: 5 }),
+    );
+    verdicts.onTraceEvent(
+      makeTraceInput("upload_refused", { server: SITE, ...about, image: "bb", time: later }),
+    );
   };
 }
 

@@ -13,7 +13,7 @@ function feedEvents(...events: readonly (readonly [mark: string, name: string])[
   const checker = createDownloadSlotChecker({ perBaseMax: 2, idleMs: 60_000 });
   return () => {
     for (const [at, [event, name]] of events.entries())
-      checker.said(makeTraceInput(event, { path: `/site/${name}`, time: at * HALF_SECOND }));
+      checker.onTraceEvent(makeTraceInput(event, { path: `/site/${name}`, time: at * HALF_SECOND }));
   };
 }
 

@@ -39,9 +39,9 @@ function orderOf(...paths: readonly (keyof typeof SIGNED)[]): () => void {
     ledger.note({ kind: "signed", upload: id, timestamp, image: "aa" });
   }
   const order = createNewestFirstChecker(ledger, { shownAt: () => ({ ids: [], isCorrupted: false }) });
-  order.stepped(makeStepInput({ server: SITE, event: listing() }));
+  order.onStep(makeStepInput({ server: SITE, event: listing() }));
   return () => {
-    for (const path of paths) order.stepped(makeStepInput({ server: SITE, effects: verify(path) }));
+    for (const path of paths) order.onStep(makeStepInput({ server: SITE, effects: verify(path) }));
   };
 }
 

@@ -47,28 +47,28 @@ test("corruption must be detected by a periodic scrub, or by the scrub after an 
   const damage = damaged();
   expect(damage.findUndetected(SITE, false)).toBeNull();
   expect(damage.findUndetected(SITE, true)).toBe(PATH);
-  damage.said(makeTraceInput("last_run_cut", { time: 20 }));
+  damage.onTraceEvent(makeTraceInput("last_run_cut", { time: 20 }));
   expect(damage.findUndetected(SITE, false)).toBe(PATH);
-  damage.said(makeTraceInput("image_damaged", { path: PATH, time: 30 }));
+  damage.onTraceEvent(makeTraceInput("image_damaged", { path: PATH, time: 30 }));
   expect(damage.findUndetected(SITE, true)).toBeNull();
 });
 
 test("a scrub may miss corruption if it started earlier or skipped the image during a download", () => {
   const before = damaged();
-  before.said(makeTraceInput("last_run_cut", { time: 5 }));
+  before.onTraceEvent(makeTraceInput("last_run_cut", { time: 5 }));
   expect(before.findUndetected(SITE, false)).toBeNull();
   const busy = damaged();
-  busy.said(makeTraceInput("last_run_cut", { time: 20 }));
-  busy.said(makeTraceInput("download_started", { path: PATH, time: 30 }));
+  busy.onTraceEvent(makeTraceInput("last_run_cut", { time: 20 }));
+  busy.onTraceEvent(makeTraceInput("download_started", { path: PATH, time: 30 }));
   expect(busy.findUndetected(SITE, false)).toBeNull();
 });
 
 test("a server must not send a receipt for a re-uploaded image until its corrupted copy is repaired", () => {
   const damage = damaged();
   // Allowed: this receipt belongs to a download that finished before the corruption.
-  damage.stepped(makeStepInput({ effects: receipt() }));
-  damage.said(makeTraceInput("upload_accepted", { path: PATH, time: 20 }));
-  expect(() => damage.stepped(makeStepInput({ effects: receipt() }))).toThrow(
+  damage.onStep(makeStepInput({ effects: receipt() }));
+  damage.onTraceEvent(makeTraceInput("upload_accepted", { path: PATH, time: 20 }));
+  expect(() => damage.onStep(makeStepInput({ effects: receipt() }))).toThrow(
     "n1 confirmed /site/current, but its copy is damaged",
   );
 });
