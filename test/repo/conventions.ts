@@ -127,7 +127,7 @@ function findBrokenCitations(tree: readonly Source[], pages: readonly string[]):
   return tree.flatMap(({ path, text }) => {
     const comments = (text.match(/^\s*(\/\*\*|\* |\/\/).*/gm) ?? []).join("\n");
     const sources = Array.from(comments.matchAll(/\bSource: (.*)/g), ([, source = ""]) => source);
-    const named = comments.match(/\b[a-z][\w/-]*\.md\b/g) ?? [];
+    const named = comments.match(/\b[a-z][a-z\d/-]*\.md\b/g) ?? [];
     return [
       ...sources.filter((source) => !PUBLIC_SOURCE.test(source)),
       ...named.filter((page) => !pages.some((path) => `/${path}`.endsWith(`/${page}`))),

@@ -45,6 +45,11 @@ export function isRecording(file: string): boolean {
   return prefix.toString("latin1") === MAGIC;
 }
 
+/** For each earlier recording format, the last release that replays it. */
+const RELEASE_BY_FORMAT: ReadonlyMap<number, string> = new Map([
+  [4, "Ciruela 1.0.0-alpha.1 at commit 4c84d8d2"],
+]);
+
 /** Parses a recording. Throws `SimUsageError` if it has an unsupported format or is corrupted. */
 export function parseRecording(bytes: Buffer): RecordingFile {
   const format = lineAt(bytes, 0);
@@ -53,7 +58,7 @@ export function parseRecording(bytes: Buffer): RecordingFile {
     throw new SimUsageError("this file is not a recording");
   if (number !== RECORDING_FORMAT_VERSION)
     throw new SimUsageError(
-      `the recording has format ${number}, but this version reads format ${RECORDING_FORMAT_VERSION}: use the version that wrote it`,
+      `the recording has format ${number}, but this version reads format ${RECORDING_FORMAT_VERSION}: replay it with ${RELEASE_BY_FORMAT.get(number) ?? "the version that wrote it"}`,
     );
   const headerLine = lineAt(bytes, format.length + 1);
   let header: RecordingFile["header"];

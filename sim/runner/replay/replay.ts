@@ -89,8 +89,7 @@ export function replay(
 }
 
 /** Upgrades a snapshot from an earlier release by giving missing fields their initial values. */
-function upgradeSnapshot(recorded: NodeState, now: Now): NodeState {
-  const node = relocateLegacyFields(recorded);
+function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   const config = {
     ...node.config,
     security: node.config.security ?? OPEN_SECURITY,
@@ -102,15 +101,6 @@ function upgradeSnapshot(recorded: NodeState, now: Now): NodeState {
   const restored = { ...node, config, gossip: { ...node.gossip, view } };
   return withDefaults(fresh, restored) as NodeState;
 }
-
-/** Moves fields that earlier releases stored at the top level of the state into the modules that now own them. */
-function relocateLegacyFields(node: NodeState & Partial<RuntimeState & Pick<TrustState, "keys">>): NodeState {
-  const { prng, operations, keys, ...parts } = node;
-  if (prng === undefined || operations === undefined || keys === undefined) return node;
-  return { ...parts, runtime: { ...parts.runtime, prng, operations }, auth: { ...parts.auth, keys } };
-}
-type RuntimeState = NodeState["runtime"];
-type TrustState = NodeState["auth"];
 
 /** Fills in the fields that only `fresh` has, at the top level and one level down. */
 function withDefaults(fresh: object, restored: object): object {

@@ -121,7 +121,12 @@ test("detects a corrupted byte anywhere in a recording", () => {
 
 test("rejects a recording in another format, and reports both format versions", async () => {
   const other = Buffer.concat([Buffer.from("ciruela recording 9\n"), makeRecording().subarray(20)]);
-  await expect(replay(other)).rejects.toThrow("the recording has format 9, but this version reads format 4");
+  await expect(replay(other)).rejects.toThrow("the recording has format 9, but this version reads format 5");
+});
+
+test("names the release that replays a recording of an earlier format", async () => {
+  const earlier = Buffer.concat([Buffer.from("ciruela recording 4\n"), makeRecording().subarray(20)]);
+  await expect(replay(earlier)).rejects.toThrow("replay it with Ciruela 1.0.0-alpha.1 at commit 4c84d8d2");
 });
 
 test("refuses to save a recording as a regression test if the server did not crash", async () => {

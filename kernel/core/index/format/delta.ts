@@ -8,7 +8,7 @@
  * Section boundaries depend only on nearby bytes, so adding or removing a line does not move boundaries elsewhere. The
  * reassembled text is verified by its hash, so a checksum collision only costs one more request.
  *
- * `docs/compatibility.md` specifies both formats, under "An index as its difference".
+ * `docs/dev/protocol.md` specifies both formats, under "index-differences".
  */
 import { INDEX_BYTES_MAX } from "../limits.ts";
 

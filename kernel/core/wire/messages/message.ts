@@ -2,7 +2,7 @@
  * The types of all RPC messages: requests, responses and notifications.
  *
  * IDs are hex strings, times are numbers, and data fields are views of the received frame. `test/support/vectors/wire.json` has
- * encoded examples of the messages of ciruela 0.6.12, and `docs/compatibility.md` describes our additions.
+ * encoded examples of the messages of ciruela 0.6.12, and `docs/dev/protocol.md` describes our additions.
  */
 import type { BlockHash, Digest, ImageId, MachineId, VPath } from "../../model/ids.ts";
 import type { HookReport } from "../../model/hook-report.ts";

@@ -3,7 +3,7 @@
  * such as memory and threads.
  *
  * Pages that ciruela 0.6.12 also has keep its paths and field names, because scripts depend on them.
- * `docs/compatibility.md` lists the differences.
+ * `docs/reference/compatibility.md` lists the differences.
  */
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { entriesOf, getEntry, headOf } from "../../../reconciliation/catalog.ts";
