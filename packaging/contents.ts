@@ -6,7 +6,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 
 export type PackageInfo = {
-  readonly folder: string;
+  readonly directory: string;
   readonly name: string;
   readonly version: string;
   readonly license: string;
@@ -16,7 +16,7 @@ export async function readPackageInfo(directory: string): Promise<PackageInfo> {
   const { name, version, license } = JSON.parse(
     await readFile(join(directory, "package.json"), "utf8"),
   ) as PackageInfo;
-  return { folder: directory, name, version, license };
+  return { directory, name, version, license };
 }
 
 /** Returns the packages that contain the given source files, whose paths are relative to `root`. */
@@ -29,7 +29,7 @@ export function packagesIn(root: string, sources: readonly string[]): Promise<re
 
 /** Concatenates the packages' licence texts, which must be distributed with their code. */
 export async function licencesOf(packages: readonly PackageInfo[]): Promise<string> {
-  const texts = packages.map(async ({ folder: directory, name, version, license }) => {
+  const texts = packages.map(async ({ directory, name, version, license }) => {
     const names = (await readdir(directory)).filter((each) => /^licen[cs]e/i.test(each));
     const own = await Promise.all(names.map((each) => readFile(join(directory, each), "utf8")));
     return [`${name} ${version} (${license})`, ...own.map((text) => text.trim())].join("\n\n");

@@ -32,8 +32,8 @@ export function readVersion(path, use) {
 
 /** @type {typeof import("./ciruela-reader.js").watchVersions} */
 export function watchVersions(path, tell, { onError } = {}) {
-  const place = resolve(path); // The application may change its working directory later.
-  const folder = createFolderWatch(place, () => check(false));
+  const absolutePath = resolve(path); // The application may change its working directory later.
+  const parentWatch = createParentWatch(absolutePath, () => check(false));
   /** @type {string | null} */
   let told = null;
   let isTelling = false;
@@ -45,8 +45,8 @@ export function watchVersions(path, tell, { onError } = {}) {
     /** @type {Opened} */
     let opened;
     try {
-      folder.follow(); // Watch before opening, so that no later version is missed.
-      opened = openVersion(place);
+      parentWatch.follow(); // Watch before opening, so that no later version is missed.
+      opened = openVersion(absolutePath);
     } catch (error) {
       if (isFirst && !isMissing(error)) throw error;
       return;
@@ -57,7 +57,7 @@ export function watchVersions(path, tell, { onError } = {}) {
     /** @type {unknown} */
     let result;
     try {
-      result = useVersion(place, opened, tell);
+      result = useVersion(absolutePath, opened, tell);
     } catch (error) {
       return failed(error, isFirst);
     }
@@ -75,7 +75,7 @@ export function watchVersions(path, tell, { onError } = {}) {
     isTelling = false; // Reset first, since this function may throw.
     if (error instanceof VersionGoneError) return ended();
     if (isThrown) throw error;
-    if (onError === undefined) console.error("%s: %s:", place, NOT_LOADED, error);
+    if (onError === undefined) console.error("%s: %s:", absolutePath, NOT_LOADED, error);
     else onError(error);
     ended();
   }
@@ -84,7 +84,7 @@ export function watchVersions(path, tell, { onError } = {}) {
   const close = () => {
     isClosed = true;
     clearInterval(timer);
-    folder.close();
+    parentWatch.close();
   };
   try {
     check(true);
@@ -99,26 +99,26 @@ export function watchVersions(path, tell, { onError } = {}) {
  * Watches the parent directory of a path. A watch is tied to an inode, so it must be recreated if the parent is
  * replaced.
  *
- * @param {string} place
+ * @param {string} absolutePath
  * @param {() => void} changed
  */
-function createFolderWatch(place, changed) {
-  const [above, name] = [dirname(place), basename(place)];
+function createParentWatch(absolutePath, changed) {
+  const [parent, name] = [dirname(absolutePath), basename(absolutePath)];
   /** @type {string | null} */
   let watched = null;
   /** @type {import("node:fs").FSWatcher | null} */
   let watcher = null;
   return {
     follow() {
-      const stat = statSync(above, { bigint: true, throwIfNoEntry: false });
-      const folder = stat === undefined ? null : `${stat.dev}:${stat.ino}:${stat.birthtimeNs}`;
-      if (folder === watched) return;
+      const stat = statSync(parent, { bigint: true, throwIfNoEntry: false });
+      const parentId = stat === undefined ? null : `${stat.dev}:${stat.ino}:${stat.birthtimeNs}`;
+      if (parentId === watched) return;
       watcher?.close();
       watcher = null;
-      watched = folder;
-      if (folder === null) return;
+      watched = parentId;
+      if (parentId === null) return;
       try {
-        watcher = watch(above, (_, file) => {
+        watcher = watch(parent, (_, file) => {
           if (file === null || file === name) changed();
         });
         watcher.on("error", () => {

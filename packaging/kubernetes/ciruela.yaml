@@ -81,16 +81,16 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       initContainers:
-        - name: folders
+        - name: directories
           image: &image registry.example.org/ciruela:1.0.0-alpha.1
           command:
             - /usr/lib/ciruela/node
             - -e
             - |
               const { chownSync, mkdirSync } = require("node:fs");
-              for (const folder of ["/srv/ciruela", "/srv/ciruela/site", "/var/lib/ciruela"]) {
-                mkdirSync(folder, { recursive: true });
-                chownSync(folder, 24783, 24783);
+              for (const directory of ["/srv/ciruela", "/srv/ciruela/site", "/var/lib/ciruela"]) {
+                mkdirSync(directory, { recursive: true });
+                chownSync(directory, 24783, 24783);
               }
           securityContext:
             runAsUser: 0

@@ -121,7 +121,7 @@ test("replaces the text between the markers in docs/performance.md, and throws i
   const once = replaceResultsSection(page, "first");
   expect(once).toContain("\nfirst\n");
   expect(replaceResultsSection(once, "second")).toBe(replaceResultsSection(page, "second"));
-  expect(() => replaceResultsSection("no marks", "x")).toThrow("docs/performance.md lacks the line");
+  expect(() => replaceResultsSection("no marks", "x")).toThrow("docs/performance.md is missing the line");
 });
 
 test("prints neither a target nor a verdict for a measurement that has no target", () => {

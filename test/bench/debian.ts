@@ -65,9 +65,7 @@ try {
   const from = performance.now();
   const sent = await rig.sync("--replace", `${source}:/site/debian`, rig.addressOf(1));
   if (sent.status !== 0) throw new Error(sent.stderr);
-  printLine(
-    `sync, the first time, three servers on this machine: ${Math.round(performance.now() - from)} ms`,
-  );
+  printLine(`first sync to three servers on this machine: ${Math.round(performance.now() - from)} ms`);
 
   for (const name of ["new-package", "next-package"]) {
     await pause(UPDATE_INTERVAL_MS);
@@ -89,7 +87,7 @@ async function patch(update: string, deb: string, total: number): Promise<void> 
   const result = await rig.client(args, { XDG_CACHE_HOME: rig.path("caches") });
   if (result.status !== 0) throw new Error(result.stdout);
   const at = (server: number, file: string): string => join(rig.rootOf(server), "debian", file);
-  await until("all servers have it", () => SERVERS.every((each) => existsSync(at(each, deb))));
+  await until("all servers have the image", () => SERVERS.every((each) => existsSync(at(each, deb))));
   const ms = Math.round(performance.now() - start);
   const isCorrect = SERVERS.every((each) =>
     [deb, PACKAGES_FILE].every((file) =>
@@ -98,12 +96,14 @@ async function patch(update: string, deb: string, total: number): Promise<void> 
   );
   const put = [deb, PACKAGES_FILE].reduce((sum, file) => sum + statSync(join(update, file)).size, 0);
   const [sent, received] = [relay.counted.sent - before.sent, relay.counted.received - before.received];
-  printLine(`patch: ${ms} ms until all three have it (${isCorrect ? "right" : "WRONG"}); put ${put} bytes`);
+  printLine(
+    `patch: ${ms} ms until all three servers have it (${isCorrect ? "correct" : "WRONG"}); put ${put} bytes`,
+  );
   printLine(
     `blocks sent ${Number(parseJsonResult(result)["bytes"])} bytes; over the wire sent ${sent}, received ${received} bytes`,
   );
   printLine(
-    `beside the package: ${sent + received - statSync(join(update, deb)).size} bytes, of ${total} in the repository`,
+    `overhead beyond the package: ${sent + received - statSync(join(update, deb)).size} bytes, of ${total} in the repository`,
   );
   if (!isCorrect) process.exitCode = 1;
 }

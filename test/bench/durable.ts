@@ -16,7 +16,7 @@ import { writeFileTree, ClusterRig } from "../support/rig/cluster-rig.ts";
 
 const [imagesArgument = "200"] = process.argv.slice(2);
 if (!/^[1-9][0-9]{0,4}$/.test(imagesArgument)) {
-  process.stderr.write(`bench: ${imagesArgument} is no number of images from 1 to 99999\n`);
+  process.stderr.write(`bench: ${imagesArgument} is not a number of images from 1 to 99999\n`);
   process.exit(64);
 }
 const images = Number(imagesArgument);
@@ -43,7 +43,7 @@ const WORKER = `
 const { closeSync, fsyncSync, mkdirSync, openSync, renameSync, writeSync } = require("node:fs");
 const { join } = require("node:path");
 const { workerData } = require("node:worker_threads");
-(${makeDurable.toString()})(workerData.folder, workerData.first, workerData.end);
+(${makeDurable.toString()})(workerData.directory, workerData.first, workerData.end);
 `;
 
 /** Returns the seconds that `threads` workers need to durably write one file per image, each in its own directory. */
@@ -53,7 +53,7 @@ async function timeDiskBaseline(directory: string, threads: number): Promise<num
   await Promise.all(
     Array.from({ length: threads }, (_, nth) => {
       const workerData = {
-        folder: join(directory, `limit-${threads}-${nth}`),
+        directory: join(directory, `limit-${threads}-${nth}`),
         first: nth * each,
         end: Math.min(images, (nth + 1) * each),
       };
@@ -91,7 +91,7 @@ async function countSyncCalls(
     strace.once("spawn", () => setTimeout(() => done(false), 1_000));
   });
   if (await isStraceMissing) {
-    printLine("strace is not here: syncs are not counted (apt-get install strace)");
+    printLine("strace is not installed, so syncs are not counted (apt-get install strace)");
     return null;
   }
   const ended = new Promise((done) => strace.once("close", done));
@@ -105,7 +105,7 @@ await build();
 const rig = await ClusterRig.create("127.0.98");
 try {
   printLine(`${images} images of one file`);
-  printLine("| threads | uploads: s | a second | disk alone: s | ratio |");
+  printLine("| threads | uploads: s | per second | disk alone: s | ratio |");
   for (const threads of THREADS) {
     const disk = await timeDiskBaseline(rig.directory, threads);
     rig.configure(1, [1]);
@@ -117,7 +117,7 @@ try {
   }
   await rig.start(1);
   const syncs = await countSyncCalls(rig.pidOf(1), rig.path("strace"), () => timeUploads(rig, "counted"));
-  if (syncs !== null) printLine(`syncs for an image: ${(syncs / images).toFixed(1)}`);
+  if (syncs !== null) printLine(`syncs per image: ${(syncs / images).toFixed(1)}`);
   await rig.stop(1);
 } finally {
   await rig.close();

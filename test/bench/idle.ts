@@ -49,7 +49,7 @@ async function countNetworkCalls(pid: number, file: string): Promise<NetworkCall
   });
   const ended = new Promise((done) => strace.once("close", done));
   strace.once("error", () =>
-    printLine("strace is not here: datagrams are not counted (apt-get install strace)"),
+    printLine("strace is not installed, so datagrams are not counted (apt-get install strace)"),
   );
   await pause(seconds * 1_000);
   strace.kill("SIGINT");
@@ -72,7 +72,7 @@ try {
     const sent = await rig.sync("--append", `${source}:/site/v${at}`, rig.addressOf(1));
     if (sent.status !== 0) throw new Error(sent.stderr);
   }
-  await until("all have all", async () =>
+  await until("every server has every image", async () =>
     (await Promise.all(SERVERS.map((each) => rig.page(each)))).every(
       (page) => (page as { images: number }).images === IMAGES,
     ),
@@ -96,10 +96,12 @@ try {
     SERVERS.map((each) => countNetworkCalls(rig.pidOf(each), rig.path(`calls-${each}`))),
   );
   printLine(
-    `${SERVERS.length} servers at rest, ${IMAGES} images, ${elapsed.toFixed(0)} s and as long again with strace`,
+    `${SERVERS.length} idle servers, ${IMAGES} images, ${elapsed.toFixed(0)} s, then the same duration under strace`,
   );
   printLine(`${cpus().length} cores, Node ${process.version}, load ${loadavg()[0]?.toFixed(1)}`);
-  printLine("| Server | Datagrams/s | Connections made | taken | CPU of a core | Log lines | Resident |");
+  printLine(
+    "| Server | Datagrams/s | Connections opened | accepted | CPU of a core | Log lines | Resident |",
+  );
   printLine("| --- | --- | --- | --- | --- | --- | --- |");
   for (const [at, server] of SERVERS.entries()) {
     const { datagrams = 0, connections = 0, accepted = 0 } = calls[at] ?? {};

@@ -35,12 +35,12 @@ async function main(): Promise<number> {
   if (workDirectory === null)
     return reportUsageError(
       "bench",
-      `--dir ${options.parent}: no folder can be made there, choose another place`,
+      `--dir ${options.parent}: cannot create a directory there; choose another location`,
     );
   const machine = describeMachine(workDirectory);
   const missing = missingPrograms();
   print(`${machine}\n`);
-  if (options.scale > 1) print(`Sizes are divided by ${options.scale}: the figures are only for a look.\n`);
+  if (options.scale > 1) print(`Sizes are divided by ${options.scale}: the figures are only indicative.\n`);
   if (missing.length > 0) print(`Not installed, so not compared: ${missing.join(", ")}\n`);
 
   const rows: BenchmarkResult[] = [];

@@ -37,22 +37,23 @@ const ROWS = BENCHMARK_GROUPS.flatMap(({ rows }) => Object.entries(rows));
 
 export const HELP = `Usage: npm run bench [-- OPTIONS]
 
-Compares ciruela with cp, tar, rsync, casync and b2sum, as whole processes on this machine, in turns. Prints what each costs, then
-ratios and their targets. Exit status: 0 measured, also when a target is missed; 1 a row failed; 64 options.
+Compares ciruela with cp, tar, rsync, casync and b2sum, running each in turn as a whole process on this machine. Prints the
+cost of each, then the ratios and their targets.
+Exit status: 0 measured, even if a target is missed; 1 a row failed; 64 usage error.
 
 Options:
-  --rounds N       rounds of each row, 1 to 100 (default: ${DEFAULT_ROUNDS}; long rows stop after ${MIN_ROUNDS} or more when all
+  --rounds N       rounds per row, 1 to 100 (default: ${DEFAULT_ROUNDS}; long rows stop after ${MIN_ROUNDS} or more if all rounds
                    would take longer than ${TIME_BUDGET_MINUTES} minutes)
-  --only ROW,...   these rows alone: a name below, or a part of a title
-  --quick          a fortieth of each size and one round, to see that it works
-  --files N        files of the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
-  --megabytes N    of the file that goes to a swarm, 1 to 10000 (default: ${SWARM_MEGABYTES})
-  --before DIR     another checkout, already built: in rows of swarms and lines it runs in turns with this one
-  --json           one JSON object on stdout; progress goes to stderr
-  --dir DIR        measure in a temporary folder there (default: ${tmpdir()}); needs 30 GB and 4 million files
+  --only ROW,...   run only these rows: a name from the list below, or part of a title
+  --quick          smoke test: one round at a fortieth of each size
+  --files N        number of files in the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
+  --megabytes N    size of the file that is sent to a swarm, 1 to 10000 (default: ${SWARM_MEGABYTES})
+  --before DIR     another built checkout, which alternates with this one in the swarm and rate-limited rows
+  --json           print one JSON object on stdout; progress goes to stderr
+  --dir DIR        measure in a temporary directory under DIR (default: ${tmpdir()}); needs 30 GB and 4 million files
   --write-docs     measure the rows of docs/performance.md (${HEADLINE_ROUNDS} rounds by default), and rewrite its table
-  --repeat, --small  older names of --rounds and --quick
-  --help           print this
+  --repeat, --small  older names for --rounds and --quick
+  --help           print this help
 
 Rows:
 ${ROWS.map(([id, title]) => `  ${id.padEnd(18)} ${title}`).join("\n")}
@@ -74,16 +75,16 @@ export function parseOptions(args: readonly string[]): ParsedBenchOptions {
     return usageError(`--megabytes ${values.megabytes}: give a number from 1 to 10000`);
   const before = values.before === undefined ? null : resolve(values.before);
   if (before !== null && !existsSync(join(before, "dist/adapters/daemon/main.js")))
-    return usageError(`--before ${before}: there is no built checkout, run "npm run build" in one`);
+    return usageError(`--before ${before}: not a built checkout; run "npm run build" there`);
   const rows = selectRows(writesDocs ? HEADLINE_ROWS : values.only);
   if (typeof rows === "string") return usageError(rows);
   const parent = resolve(values.dir ?? tmpdir());
   if (!existsSync(parent) || !statSync(parent).isDirectory())
-    return usageError(`--dir ${parent}: there is no such directory`);
+    return usageError(`--dir ${parent}: no such directory`);
   const quick = values.quick || values.small;
   if (writesDocs && (quick || files !== null || megabytes !== null || values.only !== undefined))
     return usageError(
-      "--write-docs measures fixed rows at full size: leave out --quick, --files, --megabytes and --only",
+      "--write-docs measures fixed rows at full size: omit --quick, --files, --megabytes and --only",
     );
   return {
     kind: "run",

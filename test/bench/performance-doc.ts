@@ -27,7 +27,7 @@ export function replaceResultsSection(page: string, text: string): string {
   const from = page.indexOf(BEGIN_MARKER);
   const end = page.indexOf(END_MARKER, from);
   if (from < 0 || end < 0)
-    throw new Error(`docs/performance.md lacks the line ${from < 0 ? BEGIN_MARKER : END_MARKER}`);
+    throw new Error(`docs/performance.md is missing the line ${from < 0 ? BEGIN_MARKER : END_MARKER}`);
   return `${page.slice(0, from)}${BEGIN_MARKER}\n${text.trim()}\n\n${page.slice(end)}`;
 }
 

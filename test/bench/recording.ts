@@ -63,7 +63,7 @@ function restoreMachine(
 
 await build();
 const directory = createWorkDirectory("/tmp");
-if (directory === null) throw new Error("/tmp: no folder can be made there");
+if (directory === null) throw new Error("/tmp: cannot create a directory there");
 const file = join(directory, "run.recording");
 mkdirSync(join(directory, "cluster"));
 const cluster = await BenchCluster.open(join(directory, "cluster"), 1, {
@@ -91,7 +91,7 @@ for (let round = 0; round < rounds; round++) {
 }
 const ms = median(differences);
 process.stdout.write(
-  `${Object.keys(uploads).join(" and ")}: ${Math.round(serverMs)} ms of the server's processor time, ` +
+  `${Object.keys(uploads).join(" and ")}: ${Math.round(serverMs)} ms of server CPU time, ` +
     `${ms.toFixed(0)} ms of it for the recording (${((100 * ms) / serverMs).toFixed(1)} %)\n`,
 );
 process.exit(0);

@@ -52,7 +52,7 @@ export function formatCostsTable(rows: readonly BenchmarkResult[]): string {
     }),
   );
   if (lines.length === 0) return "";
-  const head = ["Time s", "On disk s", "Processor s", "of servers", "Peak MiB", "of a server"];
+  const head = ["Time s", "On disk s", "CPU s", "of servers", "Peak MiB", "of a server"];
   return formatTable(["Work", "Program", "Rounds", ...head], lines);
 }
 

@@ -23,7 +23,7 @@ for (let round = 0; round <= rounds; round++)
   for (const [name, args] of Object.entries(COMMANDS)) {
     const before = performance.now();
     const { status } = spawnSync(process.execPath, args, { stdio: "ignore" });
-    if (status !== 0) throw new Error(`${name} ended with ${status}`);
+    if (status !== 0) throw new Error(`${name} exited with status ${status}`);
     if (round > 0) times.get(name)?.push(performance.now() - before); // Discard round 0, which warms the page cache.
   }
 
@@ -33,7 +33,7 @@ const medians = new Map<string, number>();
 const load = loadavg()[0]?.toFixed(1);
 process.stdout.write(`${rounds} rounds, Node ${process.version}, load ${load}, milliseconds\n`);
 process.stdout.write(
-  "| Command | Least | Median | 9 of 10 | Median above node |\n| --- | --- | --- | --- | --- |\n",
+  "| Command | Minimum | Median | 90th percentile | Median above node |\n| --- | --- | --- | --- | --- |\n",
 );
 for (const [name, all] of times) {
   const sorted = all.toSorted((a, b) => a - b);

@@ -4,7 +4,7 @@
 export async function until(condition: () => boolean): Promise<void> {
   const deadline = performance.now() + 10_000;
   while (!condition()) {
-    if (performance.now() > deadline) throw new Error("did not happen");
+    if (performance.now() > deadline) throw new Error("timed out");
     await new Promise((done) => setTimeout(done, 5));
   }
 }

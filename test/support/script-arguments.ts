@@ -8,7 +8,7 @@ export const EXIT_USAGE = 64;
  * @param command The name of the npm script.
  */
 export function reportUsageError(command: string, message: string): number {
-  process.stderr.write(`${command}: ${message}\nnpm run ${command} -- --help tells more\n`);
+  process.stderr.write(`${command}: ${message}\nFor usage, run: npm run ${command} -- --help\n`);
   return EXIT_USAGE;
 }
 
@@ -19,7 +19,7 @@ export function reportUsageError(command: string, message: string): number {
 export function expectNoArguments(command: string, description: string): number | null {
   const [first] = process.argv.slice(2);
   if (first === undefined) return null;
-  if (first !== "--help") return reportUsageError(command, `${first}: it takes no argument`);
+  if (first !== "--help") return reportUsageError(command, `${first}: unexpected argument`);
   process.stdout.write(`Usage: npm run ${command}\n\n${description}\n`);
   return 0;
 }
@@ -56,5 +56,5 @@ export function parseWholeNumber(text: string, min = 0, max = 10 ** 12): number 
 /** Parses an option whose value is a positive integer. Returns null if the option is absent. */
 export function parseCountOption(option: string, text: string | undefined): number | null {
   if (text === undefined) return null;
-  return parseWholeNumber(text, 1) ?? throwUsageError(`${option} ${text}: write a whole number from 1`);
+  return parseWholeNumber(text, 1) ?? throwUsageError(`${option} ${text}: expected a positive integer`);
 }

@@ -118,7 +118,11 @@ test("auto-clean reports an unreadable keep list and removes nothing, then remov
   const inodes = inodesOn(1, listed);
   await Promise.all(SERVERS.map((server) => rig.start(server)));
   for (const server of [1, 2]) {
-    await until("it has looked twice", () => imagesOn(server, "proof").join() === "stays", WAIT_MS);
+    await until(
+      "garbage collection has run twice",
+      () => imagesOn(server, "proof").join() === "stays",
+      WAIT_MS,
+    );
     const found = new Set(imagesOn(server));
     expect(
       initialImages
@@ -134,11 +138,11 @@ test("auto-clean reports an unreadable keep list and removes nothing, then remov
   const survivors = expectedSurvivors(seeded, Date.now());
   expect(survivors).toHaveLength(KEEP_MAX + listed.length - listedAmongRecent());
   await until(
-    "all have what is kept, and nothing else",
+    "all servers have exactly the retained images",
     () => {
       // An unchanged inode proves that a listed image was never removed and downloaded again.
       const missing = inodesOn(1, listed).findIndex((inode, at) => inode !== inodes[at]);
-      if (missing >= 0) throw new Error(`${listed[missing]} was removed, or came anew`);
+      if (missing >= 0) throw new Error(`${listed[missing]} was removed or downloaded again`);
       return SERVERS.every((server) => imagesOn(server).join() === survivors.join());
     },
     WAIT_MS,

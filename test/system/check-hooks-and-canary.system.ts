@@ -79,10 +79,10 @@ test("a failed canary is rolled back and never reaches the other nine servers", 
     "1,all",
   );
   expect(result.status).toBe(3);
-  await until("all servers have the version before", () =>
+  await until("all servers have the previous version", () =>
     SERVERS.every((server) => pageOn(server) === page("one")),
   );
-  console.log(`back after ${Math.round(performance.now() - begin)} ms`);
+  console.log(`rolled back after ${Math.round(performance.now() - begin)} ms`);
   clearInterval(watch);
   expect([...changedServers]).toEqual([1]);
 }, 120_000);

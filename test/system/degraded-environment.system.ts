@@ -76,20 +76,24 @@ const problems = async (server: number) =>
   ((await rig.page(server)) as { problems: { about: string; what: string }[] }).problems;
 /** Waits until the third server reports a matching problem on its status page. */
 async function expectProblem(about: string, what: RegExp): Promise<void> {
-  await until(`${about} is told`, async () =>
+  await until(`${about} is reported`, async () =>
     (await problems(3)).some((each) => each.about === about && what.test(each.what)),
   );
 }
 async function expectRecovered(name: string): Promise<void> {
   await until(`${name} is there`, () => hasImage(3, name), RECOVERY_TIMEOUT_MS);
-  await until("nothing is wrong", async () => (await problems(3)).length === 0, RECOVERY_TIMEOUT_MS);
+  await until(
+    "the server reports no problems",
+    async () => (await problems(3)).length === 0,
+    RECOVERY_TIMEOUT_MS,
+  );
 }
 
 test("BF13 BS13 reports a read-only image file system, and resumes downloads once it is writable", async () => {
   const at = mountImages("size=64m");
   for (const each of SERVERS) await rig.start(each);
   await upload("before");
-  await until("before is there", () => hasImage(3, "before"));
+  await until("the earlier image is present", () => hasImage(3, "before"));
   remount(at, "ro");
   await expectProblem(`disk of ${at}`, /\(read_only.*remount it read-write/);
   await upload("during");
@@ -118,9 +122,13 @@ test("BE5 downloads an image despite a limit of 64 file descriptors and 100 idle
     connect(rig.port, rig.addressOf(3)).on("error", () => {}),
   );
   await upload("through");
-  await until("it is there", () => hasImage(3, "through"), RECOVERY_TIMEOUT_MS);
+  await until("the image is present", () => hasImage(3, "through"), RECOVERY_TIMEOUT_MS);
   for (const each of idleConnections) each.destroy();
-  await until("nothing is wrong", async () => (await problems(3)).length === 0, RECOVERY_TIMEOUT_MS);
+  await until(
+    "the server reports no problems",
+    async () => (await problems(3)).length === 0,
+    RECOVERY_TIMEOUT_MS,
+  );
 });
 
 test("BE5 refuses to start and explains why when /proc or atomic rename exchange is missing", async () => {
@@ -128,10 +136,10 @@ test("BE5 refuses to start and explains why when /proc or atomic rename exchange
     ["unshare", "-m", "sh", "-c", 'mount -t tmpfs tmpfs /proc && exec "$@"', "sh"],
     1,
   );
-  await expect(noProc).rejects.toThrow(/ended with 78 [^]*\/proc\/self\/fd\S* does not exist: mount procfs/);
+  await expect(noProc).rejects.toThrow(/exited with 78 [^]*\/proc\/self\/fd\S* does not exist: mount procfs/);
   const inject = ["-e", "trace=renameat2", "-e", "inject=renameat2:error=ENOSYS"];
   const noExchange = rig.startUnder(["strace", "-f", "-qq", "-o", "/dev/null", ...inject], 2);
-  await expect(noExchange).rejects.toThrow(/ended with 78 [^]*exchange_unsupported/);
+  await expect(noExchange).rejects.toThrow(/exited with 78 [^]*exchange_unsupported/);
 });
 
 test("BE6 catches up after being suspended for longer than the connection timeout", async () => {
@@ -147,7 +155,7 @@ test("BE6 catches up after being suspended for longer than the connection timeou
 test("BF7 reports an unmounted image directory, does not treat its images as removed, and recovers once it is mounted", async () => {
   for (const each of SERVERS) await rig.start(each);
   await upload("one");
-  await until("one is there", () => hasImage(3, "one"));
+  await until("the first image is present", () => hasImage(3, "one"));
   for (const each of SERVERS) await rig.stop(each);
   renameSync(rig.rootOf(3), rig.path("away"));
   mkdirSync(rig.rootOf(3));
@@ -166,7 +174,7 @@ test("BF7 reports an unmounted image directory, does not treat its images as rem
 test("BS12 downloads newer uploads again after being restored from a backup", async () => {
   for (const each of SERVERS) await rig.start(each);
   await upload("one");
-  await until("one is there", () => hasImage(3, "one"));
+  await until("the first image is present", () => hasImage(3, "one"));
   await rig.stop(3);
   const serverDirectory = rig.path("server-3");
   execFileSync("cp", ["-a", serverDirectory, `${serverDirectory}.backup`]);
@@ -174,13 +182,17 @@ test("BS12 downloads newer uploads again after being restored from a backup", as
   await upload("two");
   await rig.sync("--deadline", "8s", "--replace", `${tree("newer")}:/site/one`, rig.addressOf(1));
   const content = () => readFileSync(`${rig.rootOf(3)}/one/f0`, "utf8");
-  await until("the newer one is there", () => content() === "newer 0");
+  await until("the newer image is present", () => content() === "newer 0");
   await rig.stop(3);
   execFileSync("rm", ["-rf", serverDirectory]);
   renameSync(`${serverDirectory}.backup`, serverDirectory);
   expect([content(), hasImage(3, "two")]).toEqual(["one 0", false]);
   await rig.start(3);
-  await until("it has caught up", () => content() === "newer 0" && hasImage(3, "two"), RECOVERY_TIMEOUT_MS);
+  await until(
+    "the server has caught up",
+    () => content() === "newer 0" && hasImage(3, "two"),
+    RECOVERY_TIMEOUT_MS,
+  );
   expect(await problems(3)).toEqual([]);
 });
 

@@ -66,6 +66,6 @@ test("sync, edit and put-file each update a directory on all 100 servers", {
     ),
   );
   expect([put.status, put.stderr]).toEqual([0, expect.stringContaining("fetched from")]);
-  await until("all have it", () => isOnAllServers("data.json", "3\n"), 2 * MINUTE_MS);
+  await until("all servers have the image", () => isOnAllServers("data.json", "3\n"), 2 * MINUTE_MS);
   expect(isOnAllServers("other", "other ".repeat(20_000))).toBe(true);
 });

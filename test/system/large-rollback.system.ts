@@ -64,7 +64,7 @@ test("rolls back ten servers to the previous version without transferring its co
   clearInterval(watch);
   const transferredBytes = loopbackBytes() - bytes;
   console.log(
-    `all ten after ${Math.round(rolledBackMs)} ms, the command after ${Math.round(end)} ms, ${transferredBytes} bytes travelled`,
+    `all ten servers after ${Math.round(rolledBackMs)} ms, the command after ${Math.round(end)} ms, ${transferredBytes} bytes transferred`,
   );
   expect(result, result.stderr).toMatchObject({ status: 0 });
   expect(transferredBytes).toBeLessThan(MAX_TRAFFIC_BYTES);

@@ -87,7 +87,7 @@ async function expectLiveEverywhere(version: string): Promise<void> {
   for (const row of rows)
     expect([row["image"], row["taken_back"]]).toEqual([row["image"], !goodImages.has(row["image"])]);
   for (const server of [1, 5])
-    await until(`the page of server ${server} has ${version} on all`, async () => {
+    await until(`the page of server ${server} shows ${version} on all servers`, async () => {
       const spread = await dashboardStateOf(server);
       return spread.image === image && spread.holders.length === SERVERS.length;
     });
@@ -99,7 +99,7 @@ async function waitForAllBlocks(): Promise<void> {
     const page = (await rig.page(server, "/downloading/")) as Record<string, Record<string, unknown>>;
     return page[DEST]?.["missing_blocks"] === 0;
   };
-  await until("all servers have it", async () =>
+  await until("all servers have the version", async () =>
     (await Promise.all(SERVERS.map(isComplete))).every((is) => is),
   );
 }
@@ -145,7 +145,7 @@ test("servers, history and dashboard agree through a series of deploys, failures
   setCheckBlocked(true);
   const canaryDeploy = collectOutput(startDeploy("six", {}, true));
   await waitForAllBlocks();
-  await until("the page says what they wait for", async () =>
+  await until("the page shows what the servers are waiting for", async () =>
     formatHoldReason((await dashboardStateOf(5)).hold).startsWith("canary rollout, step 1 of 2: waiting for"),
   );
   const status = await rig.client(["status", "-d", DEST, rig.addressOf(1)]);

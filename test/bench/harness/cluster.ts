@@ -130,7 +130,8 @@ export class BenchCluster extends ServerProcesses {
   async waitForImages(server: number, count: number): Promise<number> {
     const begin = performance.now();
     while (((await this.page(server)) as { images: number }).images < count) {
-      if (performance.now() - begin > IMAGES_TIMEOUT_MS) throw new Error(`server ${server} lacks images`);
+      if (performance.now() - begin > IMAGES_TIMEOUT_MS)
+        throw new Error(`server ${server} is missing images`);
       await pause(250);
     }
     return (performance.now() - begin) / 1_000;
@@ -256,7 +257,7 @@ export class BenchCluster extends ServerProcesses {
     for (;;) {
       const page = (await this.page(server)) as { peers?: { known?: number } };
       if ((page.peers?.known ?? 0) >= count) return;
-      if (performance.now() > deadline) throw new Error(`server ${server} does not know its peers`);
+      if (performance.now() > deadline) throw new Error(`server ${server} has not discovered its peers`);
       await pause(50);
     }
   }

@@ -22,7 +22,7 @@ const [OPEN, CLOSED] = ["ciruela sync, open", "ciruela sync, closed"];
 const ROWS = {
   "closed-large": "1024 MiB to a closed server",
   "closed-small": "20000 files of 4 KiB to a closed server",
-  "closed-idle": "3 closed servers at rest",
+  "closed-idle": "3 idle closed servers",
 } as const;
 
 export const closedModeBenchmarks: BenchmarkGroup = { rows: ROWS, measure };
@@ -69,7 +69,7 @@ async function measureUploads(
     title: ROWS[id],
     costs,
     checks: [
-      { what: "processor time / that of an open one", unit: "x", most: 1.25, values },
+      { what: "CPU time / that of an open server", unit: "x", most: 1.25, values },
       memoryCheck(costs, [OPEN, CLOSED]),
     ],
   };
@@ -103,7 +103,7 @@ async function measureIdle(context: BenchmarkContext): Promise<BenchmarkResult> 
   } finally {
     for (const each of clusters) await each.close();
   }
-  const label = "processor time / that of an open cluster";
+  const label = "CPU time / that of an open cluster";
   return {
     id: "closed-idle",
     title: ROWS["closed-idle"],

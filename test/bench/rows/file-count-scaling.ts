@@ -45,7 +45,7 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
       costs,
       checks: [
         {
-          what: "processor time / that of 20000 files",
+          what: "CPU time / that of 20000 files",
           unit: "x",
           most: 11,
           values: costs.compareByRound(many, few, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b)),

@@ -32,10 +32,10 @@ const IN_PLACE = "rsync -a, in place";
 const PUT_FILE = "ciruela put-file";
 const ROWS = {
   "update-one": "update of a large directory, 1 file",
-  "update-spread": "update of a large directory, 1 % in all folders",
+  "update-spread": "update of a large directory, 1 % in all directories",
   "update-put": "update of a large directory by a second put-file",
-  "update-kept-one": `update with ${RETAINED_VERSIONS} kept versions, 1 file`,
-  "update-kept-spread": `update with ${RETAINED_VERSIONS} kept versions, 1 % in all folders`,
+  "update-kept-one": `update with ${RETAINED_VERSIONS} retained versions, 1 file`,
+  "update-kept-spread": `update with ${RETAINED_VERSIONS} retained versions, 1 % in all directories`,
   growth: `1 file changed among ${GROWTH} times as many`,
 } as const;
 type UpdateBenchmarkId = keyof typeof ROWS;
@@ -105,7 +105,7 @@ async function compareWithRsync(
   const calls = change === "one" && isInstalled({ program: "strace" }) ? [await site.countCalls()] : [];
   await site.expectSame();
   const ratio = (baseline: string, most: number): TargetCheck => ({
-    what: `processor time / \`${baseline}\``,
+    what: `CPU time / \`${baseline}\``,
     unit: "x",
     most,
     values: costs.compareByRound(
@@ -121,7 +121,7 @@ async function compareWithRsync(
           ratio(LINKING, 0.2),
           ratio(IN_PLACE, 2.5),
           { ...onWire, most: 40 },
-          { what: "calls of the server to its system", unit: "calls", most: 1500, values: calls },
+          { what: "system calls of the server", unit: "calls", most: 1500, values: calls },
         ]
       : [ratio(LINKING, 0.5), ratio(IN_PLACE, 5), onWire];
   return { id, title: ROWS[id], costs, checks };
@@ -143,7 +143,7 @@ async function measurePutFile(context: BenchmarkContext, site: BenchSite): Promi
     title: ROWS["update-put"],
     costs,
     checks: [
-      { what: "processor time of the client", unit: "s", most: 0.6, values: seconds },
+      { what: "client CPU time", unit: "s", most: 0.6, values: seconds },
       { what: "bytes on the wire", unit: "kB", most: 40, values: wire },
     ],
   };
@@ -164,7 +164,7 @@ async function measureGrowth(
     (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b),
   );
   const checks: readonly TargetCheck[] = [
-    { what: "processor time / that of a quarter", unit: "x", most: 4.5, values },
+    { what: "CPU time / that of a quarter", unit: "x", most: 4.5, values },
   ];
   return { id: "growth", title: ROWS.growth, costs, checks };
 }
@@ -246,7 +246,7 @@ async function openSite(directory: string, files: number, retainedVersions: numb
       await update("one");
       await stopProcess(tracer, "SIGINT");
       const total = /^.* total$/m.exec(readFileSync(log, "utf8"))?.[0];
-      if (total === undefined) throw new Error(`strace has counted nothing: ${readFileSync(log, "utf8")}`);
+      if (total === undefined) throw new Error(`strace counted no calls: ${readFileSync(log, "utf8")}`);
       return Number(total.trim().split(/ +/)[3]);
     },
     expectSame: (): Promise<void> => expectSameTree(source, cluster.imageOf(1, "current")),

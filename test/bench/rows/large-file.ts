@@ -52,7 +52,7 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
       costs,
       checks: [
         {
-          what: `processor time of the client / \`${B2SUM}\``,
+          what: `client CPU time / \`${B2SUM}\``,
           unit: "x",
           most: 3,
           values: costs.compareByRound(
@@ -62,7 +62,7 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
           ),
         },
         {
-          what: `processor time of the server / \`${B2SUM}\``,
+          what: `server CPU time / \`${B2SUM}\``,
           unit: "x",
           most: 3,
           values: costs.compareByRound(

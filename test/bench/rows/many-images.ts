@@ -59,7 +59,7 @@ async function measureExistingImages(context: BenchmarkContext): Promise<Benchma
   }
   const [few = "", many = ""] = names;
   const values = costs.compareByRound(many, few, (a, b) => serverSeconds(a) / serverSeconds(b));
-  const label = "processor time of a server / that beside 1000 images";
+  const label = "server CPU time / that beside 1000 images";
   return {
     id: "beside",
     title: TITLES.beside,
@@ -118,6 +118,6 @@ async function measureManyDestinations(context: BenchmarkContext): Promise<Bench
     }
   const [few = "", many = ""] = names;
   const values = costs.compareByRound(many, few, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
-  const label = "all arrive; processor time / that of 50 destinations";
+  const label = "all arrive; CPU time / that of 50 destinations";
   return { id: "turns", title: TITLES.turns, costs, checks: [{ what: label, unit: "x", most: 11, values }] };
 }

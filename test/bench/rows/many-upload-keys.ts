@@ -24,7 +24,7 @@ const IMAGES = 300;
 const UPLOADS = 5;
 const IDLE_MS = 30_000;
 const TITLE = "1000 keys, each in a file";
-const PHASES = ["uploads", "at rest", `joining with ${IMAGES} images`] as const;
+const PHASES = ["uploads", "idle", `joining with ${IMAGES} images`] as const;
 
 export const uploadKeysBenchmark: BenchmarkGroup = { rows: { keys: TITLE }, measure };
 
@@ -59,7 +59,7 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
       await pause(Math.max(IDLE_MS / context.scale, 5_000));
       for (const [keys, cluster] of clusters) {
         const cpuSeconds = cluster.processorSeconds() - (before.get(keys) ?? 0);
-        costs.add(nameOf("at rest", keys), costOfServers(cluster, IDLE_MS / 1_000, cpuSeconds));
+        costs.add(nameOf("idle", keys), costOfServers(cluster, IDLE_MS / 1_000, cpuSeconds));
         await cluster.stop(2);
         rmSync(cluster.path("server-2"), { recursive: true });
       }
@@ -69,7 +69,7 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
   }
   const checks = PHASES.map(
     (phase): TargetCheck => ({
-      what: `processor time of a server / that with 10 keys: ${phase}`,
+      what: `server CPU time / that with 10 keys: ${phase}`,
       unit: "x",
       most: 1.5,
       values: costs.compareByRound(

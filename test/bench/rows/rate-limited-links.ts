@@ -20,16 +20,16 @@ import { seededRandomBytes } from "../harness/source-trees.ts";
 
 const FILES = 40;
 const FILE_BYTES = 1_000_000;
-const ROWS = { lines: "40 MB to 8 servers, lines of 50 Mbit/s" } as const;
+const ROWS = { lines: "40 MB to 8 servers, 50 Mbit/s links" } as const;
 const ROUND_SCRIPT = fileURLToPath(new URL("../lines/inside.ts", import.meta.url));
 const REQUIRED_PROGRAMS = ["ip", "tc", "unshare", "setpriv"];
-const TIME_LABEL = "time until the last server has it / least possible";
-const COPIES_LABEL = "copies on the client's line";
+const TIME_LABEL = "time until the last server has it / lower bound";
+const COPIES_LABEL = "copies on the client's link";
 
 export const rateLimitedLinksBenchmark: BenchmarkGroup = { rows: ROWS, measure };
 
 async function measure(context: BenchmarkContext): Promise<readonly BenchmarkResult[]> {
-  if (process.getuid?.() !== 0) throw new Error("network namespaces need root: start it with sudo");
+  if (process.getuid?.() !== 0) throw new Error("network namespaces need root: run with sudo");
   const missing = REQUIRED_PROGRAMS.filter((program) => !isProgramOnPath(program));
   if (missing.length > 0)
     throw new Error(`needs ${missing.join(", ")}: install Debian's iproute2 and util-linux`);
@@ -52,7 +52,7 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
     for (const [tool, seconds] of Object.entries(urgentSeconds))
       urgent.set(tool, [...(urgent.get(tool) ?? []), seconds]);
     if (!hasDelay && round === 0)
-      process.stderr.write("lines: this kernel has no netem, so lines have no delay\n");
+      process.stderr.write("lines: this kernel has no netem, so links have no delay\n");
     for (const [tool, { clientBytes, resentBytes, ...cost }] of Object.entries(tools)) {
       costs.add(tool, cost);
       if (tool === CIRUELA_TOOL) resent.push(resentBytes / (FILES * bytes));
@@ -64,7 +64,7 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
   const checks: readonly TargetCheck[] = [
     { what: TIME_LABEL, unit: "x", most: 1.25, values: timesOf(CIRUELA_TOOL) },
     { what: COPIES_LABEL, unit: "x", most: 1.06, values: copies.get(CIRUELA_TOOL) ?? [] },
-    { what: "of these, sent again by TCP", unit: "x", most: null, values: resent },
+    { what: "of these, retransmitted by TCP", unit: "x", most: null, values: resent },
     ...[...urgent].map(
       ([tool, values]): TargetCheck => ({
         what: `a small image during a large one, \`${tool}\``,

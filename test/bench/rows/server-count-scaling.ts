@@ -44,7 +44,7 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
     costs,
     checks: [
       {
-        what: `processor time / (client + ${count} x server, of an upload to one)`,
+        what: `CPU time / (client + ${count} x server, of an upload to one)`,
         unit: "x",
         most: 1.3,
         values: costs.compareByRound(

@@ -5,7 +5,7 @@ import { BenchCluster } from "../harness/cluster.ts";
 import { CostsByTool, type BenchmarkGroup, type BenchmarkContext, type BenchmarkResult } from "../results.ts";
 
 const IDLE_MS = 10_000;
-const ROWS = { start: "a server from its start to its first answer", idle: "a server at rest" } as const;
+const ROWS = { start: "server startup until the first response", idle: "an idle server" } as const;
 
 export const serverStartupBenchmarks: BenchmarkGroup = { rows: ROWS, measure };
 

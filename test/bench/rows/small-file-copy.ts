@@ -87,7 +87,7 @@ function firstRow(costs: CostsByTool): BenchmarkResult {
     costs,
     checks: [
       {
-        what: `processor time / \`${name}\``,
+        what: `CPU time / \`${name}\``,
         unit: "x",
         most: 2.5,
         values: costs.compareByRound(
@@ -121,7 +121,7 @@ function changedRow(costs: CostsByTool): BenchmarkResult {
     costs,
     checks: [
       {
-        what: `processor time / \`${name}\``,
+        what: `CPU time / \`${name}\``,
         unit: "x",
         most: 2,
         values: costs.compareByRound(

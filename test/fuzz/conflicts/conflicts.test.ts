@@ -37,7 +37,7 @@ test("reports the range of seeds when a worker times out", async () => {
     seed: 7,
     schedules: 50,
     schedule: "",
-    wrong: "no answer in 1 ms for the seeds 7 to 56",
+    wrong: "no response within 1 ms for seeds 7 to 56",
   });
   expect(tally.schedules).toBe(0);
 });
@@ -61,9 +61,9 @@ test("prints progress lines to a pipe during a long search", async () => {
 });
 
 test("exits with status 64 and an explanation for invalid options", () => {
-  expect(() => parseOptions(["--mutant", "none"])).toThrow(/^--mutant is one of .*winner_reversed/);
+  expect(() => parseOptions(["--mutant", "none"])).toThrow(/^--mutant must be one of .*winner_reversed/);
   expect(() => parseOptions(["--what"])).toThrow(/^Unknown option '--what'/);
   const { status, stderr } = spawnSync(process.execPath, [...MAIN, "--jobs", "0"], { encoding: "utf8" });
-  expect(stderr).toMatch(/^conflicts: --jobs 0: write a whole number from 1\n/);
+  expect(stderr).toMatch(/^conflicts: --jobs 0: expected a positive integer\n/);
   expect(status).toBe(64);
 });

@@ -11,19 +11,19 @@ const EXIT_FOUND = 1;
 
 const HELP = `Usage: npm run conflicts -- [options]
 
-Random schedules of uploads to one path of 3 to 7 servers: several images, equal timestamps, the same image signed again
-and by another key, slow lines and disks, a split. Each has to end with the calculated winner, and all its signatures, on
-every server, and no server may show an older version than before. The kernels are those of production; lines, disks and
-signatures cost nothing.
+Runs random schedules of uploads to one path on 3 to 7 servers, with several images, equal timestamps, images that are
+signed again or by another key, slow links and disks, and a partition. Every server must end with the expected winner and
+all its signatures, and no server may go back to an older version. The kernels are the production ones; the network,
+disks and signatures are cheap fakes.
 
-  --schedules N   how many (${DEFAULT_SCHEDULES})
-  --seed N        of the first; the others follow (1)
-  --jobs N        processes side by side; one a processor
-  --mutant NAME   plants the bug NAME.mutant from test/simulation/mutants/, which has to be found
-  --json          the summary as one JSON object
-  --help          this
+  --schedules N   number of schedules (default: ${DEFAULT_SCHEDULES})
+  --seed N        seed of the first schedule; later seeds are consecutive (default: 1)
+  --jobs N        number of parallel workers (default: one per CPU)
+  --mutant NAME   apply NAME.mutant from test/simulation/mutants/, which the search must detect
+  --json          print the summary as one JSON object
+  --help          print this help
 
-Status: 0 all well, ${EXIT_FOUND} a schedule went wrong and is printed, ${EXIT_USAGE} wrong usage, ${EXIT.interrupted} interrupted.
+Exit status: 0 all schedules passed, ${EXIT_FOUND} a schedule failed and is printed, ${EXIT_USAGE} usage error, ${EXIT.interrupted} interrupted.
 `;
 
 async function main(): Promise<number> {
@@ -41,7 +41,7 @@ async function main(): Promise<number> {
     ...(found === null
       ? []
       : [found.schedule, found.wrong, `again: --seed ${found.seed} --schedules ${found.schedules}`]),
-    `${tally.schedules} schedules in ${seconds.toFixed(0)} s, ${rate} a second: ${tally.conflicts} with several images accepted, ${tally.equalTimes} of them with equal timestamps, ${tally.resigned} with an image signed again; ${found === null ? "all ended with the winner everywhere" : "one went wrong"}`,
+    `${tally.schedules} schedules in ${seconds.toFixed(0)} s, ${rate} per second: ${tally.conflicts} with several images accepted, ${tally.equalTimes} of them with equal timestamps, ${tally.resigned} with an image signed again; ${found === null ? "all converged on the winner" : "one failed"}`,
   ];
   process.stdout.write(`${json ? JSON.stringify({ ...tally, seconds, found }) : text.join("\n")}\n`);
   return found === null ? 0 : EXIT_FOUND;

@@ -85,7 +85,7 @@ function runTask(
   timeoutMs: number,
 ): Promise<readonly ScheduleVerdict[] | null> {
   return new Promise((done, fail) => {
-    const onExit = (code: number | null): void => fail(new Error(`a worker ended with ${code}`));
+    const onExit = (code: number | null): void => fail(new Error(`a worker exited with status ${code}`));
     const timer = setTimeout(() => done(null), timeoutMs);
     child.once("exit", onExit);
     child.once("message", (message) => {
@@ -98,7 +98,7 @@ function runTask(
 }
 
 function timeoutFailure({ from, count }: SeedBatch, timeoutMs: number): ScheduleFailure {
-  const wrong = `no answer in ${timeoutMs} ms for the seeds ${from} to ${from + count - 1}`;
+  const wrong = `no response within ${timeoutMs} ms for seeds ${from} to ${from + count - 1}`;
   return { seed: from, schedules: count, schedule: "", wrong };
 }
 
@@ -108,7 +108,7 @@ function timeoutFailure({ from, count }: SeedBatch, timeoutMs: number): Schedule
  */
 export function mutantOf(name: string): Mutant {
   const names = mutantNames();
-  if (!names.includes(name)) throw new RangeError(`--mutant is one of ${names.join(", ")}`);
+  if (!names.includes(name)) throw new RangeError(`--mutant must be one of ${names.join(", ")}`);
   return readMutant(name);
 }
 

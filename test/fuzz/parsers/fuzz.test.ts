@@ -95,10 +95,13 @@ test("lists all targets in --help, and exits with status 64 for invalid usage", 
   for (const name of TARGET_NAMES) expect(help).toContain(name);
   for (const [args, text] of [
     [["nothing"], 'no target "nothing"; see --list'],
-    [["cbor", "--seconds", "x"], "--seconds x: write a whole number from 1"],
+    [["cbor", "--seconds", "x"], "--seconds x: expected a positive integer"],
     [["cbor", "--replay", "none"], "ENOENT: no such file or directory, open 'none'"],
   ] as const) {
     const ended = spawnSync(process.execPath, [...FUZZ, ...args], { encoding: "utf8" });
-    expect([ended.status, ended.stderr]).toEqual([64, `fuzz: ${text}\nnpm run fuzz -- --help tells more\n`]);
+    expect([ended.status, ended.stderr]).toEqual([
+      64,
+      `fuzz: ${text}\nFor usage, run: npm run fuzz -- --help\n`,
+    ]);
   }
 });

@@ -30,22 +30,22 @@ const WATCHDOG_INTERVAL_MS = 500;
 
 const HELP = `Usage: npm run fuzz -- TARGET... [options]
 
-Feeds changed inputs to a parser until the time is over. A throw (a law that does not hold is one) or a hang ends it:
-the input is made smaller, written to a file, and the status is 1.
+Feeds mutated inputs to a parser until the time limit. An exception (including a violated invariant) or a hang stops the
+run: the input is minimised and written to a file, and the exit status is 1.
 
   TARGET                ${TARGET_NAMES.join(", ")}, or all
-  --seconds N           how long for each target (${DEFAULT_SECONDS})
-  --executions N        end after so many inputs of each target
-  --seed N              of the random numbers; printed, and another one each time
-  --replay FILE         read this one input, and say what it does
-  --out DIR             where a finding is written (fuzz-found)
-  --grow                add what reached new code to test/fuzz/parsers/corpus/TARGET
-  --quiet               one line for each target, at its end
-  --list                the targets and their laws
-  --help                this
+  --seconds N           time limit per target (default: ${DEFAULT_SECONDS})
+  --executions N        stop after N inputs per target
+  --seed N              random seed (default: a new one for each run, which is printed)
+  --replay FILE         run this one input and print the outcome
+  --out DIR             directory for findings (default: fuzz-found)
+  --grow                add inputs that reach new code to test/fuzz/parsers/corpus/TARGET
+  --quiet               print only one final line per target
+  --list                list the targets and their invariants
+  --help                print this help
 
-${BROKEN_TARGET_NAMES.join(", ")} are broken on purpose.
-Status: 0 nothing was found, ${EXIT_FOUND} something was, ${EXIT_USAGE} wrong usage.
+${BROKEN_TARGET_NAMES.join(", ")} are deliberately broken.
+Exit status: 0 no findings, ${EXIT_FOUND} a finding, ${EXIT_USAGE} usage error.
 `;
 
 /** Bootstrap script for the worker thread, which does not inherit this thread's TypeScript loader. */
@@ -171,7 +171,7 @@ function startWatchdog(shared: SharedArrayBuffer, stuck: (finding: FuzzFinding) 
       since = performance.now();
     } else if (performance.now() - since > HANG_TIMEOUT_MS) {
       const input = new Uint8Array(shared, SHARED_HEAD_BYTES, head[1]).slice();
-      stuck({ kind: "hang", input, detail: `no answer in ${HANG_TIMEOUT_MS} ms` });
+      stuck({ kind: "hang", input, detail: `no response within ${HANG_TIMEOUT_MS} ms` });
     }
   }, WATCHDOG_INTERVAL_MS);
 }
@@ -196,8 +196,8 @@ function reportFinding(name: string, finding: FuzzFinding, options: FuzzOptions,
   writeFileSync(file, finding.input);
   print(`${name}: ${finding.kind} after ${(ms / 1_000).toFixed(1)} s: ${finding.detail}\n`);
   print(`${name}: ${finding.input.length} bytes in ${file}\n`);
-  print(`again:  npm run fuzz -- ${name} --replay ${file}\n`);
-  print(`keep it, when it is mended: mv ${file} ${corpusDirectory(name)}/\n`);
+  print(`replay:  npm run fuzz -- ${name} --replay ${file}\n`);
+  print(`after the fix, add it to the corpus: mv ${file} ${corpusDirectory(name)}/\n`);
   return EXIT_FOUND;
 }
 

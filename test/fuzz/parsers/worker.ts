@@ -60,5 +60,5 @@ async function main(data: FuzzWorkerData, port: MessagePort): Promise<void> {
   postProgress("end");
 }
 
-if (parentPort === null) throw new Error("runs as a thread of main.ts");
+if (parentPort === null) throw new Error("must run as a worker thread of main.ts");
 await main(workerData as FuzzWorkerData, parentPort);

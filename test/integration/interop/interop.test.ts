@@ -63,7 +63,7 @@ test("--plant passes a row that detects its injected fault, and fails a row that
   expect(found?.outcome).toEqual({ kind: "green" });
   const harmless = { ...row, plant: { ...row.plant, what: "nothing happens", act: () => undefined } };
   const results = await runRows([harmless], options, () => undefined);
-  expect(results[0]?.outcome).toMatchObject({ kind: "red", why: "stays green although nothing happens" });
+  expect(results[0]?.outcome).toMatchObject({ kind: "red", why: "still passes although nothing happens" });
   expect(summaryOf(results, 1, true)).toMatchObject({ green: 0, red: 1, skipped: 0 });
 });
 
@@ -73,7 +73,7 @@ test("fails a row and includes the server's output when the server exits at star
   const [result] = await runRows([rowOf("append-to-server")], options, () => undefined);
   expect(result?.outcome).toMatchObject({
     kind: "red",
-    why: "server 1 (server) ended with 7 at its start",
+    why: "server 1 (server) exited with 7 during startup",
     logs: expect.stringMatching(/server 1 \(server\):\n\s+no/),
   });
 });
@@ -85,14 +85,18 @@ test("skips and reports a row when an external command does not support a requir
     needs: [{ role: "client", feature: "wings" }],
   } as InteropRow;
   expect(skipReason(row, optionsOf().commands)).toBeNull();
-  expect(skipReason(row, optionsOf("--client", "ciruela").commands)).toBe("the foreign client has no wings");
+  expect(skipReason(row, optionsOf("--client", "ciruela").commands)).toBe(
+    "the external client does not support: wings",
+  );
   expect(skipReason(row, optionsOf("--client", "x", "--ours", "client").commands)).toBeNull();
   const result: RowResult = {
     row,
-    outcome: { kind: "skipped", why: "the foreign client has no wings" },
+    outcome: { kind: "skipped", why: "the external client does not support: wings" },
     seconds: 0,
   };
-  expect(formatRowResult(result, false)).toMatch(/^needy +skipped +0\.0 {2}the foreign client has no wings$/);
+  expect(formatRowResult(result, false)).toMatch(
+    /^needy +skipped +0\.0 {2}the external client does not support: wings$/,
+  );
   expect(summaryOf([result], 1, false)).toMatchObject({ rows: 1, green: 0, red: 0, skipped: 1 });
 });
 
@@ -122,9 +126,9 @@ test.each([
   [["--jobs", "0"], /--jobs/],
   [["--wings"], /wings/],
   [["--ours", "wings"], /there are server, other-server, client/],
-  [["--client", "ciruela 'x"], /quote is not closed/],
+  [["--client", "ciruela 'x"], /unclosed quote/],
   [["--client", " "], /empty/],
-  [["--client", "ciruela {wings}"], /\{wings\} means nothing/],
+  [["--client", "ciruela {wings}"], /unknown placeholder \{wings\}/],
   [["--server", "x {config} {db} {ip} {port}"], /\{machine_id\} is missing/],
 ])("rejects the options %j", (args, expectedError) => {
   expect(() => parseOptions(args)).toThrow(expectedError);

@@ -24,7 +24,7 @@ async function main(): Promise<number> {
   const options = parseScriptOptions("interop", HELP, parseOptions);
   const unmatched = options.only.find((pattern) => !ROWS.some((row) => matches(row, pattern)));
   if (unmatched !== undefined)
-    return reportUsageError("interop", `--only ${unmatched}: there is no such row; --list shows them`);
+    return reportUsageError("interop", `--only ${unmatched}: no such row; use --list to see the rows`);
   const { only } = options;
   const rows = ROWS.filter((row) => only.length === 0 || only.some((pattern) => matches(row, pattern)));
   if (options.list) {

@@ -32,31 +32,31 @@ const JOBS_MAX = 16;
 
 export const HELP = `npm run interop [-- OPTIONS]
 
-Runs a table of rows against servers and a client by their commands alone. Ours, as built here, in every role that no
-option gives to another.
+Runs a table of black-box tests (rows) against two kinds of server and a client, each given as a command. A role without
+a command uses the build in this checkout.
 
-  --server CMD         the first kind of server
-  --other-server CMD   the second kind
-  --client CMD         the client
-  --ours ROLE          the command given for ROLE (server, other-server, client) has our features too; repeatable
-  --only ROW           only this row, or the rows that begin so (page-*); repeatable
-  --list               print the rows and what they need, run nothing
-  --plant              break each row in turn, and fail when one stays green
-  --json               one object a row on stdout, and one of type summary
-  --netns              a network namespace a server, instead of addresses of the loopback network (root, ip)
-  --mixed              each server has a key file of the same cluster, which older ones do not read
-  --jobs N             rows at a time, 2 by default
+  --server CMD         command for the first kind of server
+  --other-server CMD   command for the second kind of server
+  --client CMD         command for the client
+  --ours ROLE          the command for ROLE (server, other-server, client) also supports our features; repeatable
+  --only ROW           run only this row, or the rows with this prefix (page-*); repeatable
+  --list               list the rows and their requirements without running them
+  --plant              inject a fault into each row, and fail if a row still passes
+  --json               print one JSON object per row on stdout, then one of type summary
+  --netns              give each server a network namespace instead of a loopback address (needs root and ip)
+  --mixed              give every server the same cluster key file, which older servers ignore
+  --jobs N             number of rows to run in parallel (default: 2)
 
-CMD is split into words as by a shell; quotes may stand around spaces, and nothing is expanded.
-In it, a server has {config} {db} {dir} {ip} {port} {machine_id} {hostname}, and a client {port} {key} {args} {hosts} {dir}.
-{args} is the client's command with its options, {hosts} its entry points: where the template leaves them out they go to
-its end, and without {key} a file of a private key is given by -i. A 0.6.12 of the original runs with
+CMD is split into words as in a shell: quotes protect spaces, but nothing is expanded.
+Server commands can use {config} {db} {dir} {ip} {port} {machine_id} {hostname}; client commands can use {port} {key}
+{args} {hosts} {dir}. {args} is the client's subcommand with its options, and {hosts} is its entry points. Both are appended
+if the template omits them. Without {key}, the private key file is passed with -i. To test the original 0.6.12, use
 
   --server 'ciruela-server ${SERVER_OPTIONS}'
   --client 'ciruela --port {port}'
 
-Exit status: 0 no row failed (skipped rows are counted, not judged); 1 a row failed, or stayed green under --plant; 64 a
-wrong option.
+Exit status: 0 no row failed (skipped rows are counted but do not fail); 1 a row failed, or still passed under --plant;
+64 usage error.
 `;
 
 /**

@@ -32,7 +32,7 @@ export function formatRowResult({ row, outcome, seconds }: RowResult, planted: b
 }
 
 function formatRetryNote(why: string): string {
-  return ` (at the second try; the first: ${why.split("\n")[0]?.slice(0, 100)})`;
+  return ` (on the second attempt; first attempt: ${why.split("\n")[0]?.slice(0, 100)})`;
 }
 
 /** Formats the details of a failed row: its title, the failure and the tails of the logs. */
@@ -56,7 +56,7 @@ export function rowResultToJson({ row, outcome, seconds }: RowResult, planted: b
 
 export function summaryLine({ rows, green, red, skipped, seconds, planted }: InteropSummary): string {
   const [good, bad] = planted ? ["found", "not found"] : ["ok", "failed"];
-  return `${rows} rows: ${green} ${good}, ${red} ${bad}, ${skipped} skipped and not judged; ${seconds.toFixed(0)} s`;
+  return `${rows} rows: ${green} ${good}, ${red} ${bad}, ${skipped} skipped; ${seconds.toFixed(0)} s`;
 }
 
 export function listLine({ id, cluster, title, needs = [] }: InteropRow): string {

@@ -41,9 +41,9 @@ export async function stopAllRows(): Promise<void> {
 export function skipReason(row: InteropRow, commands: RoleCommands): string | null {
   const missing = (row.needs ?? []).filter(({ role }) => commands[role].foreign && usesRole(row, role));
   if (missing.length > 0)
-    return missing.map(({ role, feature }) => `the foreign ${role} has no ${feature}`).join("; ");
+    return missing.map(({ role, feature }) => `the external ${role} does not support: ${feature}`).join("; ");
   const usesKey = commands.client.words.join(" ").includes("{key}");
-  return usesKey && row.id.startsWith("key-") ? "the client's command names {key} itself" : null;
+  return usesKey && row.id.startsWith("key-") ? "the client command already uses {key}" : null;
 }
 
 function usesRole(row: InteropRow, role: string): boolean {
@@ -105,7 +105,7 @@ async function runRow(row: InteropRow, number: number, options: InteropRunOption
   let timer: NodeJS.Timeout | undefined;
   const timeout = new Promise<never>((_, fail) => {
     timer = setTimeout(
-      () => fail(new RowFailure(`the row does not end in ${ROW_TIMEOUT_MS / 1_000} s`)),
+      () => fail(new RowFailure(`the row did not finish within ${ROW_TIMEOUT_MS / 1_000} s`)),
       ROW_TIMEOUT_MS,
     );
   });
@@ -114,11 +114,11 @@ async function runRow(row: InteropRow, number: number, options: InteropRunOption
     if (plant === null) return { kind: "green" };
     return failedOutcome(
       harness,
-      harness.faultInjected ? `stays green although ${plant.what}` : `never comes to ${plant.at}`,
+      harness.faultInjected ? `still passes although ${plant.what}` : `never reaches ${plant.at}`,
     );
   } catch (error) {
     if (!(error instanceof RowFailure))
-      return failedOutcome(harness, `a bug of the suite: ${describe(error)}`);
+      return failedOutcome(harness, `a bug in the suite: ${describe(error)}`);
     return plant === null
       ? failedOutcome(harness, error.message)
       : checkInjectedFault(harness, plant, error.message);
@@ -133,7 +133,7 @@ async function runRow(row: InteropRow, number: number, options: InteropRunOption
 function checkInjectedFault(harness: InteropHarness, plant: RowFault, why: string): RowOutcome {
   if (!harness.faultInjected) return failedOutcome(harness, `fails before ${plant.what}: ${why}`);
   if (!plant.expectedError.test(why))
-    return failedOutcome(harness, `${plant.what}, and the judge says another thing: ${why}`);
+    return failedOutcome(harness, `${plant.what}, but a different check failed: ${why}`);
   return { kind: "green" };
 }
 

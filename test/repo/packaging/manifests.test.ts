@@ -134,7 +134,7 @@ test("the systemd unit and the Debian package make the database private and the 
   expect(readFileSync("packaging/ciruela-server.service", "utf8")).toContain("\nStateDirectoryMode=0750\n");
   const script = readFileSync("packaging/deb/postinst", "utf8");
   expect(script).toMatch(/install -d .* -m 0750 \/var\/lib\/ciruela\n/);
-  expect(script).toMatch(/for folder in \/srv\/ciruela \S+; do\n.* -m 0755 /);
+  expect(script).toMatch(/for directory in \/srv\/ciruela \S+; do\n.* -m 0755 /);
 });
 
 test("the YAML files in packaging/ parse without errors", () => {

@@ -75,7 +75,7 @@ export function spawnProcess(argv: readonly string[], options: ProcessOptions = 
 /** Waits until the server logs that it is listening. Returns false if it exits first. */
 export async function waitUntilListening(server: RunningProcess, timeoutMs: number): Promise<boolean> {
   const isSettled = (): boolean => server.end() !== null || server.log().includes('"listening"');
-  await until("the server listens or ends", isSettled, timeoutMs);
+  await until("the server listens or exits", isSettled, timeoutMs);
   return server.end() === null;
 }
 
@@ -104,7 +104,7 @@ export async function until(
 ): Promise<void> {
   const deadline = performance.now() + timeoutMs;
   while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`did not happen in ${timeoutMs} ms: ${description}`);
+    if (performance.now() > deadline) throw new Error(`timed out after ${timeoutMs} ms: ${description}`);
     await pause(POLL_INTERVAL_MS);
   }
 }

@@ -92,7 +92,7 @@ export class ClusterRig extends ServerProcesses {
     const { status } = result;
     if (status !== null && !documentedStatusesOf(name).includes(status))
       throw new Error(
-        `${name ?? "ciruela"} ended with ${status}, which its --help does not list: ${result.stderr}`,
+        `${name ?? "ciruela"} exited with status ${status}, which its --help does not list: ${result.stderr}`,
       );
     return result;
   }
@@ -146,7 +146,7 @@ export class ClusterRig extends ServerProcesses {
 
 /** Parses `--json` output, which has one JSON object per line. */
 export function parseJsonRows({ stdout }: Pick<ProcessResult, "stdout">): readonly JsonRow[] {
-  if (!stdout.endsWith("\n")) throw new Error(`no whole lines: ${stdout}`);
+  if (!stdout.endsWith("\n")) throw new Error(`incomplete last line: ${stdout}`);
   return stdout
     .trimEnd()
     .split("\n")

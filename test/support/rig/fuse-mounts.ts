@@ -27,7 +27,7 @@ export class FuseMounts {
     const hosts = this.#servers.map((server) => this.#rig.addressOf(server));
     const args = this.#rig.signed("mount", "-d", this.#path, ...options, this.at(name), ...hosts);
     const { status, stderr } = await this.#rig.client(args);
-    if (status !== 0) throw new Error(`mount ended with ${status}: ${stderr}`);
+    if (status !== 0) throw new Error(`mount exited with status ${status}: ${stderr}`);
   }
 
   /** Runs the subcommand `mount commit`, `mount discard` or `mount end` on an existing mount. */

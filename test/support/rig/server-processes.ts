@@ -98,9 +98,9 @@ export class ServerProcesses {
     const deadline = performance.now() + startMs;
     while ((await this.#get(server, "/status/").catch(() => null)) === null) {
       const end = running.end();
-      if (end !== null) this.fail(`${this.nameOf(server)} ended with ${end} at its start`, running.log());
+      if (end !== null) this.fail(`${this.nameOf(server)} exited with ${end} during startup`, running.log());
       if (performance.now() > deadline)
-        this.fail(`${this.nameOf(server)} does not answer in ${startMs} ms`, running.log());
+        this.fail(`${this.nameOf(server)} did not respond within ${startMs} ms`, running.log());
       await pause(POLL_INTERVAL_MS);
     }
   }
@@ -121,7 +121,7 @@ export class ServerProcesses {
   assertAlive(): void {
     for (const [server, running] of this.#running) {
       const end = running.end();
-      if (end !== null) this.fail(`${this.nameOf(server)} has ended with ${end}`);
+      if (end !== null) this.fail(`${this.nameOf(server)} has exited with ${end}`);
     }
   }
 
@@ -141,7 +141,7 @@ export class ServerProcesses {
     try {
       return JSON.parse(body);
     } catch {
-      return this.fail(`page ${path} of server ${server} is no JSON: ${body.slice(0, 200)}`);
+      return this.fail(`page ${path} of server ${server} is not JSON: ${body.slice(0, 200)}`);
     }
   }
 
@@ -179,7 +179,7 @@ export class ServerProcesses {
   }
 
   #runningOf(server: number): RunningProcess {
-    return this.#running.get(server) ?? this.fail(`${this.nameOf(server)} does not run`);
+    return this.#running.get(server) ?? this.fail(`${this.nameOf(server)} is not running`);
   }
 
   async #get(server: number, path: string): Promise<PageResponse> {

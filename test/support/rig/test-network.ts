@@ -56,10 +56,10 @@ export function isInHub(): boolean {
  */
 export async function runInHub(caller: string): Promise<number | string> {
   const hub = `ciruela-${process.pid}`;
-  if (process.getuid?.() !== 0) return `${caller} makes network namespaces, which needs root`;
+  if (process.getuid?.() !== 0) return `${caller} creates network namespaces, which needs root`;
   const result = spawnSync("ip", ["netns", "add", hub], { encoding: "utf8" });
   if (result.error !== undefined) return `${caller} needs the command \`ip\` (Debian's iproute2)`;
-  if (result.status !== 0) return `${caller} cannot make a network namespace: ${result.stderr.trim()}`;
+  if (result.status !== 0) return `${caller} cannot create a network namespace: ${result.stderr.trim()}`;
   try {
     execFileSync("ip", ["-n", hub, "link", "set", "lo", "up"]);
     const args = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];

@@ -314,7 +314,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
     }
     scene.waitedMs = null;
     if (until !== null && !scene.hasAttempts(until))
-      throw new Error(`the server has not asked for ${String(until)} in that time`);
+      throw new Error(`the server did not request ${String(until)} in that time`);
   },
   skip: withoutOptions(({ run }, { words: [ms] }) => run(`wait ${String(ms)} step=${String(ms)}`)),
   clock: withoutOptions(({ scene }, { words: [ms] }) => scene.rig.setClock(amountOf(ms))),
@@ -333,7 +333,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
         const topic = topicOf(name);
         return [
           topic,
-          [fields].flat().map((field) => requireKnownName(`member of ${topic}`, field, TOPICS[topic]!)),
+          [fields].flat().map((field) => requireKnownName(`field of ${topic}`, field, TOPICS[topic]!)),
         ];
       }),
     );
@@ -376,12 +376,12 @@ function feed(scene: StoryHarness, event: Event): void {
 }
 
 function amountOf(word: unknown): number {
-  if (typeof word !== "number") throw new Error(`"${String(word)}" is no number, such as 3 or 10s`);
+  if (typeof word !== "number") throw new Error(`"${String(word)}" is not a number such as 3 or 10s`);
   return word;
 }
 
 function versionOf(word: unknown): Version {
-  if (typeof word !== "object") throw new Error("the word behind the path is no version, such as A@0");
+  if (typeof word !== "object") throw new Error("the word after the path is not a version such as A@0");
   return word as Version;
 }
 
@@ -429,7 +429,7 @@ function selectField(value: unknown, [name, ...rest]: readonly string[]): unknow
   if (name === "keys") return Object.keys(value as Fields);
   if (!Array.isArray(value))
     return selectField(
-      (value as Fields)[requireKnownName("member", name, Object.keys(value as Fields))],
+      (value as Fields)[requireKnownName("field", name, Object.keys(value as Fields))],
       rest,
     );
   if (name === "length") return value.length;

@@ -53,7 +53,9 @@ export function runStory(file: string, preface: StorySection, part: StorySection
   const lines = replay(part);
   const last = lines.findLast((line) => line !== "" && !line.startsWith(INDENT));
   if (last !== OUTPUT_SEPARATOR)
-    throw new Error(`${file}:${part.first}: a story ends with ${OUTPUT_SEPARATOR} and what came out`);
+    throw new Error(
+      `${file}:${part.first}: a story must end with ${OUTPUT_SEPARATOR} and the expected output`,
+    );
   return lines;
 }
 
@@ -66,7 +68,7 @@ export function createStory(...commands: readonly string[]): Story {
   let scene: StoryHarness | null = null;
   const story: Story = {
     get scene() {
-      if (scene === null) throw new Error("no server runs: `start` comes first");
+      if (scene === null) throw new Error("no server is running: use `start` first");
       return scene;
     },
     set scene(next) {
@@ -78,7 +80,7 @@ export function createStory(...commands: readonly string[]): Story {
   };
   function run(text: string): void {
     const [, name = "", words = "", end, rest = ""] = COMMAND.exec(text) ?? [];
-    if (name === "" && text.trim() !== "") throw new Error(`"${text.trim()}" is no command`);
+    if (name === "" && text.trim() !== "") throw new Error(`"${text.trim()}" is not a command`);
     if (name === "define") defined.set(words.trim(), rest);
     else if (defined.has(name)) run(defined.get(name)!.replaceAll("$*", words.trim()));
     else if (name !== "") {

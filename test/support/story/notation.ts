@@ -62,7 +62,7 @@ export function applyOptions<Defaults extends Fields>(defaults: Defaults, option
   const typed = Object.entries(options).map(([name, value]) => {
     const defaultValue = defaults[requireKnownName("option", name, Object.keys(defaults))];
     if (typeof defaultValue === "boolean" && typeof value !== "boolean")
-      throw new Error(`${name} is true or false`);
+      throw new Error(`${name} must be true or false`);
     if (typeof defaultValue === "number" && typeof value === "string") throw new Error(`${name} is a number`);
     if (defaultValue instanceof Uint8Array) return [name, new Uint8Array(value as number[])];
     return [name, defaultValue instanceof Map ? new Map(Object.entries(value as Fields)) : value];
@@ -77,7 +77,7 @@ export function requireKnownName<Name extends string>(
   names: readonly Name[],
 ): Name {
   if (names.includes(name as Name)) return name as Name;
-  throw new Error(`there is no ${what} "${String(name)}"; there are: ${names.join(", ") || "none"}`);
+  throw new Error(`unknown ${what} "${String(name)}"; expected one of: ${names.join(", ") || "none"}`);
 }
 
 export function printTime(ms: number): string {

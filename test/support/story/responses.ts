@@ -129,7 +129,7 @@ export function failureEvent(request: DecodedEffect, code: string, detail: strin
   const { effect } = request;
   switch (effect.kind) {
     case "disk":
-      requireKnownName("code of a disk", code, Object.keys(DISK_ERROR_CODES));
+      requireKnownName("disk error code", code, Object.keys(DISK_ERROR_CODES));
       return { kind: "disk_done", op: effect.op, result: { ok: false, code, detail } as DiskResult };
     case "verify":
       return { kind: "verified", op: effect.op, holds: effect.checks.map(() => false) };
@@ -289,6 +289,6 @@ function responseTo(request: Request, options: Fields): Response {
 }
 
 function respond({ effect, id = 0 }: DecodedEffect, response: Response): Event {
-  if (effect.kind !== "send_frame") throw new Error(`${effect.kind} gets no answer`);
+  if (effect.kind !== "send_frame") throw new Error(`${effect.kind} takes no response`);
   return { kind: "frame", conn: effect.conn, bytes: encodeFrame({ kind: "response", id, response }) };
 }

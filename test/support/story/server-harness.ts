@@ -77,7 +77,7 @@ export class StoryHarness {
     const at = this.open.findIndex((each) => each.topic === topic);
     if (at >= 0) return this.open.splice(at, 1)[0]!;
     throw new Error(
-      `the server has not asked for ${String(topic)}; open: ${this.open.map((each) => each.topic).join(", ") || "nothing"}`,
+      `the server has not requested ${String(topic)}; open: ${this.open.map((each) => each.topic).join(", ") || "nothing"}`,
     );
   }
 

@@ -49,7 +49,7 @@ export class AttackTally {
     count.tries += tries;
     for (const [kind, times] of Object.entries(seen)) count.seen[kind] = (count.seen[kind] ?? 0) + times;
     return outcome === "missed"
-      ? `${attack} of a ${origin} never reached ${target}: ${how || JSON.stringify({ tries, seen })}`
+      ? `${attack} from the ${origin} never reached ${target}: ${how || JSON.stringify({ tries, seen })}`
       : null;
   }
 

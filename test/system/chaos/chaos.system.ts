@@ -31,9 +31,9 @@ test("loses no data and converges after two minutes of injected faults", {
 
 test.each([
   ["content", /was never uploaded there/],
-  ["lost", /lost: a client was told/],
+  ["lost", /lost: a client received a receipt/],
   ["foreign", /foreign: passwd/],
-  ["rollback", /rolled back: \w+ is there, older than/],
+  ["rollback", /rolled back: \w+ is present, but the newer/],
 ] as const)(
   "detects the damage injected by --plant %s",
   { timeout: RUN_TIMEOUT_MS },
@@ -81,7 +81,7 @@ test("exits with a usage error that says root is required when run as another us
     uid: 65_534,
   });
   expect(stderr).toBe(
-    "chaos: it makes network namespaces, which needs root\nnpm run chaos -- --help tells more\n",
+    "chaos: it creates network namespaces, which needs root\nFor usage, run: npm run chaos -- --help\n",
   );
   expect(status).toBe(64);
 });

@@ -103,18 +103,18 @@ describe("the disk checker", () => {
     [
       "a confirmed image that is missing",
       snapshot({}),
-      "lost: a client was told that an image is here, and none is",
+      "lost: a client received a receipt for this path, but no image is present",
     ],
     [
       "an image older than the confirmed one",
       snapshot(has(OLD)),
-      "lost: aaaaaaaa is there, older than bbbbbbbb",
+      "lost: aaaaaaaa is present, but a client received a receipt for the newer bbbbbbbb",
     ],
     ["a tree that was never uploaded", snapshot(has(OTHER)), "cccccccc was never uploaded there"],
     [
       "a tree without a state file or upload record",
       snapshot({ tree: NEWER, state: OLD }),
-      "bbbbbbbb is there, and aaaaaaaa and nothing are promised",
+      "bbbbbbbb is present, but the state file and upload record name aaaaaaaa and nothing",
     ],
     [
       "an unexpected file in the image directory",
@@ -147,7 +147,7 @@ describe("the disk checker", () => {
     one.addUpload({ path: PATH, image: OTHER, from: 190, to: 220, accepted: true, received: new Map() });
     expect(one.check(snapshot({ tree: OTHER, state: OTHER }))).toEqual([]);
     const signed = { [OTHER]: 205, [NEWER]: 206 };
-    expect(one.check(snapshot(has(OTHER, signed)))).toEqual([expect.stringContaining("older than bbbbbbbb")]);
+    expect(one.check(snapshot(has(OTHER, signed)))).toEqual([expect.stringContaining("the newer bbbbbbbb")]);
   });
 
   test("requires all servers to converge on the newest version with no pending uploads or leftovers", () => {
@@ -166,15 +166,15 @@ describe("the disk checker", () => {
       "server 1: left over: .tmp.x",
     ]);
     expect(one.findStaleVersions([snapshot(has(OLD)), snapshot(has(OLD), { server: 2 })])).toEqual([
-      `${PATH}: aaaaaaaa is everywhere, and bbbbbbbb is newer`,
+      `${PATH}: all servers have aaaaaaaa, but bbbbbbbb is newer`,
     ]);
   });
 });
 
 test.each([
-  [["--minutes", "0"], "--minutes is a whole number from 1 to 10000"],
-  [["--seed", "x"], "--seed is a whole number"],
-  [["--plant", "weeds"], "--plant is one of content, lost, foreign, rollback"],
+  [["--minutes", "0"], "--minutes must be an integer from 1 to 10000"],
+  [["--seed", "x"], "--seed must be an integer"],
+  [["--plant", "weeds"], "--plant must be one of content, lost, foreign, rollback"],
   [["--what"], "Unknown option '--what'"],
 ])("rejects the command line %j", (line, expected) => {
   expect(() => parseOptions(line)).toThrow(expected);
@@ -187,7 +187,7 @@ test("fails an attack that never reached a running server, but excuses it if the
   expect(attacks.add("peer", { ...garbage, tries: 0, seen: {}, outcome: "away" }, 100)).toBe(null);
   const missed = { ...garbage, seen: { unlisted: 0 }, outcome: "missed" } as const;
   expect(attacks.add("stranger", missed, 100)).toBe(
-    'garbage of a stranger never reached 10.77.1.2: {"tries":9,"seen":{"unlisted":0}}',
+    'garbage from the stranger never reached 10.77.1.2: {"tries":9,"seen":{"unlisted":0}}',
   );
   // The server restarted during the attack.
   expect(attacks.add("stranger", missed, 501)).toBe(null);
@@ -203,7 +203,7 @@ test("reports the thread states of a process that ignores SIGTERM instead of wai
   try {
     await until("the process is running", () => running.log() !== "");
     expect(await stopWithTimeout(running, "SIGTERM", 100)).toMatch(
-      /^has not ended 100 ms after SIGTERM: node S in \S+, /,
+      /^still running 100 ms after SIGTERM: node S in \S+, /,
     );
   } finally {
     expect(await stopWithTimeout(running, "SIGKILL", 60_000)).toBe(null);

@@ -100,7 +100,7 @@ export class ChaosChecker {
       const confirmed = this.#uploads.filter((each) => each.path === path && each.received.size > 0);
       const newer = confirmed.find((each) => tree === null || this.#isOlder(path, tree, each.image));
       if (newer !== undefined)
-        out.push(`${path}: ${shortId(tree)} is everywhere, and ${shortId(newer.image)} is newer`);
+        out.push(`${path}: all servers have ${shortId(tree)}, but ${shortId(newer.image)} is newer`);
     }
     return out;
   }
@@ -125,20 +125,23 @@ export class ChaosChecker {
       (each) => each.path === path && (each.received.get(server) ?? Number.POSITIVE_INFINITY) < at,
     );
     if (tree === null) {
-      if (confirmed.length > 0) out.push("lost: a client was told that an image is here, and none is");
+      if (confirmed.length > 0)
+        out.push("lost: a client received a receipt for this path, but no image is present");
       return out;
     }
     if (this.#findUpload(path, tree) === undefined) return [`${shortId(tree)} was never uploaded there`];
     if (state !== tree && promised !== tree)
-      out.push(`${shortId(tree)} is there, and ${shortId(state)} and ${shortId(promised)} are promised`);
+      out.push(
+        `${shortId(tree)} is present, but the state file and upload record name ${shortId(state)} and ${shortId(promised)}`,
+      );
     const lost = confirmed.find((each) => this.#isOlder(path, tree, each.image));
     if (lost !== undefined)
       out.push(
-        `lost: ${shortId(tree)} is there, older than ${shortId(lost.image)}, which a client was told of`,
+        `lost: ${shortId(tree)} is present, but a client received a receipt for the newer ${shortId(lost.image)}`,
       );
     const last = this.#last.get(`${server} ${path}`);
     if (last !== undefined && this.#isOlder(path, tree, last))
-      out.push(`rolled back: ${shortId(tree)} is there, older than ${shortId(last)}, which was there`);
+      out.push(`rolled back: ${shortId(tree)} is present, but the newer ${shortId(last)} was present before`);
     return out;
   }
 

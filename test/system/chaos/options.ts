@@ -17,19 +17,19 @@ const MINUTES_MAX = 10_000;
 
 export const HELP = `Usage: npm run chaos -- [options]
 
-Five real servers in network namespaces, each on an ext4 of its own, and clients that upload without end. After a while
-servers are killed, lose their power, stand still, are cut off, have full disks and wrong clocks; and a listed peer without
-a key attacks them, and an unknown host, each attack with a proof that it came. Each minute a program that shares nothing with the server looks at every disk. At the end all is
-mended, and all servers must come to have the same, and the newest. Needs root and Debian's iproute2, util-linux,
-e2fsprogs, mount and python3.
+Runs five real servers in network namespaces, each on its own ext4 file system, while clients upload continuously. After
+a warm-up, servers are killed, lose power, are suspended or partitioned, and get full disks and wrong clocks. A listed peer
+without a key and an unlisted host attack them, and each attack is verified to have reached its target. Every minute, a
+checker that shares no code with the server inspects every disk. At the end all faults are healed, and all servers must
+converge on the newest versions. Needs root and Debian's iproute2, util-linux, e2fsprogs, mount and python3.
 
-  --minutes N     how long, before all is mended (${DEFAULT_MINUTES})
-  --seed N        of the plan; printed, and another one each time
-  --plant WHAT    does by hand, at a look in the middle, what must be found: ${INJECTABLE_VIOLATIONS.join(", ")}
-  --json          the summary as one JSON object
-  --help          this
+  --minutes N     duration before all faults are healed (default: ${DEFAULT_MINUTES})
+  --seed N        seed of the fault schedule (default: a new one for each run, which is printed)
+  --plant WHAT    inject a violation midway, which the checker must detect: ${INJECTABLE_VIOLATIONS.join(", ")}
+  --json          print the summary as one JSON object
+  --help          print this help
 
-Status: 0 nothing is wrong, 1 something is, 64 wrong usage, 130 it was stopped, and has left nothing behind.
+Exit status: 0 no violations, 1 a violation, 64 usage error, 130 interrupted (after cleaning up).
 `;
 
 export function parseOptions(args: readonly string[]): ChaosOptions {
@@ -45,12 +45,13 @@ export function parseOptions(args: readonly string[]): ChaosOptions {
   const { minutes, seed, plant, json } = values;
   const parseViolation = (name: string): InjectedViolation =>
     INJECTABLE_VIOLATIONS.find((each) => each === name) ??
-    throwUsageError(`--plant is one of ${INJECTABLE_VIOLATIONS.join(", ")}`);
+    throwUsageError(`--plant must be one of ${INJECTABLE_VIOLATIONS.join(", ")}`);
   return {
     minutes:
       parseWholeNumber(minutes, 1, MINUTES_MAX) ??
-      throwUsageError(`--minutes is a whole number from 1 to ${MINUTES_MAX}`),
-    seed: seed === undefined ? null : (parseWholeNumber(seed) ?? throwUsageError("--seed is a whole number")),
+      throwUsageError(`--minutes must be an integer from 1 to ${MINUTES_MAX}`),
+    seed:
+      seed === undefined ? null : (parseWholeNumber(seed) ?? throwUsageError("--seed must be an integer")),
     plant: plant === undefined ? null : parseViolation(plant),
     json,
   };

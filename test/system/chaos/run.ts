@@ -62,7 +62,7 @@ export async function runChaos(
   const runningFaults = faults.map((fault) =>
     runFault(testbed, fault, start, log).catch((error: unknown) =>
       reportViolation(
-        `${fault.kind} could not be done: ${error instanceof Error ? error.message : String(error)}`,
+        `${fault.kind} could not be injected: ${error instanceof Error ? error.message : String(error)}`,
       ),
     ),
   );
@@ -93,7 +93,7 @@ export async function runChaos(
     (uploads.confirmedTimes.filter((at) => at < start + warmUpMs).length * MINUTE_MS) / warmUpMs,
   );
   if (before < MIN_UPLOADS_PER_MINUTE)
-    reportViolation(`${before} uploads a minute before the first fault: no run to count`);
+    reportViolation(`${before} uploads per minute before the first fault: too few for a valid run`);
   if (Math.min(...perMinute) < MIN_UPLOADS_PER_MINUTE)
     reportViolation(`only ${Math.min(...perMinute)} uploads in a minute`);
   await closeTestbed(testbed);
@@ -153,7 +153,7 @@ async function waitForConvergence(
     }
     if (Date.now() > deadline) {
       for (const violation of divergence)
-        reportViolation(`not alike after ${CONVERGENCE_TIMEOUT_MS / 1_000} s: ${violation}`);
+        reportViolation(`not converged after ${CONVERGENCE_TIMEOUT_MS / 1_000} s: ${violation}`);
       return snapshots;
     }
     await pause(CONVERGENCE_POLL_MS);
@@ -173,7 +173,7 @@ async function checkFinalUploads(
     // `--confirm all` would never succeed, because the peer lists include an attacker that confirms nothing.
     const confirm = String(SERVERS.length);
     const { status, image } = await testbed.uploads.upload(path, sample(prng, SERVERS, 1), confirm);
-    if (status !== 0) reportViolation(`${path}: the last upload ended with ${status}`);
+    if (status !== 0) reportViolation(`${path}: the last upload exited with status ${status}`);
     images.set(path, image);
   }
   for (const { server, seen } of await waitForConvergence(testbed, checkAllServers, reportViolation)) {

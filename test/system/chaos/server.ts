@@ -108,7 +108,7 @@ export class ChaosServer {
       if (existsSync(this.#directory)) appendFileSync(join(this.#directory, "log"), running.log());
       if (!this.#stopRequested)
         this.#callbacks.onUnexpectedExit(
-          `server ${this.number} ended with ${running.end()}: ${lastLineOf(running)}`,
+          `server ${this.number} exited with ${running.end()}: ${lastLineOf(running)}`,
         );
     });
     await waitUntilListening(running, START_TIMEOUT_MS);

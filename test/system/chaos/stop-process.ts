@@ -17,7 +17,7 @@ export async function stopWithTimeout(
   running.signal(signal);
   const deadline = performance.now() + timeoutMs;
   while (!hasEnded() && performance.now() < deadline) await pause(POLL_INTERVAL_MS);
-  return hasEnded() ? null : `has not ended ${timeoutMs} ms after ${signal}: ${describeThreads(running.pid)}`;
+  return hasEnded() ? null : `still running ${timeoutMs} ms after ${signal}: ${describeThreads(running.pid)}`;
 }
 
 /** Reads the name, state and wait channel of each thread of a process from `/proc`. */
@@ -30,6 +30,6 @@ function describeThreads(pid: number): string {
     });
     return states.join(", ");
   } catch {
-    return "a thread has just ended";
+    return "a thread has just exited";
   }
 }

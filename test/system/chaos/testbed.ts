@@ -111,7 +111,7 @@ function spawnAttacker(
     if (violation !== null) reportViolation(violation);
   });
   child.once("exit", (status) => {
-    if (status !== 0) reportViolation(`the hostile ${origin} has ended with ${status}`);
+    if (status !== 0) reportViolation(`the hostile ${origin} exited with ${status}`);
   });
   return child;
 }

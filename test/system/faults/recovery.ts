@@ -46,7 +46,7 @@ export async function recoverAndVerify(
   const status = server.status();
   const progress: RecoveryProgress = { healed: "never", reports: [...run.reports], wrong: [] };
   if (status !== null && !EXPECTED_EXIT_STATUSES.includes(status))
-    progress.wrong.push(`ended with ${status}: ${server.log().slice(-LOG_TAIL_LENGTH)}`);
+    progress.wrong.push(`exited with ${status}: ${server.log().slice(-LOG_TAIL_LENGTH)}`);
   await tryRecoverySteps(fixture, scenario, host, run, progress);
   await server.stop("SIGKILL");
   disk.cut("lost");
@@ -58,7 +58,7 @@ export async function recoverAndVerify(
     again: after,
     reports: progress.reports,
   });
-  if (progress.healed === "never") progress.wrong.push(`does not heal: ${JSON.stringify(after)}`);
+  if (progress.healed === "never") progress.wrong.push(`does not recover: ${JSON.stringify(after)}`);
   return {
     status,
     healed: progress.healed,
@@ -100,7 +100,7 @@ async function tryRecoverySteps(
   }
   const next = fixture.server(disk, runDirectory, host, scenario.yaml, null);
   try {
-    if (!(await next.listens())) throw new Error(`it does not start again: ${next.log()}`);
+    if (!(await next.listens())) throw new Error(`the server does not restart: ${next.log()}`);
     await waitForIdleDisk(disk.root);
     progress.healed = "after a restart";
     if (isComplete()) return;

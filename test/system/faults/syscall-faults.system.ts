@@ -71,7 +71,7 @@ async function runWithFault(
   fault: PlannedFault,
 ): Promise<RecoveryOutcome | null> {
   for (let attemptsLeft = MAX_ATTEMPTS; attemptsLeft > 0; attemptsLeft--) {
-    const outcome = await runScenario(fixture, scenario, host, { trouble: fault }, async (run) =>
+    const outcome = await runScenario(fixture, scenario, host, { fault }, async (run) =>
       run.reached ? recoverAndVerify(fixture, scenario, host, run) : null,
     );
     if (outcome !== null) return outcome;

@@ -73,12 +73,12 @@ test("closes the connection when a frame or HTTP header exceeds the size limit",
   const socket = await dialRawSocket(host, port, UPGRADE);
   await pause(300);
   socket.write(Buffer.from([0x82, 0xff, 0, 0, 1, 0, 0, 0, 0, 0, 1, 2, 3, 4]));
-  await until("the server ends it", () => socket.closed);
+  await until("the server closes the connection", () => socket.closed);
   const header = await dialRawSocket(host, port, `GET / HTTP/1.1\r\nX: ${"x".repeat(100_000)}\r\n\r\n`);
-  await until("the server ends it", () => header.closed);
+  await until("the server closes the connection", () => header.closed);
   await targets.expectUnharmed(
     "an announced frame of 2^40 bytes, and a header of 100 kB",
-    "both connections ended",
+    "both connections closed",
   );
 });
 
@@ -108,7 +108,7 @@ test("malformed messages neither crash a server nor inject lines into its log", 
     const link = await RawConnection.to(host, port);
     link.socket.send(bytes);
     const outcome = await link.barrier();
-    if (outcome === null) throw new Error(`the server has not heard of ${what}`);
+    if (outcome === null) throw new Error(`the server has not received ${what}`);
     outcomes[outcome] += 1;
     link.close();
   }
@@ -122,7 +122,7 @@ test("malformed messages neither crash a server nor inject lines into its log", 
   }
   await targets.expectUnharmed(
     MALFORMED_FRAMES.map(([what]) => what).join(", "),
-    `${outcomes.ended} connections ended, ${outcomes.answered} went on; no forged line in the log`,
+    `${outcomes.ended} connections closed, ${outcomes.answered} stayed open; no forged line in the log`,
   );
 });
 
@@ -190,7 +190,7 @@ test("accepts uploads while another address holds slow connections and floods th
   const unlisted = (await targets.refused()).unlisted - before.unlisted;
   expect(unlisted).toBeGreaterThan(0);
   await targets.expectUnharmed(
-    `${SLOW_SOCKETS} sockets that reconnect when they are closed, half of them with a header of a byte a second, half upgraded and silent, and ${DATAGRAMS_PER_SECOND} datagrams a second, a third of them noise`,
+    `${SLOW_SOCKETS} sockets that reconnect when they are closed, half sending a header at one byte per second, half upgraded and silent, and ${DATAGRAMS_PER_SECOND} datagrams per second, a third of them noise`,
     `${assault.dials} connections and ${Math.round(perSecond)} datagrams a second arrived; uploads meanwhile took ${(loaded / unloaded).toFixed(1)} times as long`,
   );
 });
@@ -219,7 +219,7 @@ test("accepts uploads when the slow connections and the flood come from the uplo
 
 /** Waits until the slow connections have been opened, then times uploads during a datagram flood. */
 async function timeUploadsDuringFlood(from: string, dials: () => number) {
-  await until("many of them have come", () => dials() > SLOW_SOCKETS, CONNECT_TIMEOUT_MS);
+  await until("many of the connections have arrived", () => dials() > SLOW_SOCKETS, CONNECT_TIMEOUT_MS);
   const datagrams = startDatagramFlood({
     from,
     to: host,
@@ -263,7 +263,7 @@ test("rejects uploads with invalid signatures and keeps serving other clients", 
     counts.set(what, (counts.get(what) ?? 0) + 1);
   }
   await targets.expectUnharmed(
-    `${UPLOADS} uploads at once with 16 false signatures each`,
+    `${UPLOADS} concurrent uploads with 16 invalid signatures each`,
     [...counts].map(([what, count]) => `${count} ${what}`).join(", "),
   );
 });
@@ -281,13 +281,13 @@ test("stays within its memory limit under a flood of unsolicited notifications",
       if (at % 1_000 === 0) await pause(0);
     }
     const outcome = await link.barrier();
-    if (outcome === null) throw new Error(`the server has not heard of ${type}`);
+    if (outcome === null) throw new Error(`the server has not received ${type}`);
     if (outcome === "ended") ended += 1;
     link.close();
   }
   await targets.expectUnharmed(
-    `${NOTIFICATIONS} notifications of each kind: announcements, receipts, ends`,
-    `${ended} of ${Object.keys(kinds).length} connections ended; the others went on`,
+    `${NOTIFICATIONS} notifications of each kind: announcements, receipts, aborts`,
+    `${ended} of ${Object.keys(kinds).length} connections closed; the others stayed open`,
   );
 });
 
@@ -304,8 +304,8 @@ test("does not buffer responses without limit for a client that stops reading", 
   expect(outcome).not.toBe(null);
   link.close();
   await targets.expectUnharmed(
-    `${UNREAD_REQUESTS} requests of a client that reads no answer`,
-    outcome === "ended" ? "the connection ended" : "the server goes on once the answers are read",
+    `${UNREAD_REQUESTS} requests from a client that reads no responses`,
+    outcome === "ended" ? "the connection closed" : "the server resumes once the responses are read",
   );
 });
 
@@ -422,5 +422,5 @@ test.each([
   }
   await pause(unreadMs);
   for (const socket of sockets) socket.destroy();
-  await targets.expectUnharmed(attack, "answers wait, or the connection ends; an upload goes on");
+  await targets.expectUnharmed(attack, "responses wait, or the connection closes; an upload still succeeds");
 });

@@ -128,7 +128,7 @@ test("rejects every unauthenticated request without revealing anything about the
     count += responses.length;
   }
   await targets.expectUnharmed(
-    "requests for every page and connections, in plain and with TLS, without a proof or with one by another key, from both addresses",
+    "requests for every page and connections, in plaintext and over TLS, without a proof or with a proof from another key, from both addresses",
     `${count} refused, without a name, a path or a version`,
   );
 });
@@ -169,7 +169,7 @@ test("does not trust datagrams that are unencrypted, encrypted with another key 
   const received = unlisted.received - before;
   expect(received).toBeLessThan(unlisted.sent / 10);
   await targets.expectUnharmed(
-    "datagrams in plain, sealed with another key, recorded from the servers themselves, and random ones, from both addresses",
+    "plaintext datagrams, datagrams sealed with another key, replayed datagrams and random ones, from both addresses",
     `no server is believed to be there, and the unlisted address gets ${received} sealed bytes for ${unlisted.sent}; refused: ${JSON.stringify(page.security.datagrams_refused)}`,
   );
 });
@@ -251,7 +251,7 @@ test("completes uploads during a flood of invalid datagrams and connections", {
     (all) => all.toSorted((a, b) => a - b)[TIMED_UPLOADS / 2] ?? 0,
   ) as [number, number];
   await targets.expectUnharmed(
-    `${DATAGRAMS_PER_SECOND} false datagrams and ${CONNECTIONS_PER_SECOND} connections a second`,
+    `${DATAGRAMS_PER_SECOND} forged datagrams and ${CONNECTIONS_PER_SECOND} connections per second`,
     `an upload takes ${Math.round(flooded)} ms instead of ${Math.round(quiet)} ms (${(flooded / quiet).toFixed(2)} times; medians of ${TIMED_UPLOADS})`,
   );
 });

@@ -76,7 +76,7 @@ test.each(BAD_RESPONSES)(
     for (const fakeSource of fakeSources) fakeSource.close();
     await targets.expectUnharmed(
       `${FAKE_SOURCES} connections announce an image during its upload, and would supply ${what}`,
-      "they are not asked; the upload succeeds",
+      "they receive no requests; the upload succeeds",
     );
   },
 );
@@ -96,9 +96,9 @@ test.each(BAD_RESPONSES)(
     );
     let stdout = "";
     uploader.stdout?.on("data", (bytes: Buffer) => (stdout += bytes.toString()));
-    await until("it is accepted", () => stdout.includes('"accepted"'));
+    await until("the upload is accepted", () => stdout.includes('"accepted"'));
     uploader.kill("SIGKILL");
-    await until("the liars are asked", () => countRequests(fakeSources) > 0).finally(() =>
+    await until("the fake sources receive requests", () => countRequests(fakeSources) > 0).finally(() =>
       process.kill(rig.pidOf(2), "SIGCONT"),
     );
     const requests = countRequests(fakeSources);
@@ -174,7 +174,7 @@ test("rejects a replayed upload of an older version", async () => {
   replayer.close();
   expect(readFileSync(join(rig.rootOf(2), "rolled/file"), "utf8")).toBe("second");
   await targets.expectUnharmed(
-    "an old upload sent again: as replace, as append, at another path, with another time",
+    "a replayed old upload: as a replace, as an append, at another path, with another timestamp",
     [...new Set(responses)].map((each) => `\`${each}\``).join(", "),
   );
 });
@@ -199,10 +199,10 @@ test("an invalid signature added to a valid upload does not stop the image from 
   const { rig } = targets;
   rig.configure(4, [1, 2]);
   await rig.start(4);
-  await until("the new server has it", () => targets.has(4, "current", INITIAL_FILES));
+  await until("the new server has the image", () => targets.has(4, "current", INITIAL_FILES));
   await rig.stop(4);
   await targets.expectUnharmed(
-    "a known upload sent again, with a false signature before the good one or with the false one alone, 15 times each",
+    "a replayed known upload, with an invalid signature before the valid one or alone, 15 times each",
     `${[...responses].map(([what, count]) => `${count} ${what}`).join(", ")}; a new server gets the image`,
   );
 });

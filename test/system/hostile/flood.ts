@@ -44,7 +44,7 @@ export function startDatagramFlood({ from, to, port, perSecond, datagrams }: Flo
       rmSync(directory, { recursive: true });
       const [sent, rate] = text.trim().split(" ").map(Number);
       if (code !== 0 || sent === undefined || rate === undefined)
-        throw new Error(`the flood ended with ${code}`);
+        throw new Error(`the flood exited with status ${code}`);
       return { sent, perSecond: rate };
     },
   };

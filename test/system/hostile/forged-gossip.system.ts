@@ -92,7 +92,7 @@ test("neither responds nor connects to an unlisted address that sends gossip", a
   expect(connections).toBe(0);
   await targets.expectUnharmed(
     `${unlistedHost.sent} bytes of valid gossip of every kind from an unlisted address`,
-    `all ${unlisted} datagrams dropped; no answer and no connection`,
+    `all ${unlisted} datagrams dropped; no response and no connection`,
   );
 });
 

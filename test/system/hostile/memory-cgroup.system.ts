@@ -7,7 +7,7 @@ const MIB = 1024 * 1024;
 
 test("kills a process that exceeds the cgroup's memory limit and counts the kill", () => {
   const group = createMemoryCgroup(`ciruela-${process.pid}`, 64 * MIB);
-  if (group === null) throw new Error("no memory cgroup here: the bound is that of resident sizes alone");
+  if (group === null) throw new Error("no memory cgroup is available: only resident set sizes are checked");
   const run = (mib: number) => {
     const [command = "", ...args] = group.under;
     const script = `Buffer.alloc(${mib} * 1024 * 1024, 1); console.log("done")`;

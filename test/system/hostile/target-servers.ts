@@ -92,7 +92,7 @@ export class TargetServers {
     const begin = performance.now();
     const ended = await rig.sync("--replace", `${source}:/site/${name}`, rig.addressOf(1));
     if (ended.status !== 0) throw new Error(`an honest upload fails: ${ended.stdout}${ended.stderr}`);
-    await until("both servers have it", () => SERVERS.every((each) => this.has(each, name, files)));
+    await until("both servers have the image", () => SERVERS.every((each) => this.has(each, name, files)));
     const durationMs = performance.now() - begin;
     this.#expectSame(`the upload of ${name}`, name);
     this.#before = this.#look();
@@ -101,7 +101,7 @@ export class TargetServers {
 
   /** Adds an image that the test uploaded itself to the expected state, and checks that nothing else changed. */
   async expectUploaded(name: string): Promise<void> {
-    await until("both servers have it", () =>
+    await until("both servers have the image", () =>
       SERVERS.every((each) => existsSync(join(this.rig.rootOf(each), name))),
     );
     this.#expectSame(`the upload of ${name}`, name);
@@ -115,10 +115,10 @@ export class TargetServers {
   async expectUnharmed(attack: string, outcome: string): Promise<void> {
     const { rig } = this;
     for (const [at, each] of SERVERS.entries()) {
-      if (rig.pidOf(each) !== this.#pids[at]) throw new Error(`server ${each} is another`);
+      if (rig.pidOf(each) !== this.#pids[at]) throw new Error(`server ${each} has restarted`);
       const mib = peakMemoryMiB(rig.pidOf(each));
       if ((this.#groups[at]?.kills() ?? 0) > 0)
-        throw new Error(`${attack}: server ${each} had no more memory`);
+        throw new Error(`${attack}: server ${each} ran out of memory`);
       if (mib > MEMORY_MIB_MAX) throw new Error(`${attack}: server ${each} had ${mib} MiB`);
       const log = rig.logOf(each);
       if (/"crashed"|assert/i.test(log)) throw new Error(`${attack}: server ${each}: ${log.slice(-2_000)}`);
@@ -155,7 +155,7 @@ export class TargetServers {
         .filter((line) => except === null || !line.includes(`/site/${except}/`))
         .join("\n"),
     );
-    if (expected !== actual) throw new Error(`${when}: there was ${expected}, there is ${actual}`);
+    if (expected !== actual) throw new Error(`${when}: expected ${expected}, found ${actual}`);
   }
 
   /** Returns checksums of all synchronised files, and of the outside directory that servers must never touch. */

@@ -92,7 +92,10 @@ test("BI19 BF10 rejects and reports names that collide on a case-insensitive fil
 
   const first = await upload({ README: "first", same: "same" }, "/site/app", 1);
   expect(first.status, first.stderr).toBe(0);
-  await until("the folding server has what it can hold", () => contentOf(3, "app/README") === "first");
+  await until(
+    "the case-folding server has the images that it can store",
+    () => contentOf(3, "app/README") === "first",
+  );
   expect(await problems(3)).toEqual([]);
 
   const before = snapshot(images);
@@ -100,10 +103,10 @@ test("BI19 BF10 rejects and reports names that collide on a case-insensitive fil
   const second = await upload(COLLIDING_FILES, "/site/app", 1);
   expect([0, 3], second.stderr).toContain(second.status);
   for (const each of [1, 2]) {
-    await until(`server ${each} has both`, () => contentOf(each, "app/readme") === "small");
+    await until(`server ${each} has both images`, () => contentOf(each, "app/readme") === "small");
     expect(contentOf(each, "app/README")).toBe("capital");
   }
-  await until("it is told", async () => (await problems(3)).length > 0);
+  await until("the problem is reported", async () => (await problems(3)).length > 0);
   expect(await problems(3)).toEqual([
     {
       about: "download /site/app",
@@ -134,11 +137,11 @@ test("BI19 BF10 rejects and reports names that collide on a case-insensitive fil
   await new Promise((done) => setTimeout(done, 15_000)); // Wait longer than the maximum retry backoff of ten seconds.
   expect(attempts()).toBe(2);
 
-  const fixedUpload = await upload({ README: "mended", "d/readme": "apart" }, "/site/app", 1);
+  const fixedUpload = await upload({ README: "fixed", "d/readme": "apart" }, "/site/app", 1);
   expect([0, 3], fixedUpload.stderr).toContain(fixedUpload.status);
-  await until("what it can hold is there", () => contentOf(3, "app/d/readme") === "apart");
-  expect(contentOf(3, "app/README")).toBe("mended");
-  await until("of this path nothing is wrong", async () =>
+  await until("the storable image is present", () => contentOf(3, "app/d/readme") === "apart");
+  expect(contentOf(3, "app/README")).toBe("fixed");
+  await until("the path has no problems", async () =>
     (await problems(3)).every(({ about }) => about !== "download /site/app"),
   );
   expect(await rig.stop(3)).toBe(0);
@@ -157,8 +160,8 @@ test("BF10 rejects and reports a name that is too long for the file system, whil
   const tooLong = await upload({ [`d/${long}`]: "long", short: "short" }, "/site/app", 1);
   expect([0, 3], tooLong.stderr).toContain(tooLong.status);
   for (const each of [1, 2])
-    await until(`server ${each} has it`, () => contentOf(each, `app/d/${long}`) === "long");
-  await until("it is told", async () => (await problems(3)).length > 0);
+    await until(`server ${each} has the image`, () => contentOf(each, `app/d/${long}`) === "long");
+  await until("the problem is reported", async () => (await problems(3)).length > 0);
   expect(await problems(3)).toEqual([
     {
       about: "download /site/app",
@@ -190,7 +193,7 @@ test("BF10 refuses to start on NTFS, which has no atomic rename exchange, and le
   expect(readFileSync(`${images}/own/readme`, "utf8")).toBe("own"); // Confirm that the mount is case-insensitive.
   const names = () => readdirSync(images, { recursive: true });
   const before = names();
-  await expect(rig.start(3)).rejects.toThrow(/ended with 78: [^]*exchange_unsupported/);
+  await expect(rig.start(3)).rejects.toThrow(/exited with 78: [^]*exchange_unsupported/);
   expect(names()).toEqual(before);
   rmSync(`${images}/Own`, { recursive: true });
 });

@@ -145,8 +145,8 @@ test("two containers discover each other through the service name and replicate 
       inContainer(number, server, [...instructionArgs("ENTRYPOINT"), ...args, ...identityFlags]),
     );
   }
-  await until("the first is healthy", () => runHealthCheck() === 0);
-  await until("both hear each other", () =>
+  await until("the first server is healthy", () => runHealthCheck() === 0);
+  await until("both servers see each other", () =>
     SERVERS.every((each) =>
       run(
         inNetwork([

@@ -68,7 +68,7 @@ test("accepts uploads and hard-links unchanged files inside the systemd unit's s
   machine.run(
     "mkdir /root/source; head -c 300000 /dev/urandom > /root/source/large; echo 1 > /root/source/small",
   );
-  await until("the key counts", () =>
+  await until("the key is accepted", () =>
     machine.succeeds("ciruela sync -i /root/key --replace /root/source:/site/current 127.0.0.1 2>/dev/null"),
   );
   machine.run("echo 2 > /root/source/small");

@@ -115,7 +115,7 @@ function runRuleTest(overrides: MetricOverrides, servers: readonly number[], exp
   const tests = [{ interval: "1m", input_series: series, ...expectations }];
   writeFileSync(rig.path("test.yml"), JSON.stringify({ rule_files: [resolve(ALERTS_FILE)], tests }));
   const { status, stdout, stderr } = spawnSync("promtool", ["test", "rules", rig.path("test.yml")]);
-  return status === 0 ? "" : `promtool ended with ${status}: ${String(stdout)}${String(stderr)}`;
+  return status === 0 ? "" : `promtool exited with status ${status}: ${String(stdout)}${String(stderr)}`;
 }
 
 const DOWN_ALERT = 'alertname="CiruelaServerDown",instance="n4"';

@@ -75,7 +75,7 @@ test("the alert rules pass promtool's checks", () => {
 });
 
 test("Prometheus scrapes both servers and evaluates every alert and dashboard expression without error", async () => {
-  await until("both are read", async () => {
+  await until("both servers are scraped", async () => {
     try {
       return (await runQuery('up{job="ciruela"} == 1')).data.result.length === 2;
     } catch {
@@ -94,7 +94,7 @@ test("Prometheus scrapes both servers and evaluates every alert and dashboard ex
     const { status, error } = await runQuery(expression);
     expect([expression, status, error]).toEqual([expression, "success", undefined]);
   }
-  await until("rates have two readings", async () =>
+  await until("rates have two samples", async () =>
     (await Promise.all(expressions.filter((each) => each.startsWith("rate(")).map(runQuery))).every(
       ({ data }) => data.result.length === 2,
     ),
@@ -113,7 +113,10 @@ async function activeAlerts(): Promise<readonly string[]> {
 test("raises one alert for a server that is missing an image, preferring the known cause, and none when all are up to date", async () => {
   const POLL_OPTIONS = { timeout: 60_000 };
   const second = `${rig.addressOf(2)}:${rig.port}`;
-  await until("both have it", async () => (await runQuery("ciruela_images == 1")).data.result.length === 2);
+  await until(
+    "both servers have the image",
+    async () => (await runQuery("ciruela_images == 1")).data.result.length === 2,
+  );
   await expect.poll(activeAlerts, POLL_OPTIONS).toEqual([]);
   // Remove the upload key from the second server, so that it rejects the next upload.
   await rig.stop(2);

@@ -12,13 +12,13 @@ const BOOT_SCRIPT = join(import.meta.dirname, "boot.sh");
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 
 export class SystemdSandbox {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #boot: ChildProcess;
   #pid = 0;
 
   private constructor() {
-    this.#folder = mkdtempSync(join(tmpdir(), "ciruela-machine-"));
-    this.#boot = spawn("unshare", ["--mount", BOOT_SCRIPT, this.#folder], {
+    this.#directory = mkdtempSync(join(tmpdir(), "ciruela-machine-"));
+    this.#boot = spawn("unshare", ["--mount", BOOT_SCRIPT, this.#directory], {
       stdio: ["ignore", "ignore", "inherit"],
     });
   }
@@ -54,14 +54,14 @@ export class SystemdSandbox {
     // Killing PID 1 also kills every other process in its namespace.
     if (this.#pid !== 0) process.kill(this.#pid, "SIGKILL");
     this.#boot.kill("SIGKILL");
-    removeCgroups(basename(this.#folder));
-    rmSync(this.#folder, { recursive: true, force: true });
+    removeCgroups(basename(this.#directory));
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 
   /** Returns true once systemd has booted. It is the only child of the process that created the namespaces. */
   #isUp(): boolean {
     if (this.#boot.exitCode !== null)
-      throw new Error(`no machine: boot.sh ended with ${this.#boot.exitCode}`);
+      throw new Error(`the container did not boot: boot.sh exited with status ${this.#boot.exitCode}`);
     const { pid = 0 } = this.#boot;
     this.#pid = Number(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").trim());
     if (this.#pid === 0 || readFileSync(`/proc/${this.#pid}/comm`, "utf8") !== "systemd\n") return false;

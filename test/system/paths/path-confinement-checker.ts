@@ -87,7 +87,7 @@ function checkCall(
     for (const { dir, name } of parseRelativeNames(args)) {
       // A `/proc/self/fd` path names an open file as the source of a hard link, so check that file's real path.
       const fd = /^\/proc\/self\/fd\/(\d+)$/.exec(name)?.[1];
-      const target = fd === undefined ? dir : (openPaths.get(fd) ?? "what nobody opened");
+      const target = fd === undefined ? dir : (openPaths.get(fd) ?? "an unknown descriptor");
       if (!isWithin(target, policy.own)) return `changes ${target}`;
       // With AT_EMPTY_PATH, the descriptor itself is the source of the hard link.
       const isOpenFile = name === "" && args.endsWith("AT_EMPTY_PATH");

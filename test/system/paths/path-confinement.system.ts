@@ -117,7 +117,7 @@ test("a server stays inside its own directories and never follows symlinks in th
   await client("put-file", "-d", "/site/current", "-s", join(outside, "secret"), "-f", "/in/deep/put");
   expect(readFileSync(join(site, "current/in/changes"), "utf8")).toBe("afteredited\n");
   await client("sync", "--append", `${old}:/site/other`);
-  await until("the older one is removed", () => !existsSync(join(site, "current")), REMOVAL_TIMEOUT_MS);
+  await until("the older image is removed", () => !existsSync(join(site, "current")), REMOVAL_TIMEOUT_MS);
   await rig.stop(1);
 
   // Ignore writes to the compiled-code cache on the first start after a build. `test/unit/adapters/process/code-cache.test.ts`
@@ -125,7 +125,7 @@ test("a server stays inside its own directories and never follows symlinks in th
   const calls = readFileSync(trace, "utf8").split("\n");
   const filteredTrace = calls.filter((call) => !call.includes(`${REPOSITORY_ROOT}/dist/cache`)).join("\n");
   const { violations, checkedCalls } = checkConfinement(filteredTrace, confinementPolicy());
-  process.stdout.write(`${checkedCalls} calls in its own directories, ${violations.length} complaints\n`);
+  process.stdout.write(`${checkedCalls} calls in its own directories, ${violations.length} violations\n`);
   expect(violations).toEqual([]);
   expect(checkedCalls).toBeGreaterThan(CALLS_MIN);
   expect(listTree(outside)).toBe(before);

@@ -113,7 +113,7 @@ async function runWithPowerCut(
     fixture,
     scenario,
     host,
-    { trouble: fault, ...more },
+    { fault, ...more },
     async ({ disk, own: runDirectory, server, reports, reached }) => {
       await server.stop("SIGKILL");
       disk.cut(journal);

@@ -88,7 +88,7 @@ export async function waitForIdleDisk(root: string, stop: () => boolean = () => 
     const pending = /\/\.tmp\.|\.new\.state/.test(names);
     return performance.now() - since > (pending ? PENDING_QUIET_MS : IDLE_QUIET_MS);
   };
-  await until("the disk is at rest", async () => stop() || (await isIdle()), IDLE_TIMEOUT_MS);
+  await until("the disk is quiescent", async () => stop() || (await isIdle()), IDLE_TIMEOUT_MS);
 }
 
 /** Returns each entry's name, inode, ctime and size. If a directory vanishes during the scan, the result is unique. */

@@ -29,29 +29,29 @@ export function findViolations(
   ] as const) {
     const { tree, state, promised } = snapshot;
     if (![null, images.old, images.young].includes(tree))
-      out.push(`${when}: the tree is no image that was uploaded`);
+      out.push(`${when}: the tree is not an uploaded image`);
     if (tree !== null && state !== tree && promised !== tree)
-      out.push(`${when}: the tree is not what was promised`);
+      out.push(`${when}: the tree does not match the pending upload`);
   }
   const unrelated = [before, after].map((snapshot) => snapshot.paths["/site/beside"]);
   if (unrelated.some((each) => each?.tree !== images.beside || each.state !== images.beside))
-    out.push("another image is not what it was");
+    out.push("an unrelated image has changed");
   out.push(
     ...findLostAcknowledgements(images, last, reports),
     ...findUnfinishedRecovery(images, scenario, last),
   );
   if (scenario.name !== "upload" && !isRemoval(scenario) && (first.tree === null || last.tree === null))
-    out.push("there was an image, and there is none");
+    out.push("the image has disappeared");
   if (isRemoval(scenario)) out.push(...findRemovalViolations(images.old, first, last));
-  if (last.tree !== null && last.state !== last.tree) out.push("the state is not of what is there");
-  if (last.tree === null && last.state !== null) out.push("a state of nothing");
+  if (last.tree !== null && last.state !== last.tree) out.push("the state file does not match the tree");
+  if (last.tree === null && last.state !== null) out.push("a state file has no tree");
   if (isLower(last.floor, first.floor) || isLower(last.published, first.published))
-    out.push("a floor went down");
+    out.push("a floor has decreased");
   // The only temporary entry allowed to remain is the stage of a pending upload.
   const stage = last.promised === null ? null : `.tmp.${scenario.path.slice("/site/".length)}.`;
   const unexpected = after.left.filter((name) => stage === null || !name.startsWith(stage));
   if (unexpected.length > 0 || after.left.length > 1) out.push(`left over: ${after.left.join(" ")}`);
-  if (JSON.stringify(after) !== JSON.stringify(again)) out.push("a second start changes something");
+  if (JSON.stringify(after) !== JSON.stringify(again)) out.push("a second restart changes the disk");
   return out;
 }
 
@@ -67,7 +67,7 @@ export function findLostAcknowledgements(
   if (reports.includes("received") && (last.tree !== newImage || last.state !== newImage))
     out.push("receipt lost");
   if (reports.includes("received") && last.published?.[1] !== newImage)
-    out.push("received, and no floor says so");
+    out.push("a receipt was sent, but no floor records it");
   return out;
 }
 
@@ -77,8 +77,9 @@ function findUnfinishedRecovery(
   { name }: CrashScenario,
   last: PathInspection,
 ): readonly string[] {
-  if (name === "start_upload" && last.tree !== newImage) return ["a whole image was not brought to its name"];
-  if (name === "start_replace" && last.state !== newImage) return ["a half replace was not finished"];
+  if (name === "start_upload" && last.tree !== newImage) return ["a complete image was not committed"];
+  if (name === "start_replace" && last.state !== newImage)
+    return ["an interrupted replace was not completed"];
   return [];
 }
 
@@ -99,8 +100,8 @@ export function isScenarioComplete(
 
 function findRemovalViolations(old: string, first: PathInspection, last: PathInspection): readonly string[] {
   if (first.floor !== null && (last.tree !== null || last.state !== null))
-    return ["a half removal was not finished"];
-  return last.tree === null && last.floor?.[1] !== old ? ["removed, and nobody knows what"] : [];
+    return ["an interrupted removal was not completed"];
+  return last.tree === null && last.floor?.[1] !== old ? ["an image was removed without a tombstone"] : [];
 }
 
 function isRemoval({ name }: CrashScenario): boolean {
@@ -115,8 +116,8 @@ function isLower(last: PathInspection["floor"], first: PathInspection["floor"]):
 export function findOutsideChanges(root: string): readonly string[] {
   const names = readdirSync(root).filter((name) => name !== "lost+found");
   const out =
-    names.toSorted().join(" ") === "canary db site" ? [] : [`beside it there is ${names.join(" ")}`];
+    names.toSorted().join(" ") === "canary db site" ? [] : [`unexpected entries: ${names.join(" ")}`];
   return readFileSync(join(root, "canary/file"), "utf8") === SENTINEL_CONTENT
     ? out
-    : [...out, "the canary is not what it was"];
+    : [...out, "the canary has changed"];
 }

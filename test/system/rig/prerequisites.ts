@@ -27,5 +27,5 @@ export function expectPrerequisites(...tools: readonly RequiredTool[]): void {
   const missing = tools.filter((tool) => !isInstalled(tool));
   if (missing.length > 0)
     throw new Error(`apt-get install ${missing.map((tool) => PACKAGES[tool]).join(" ")}`);
-  if (process.getuid?.() !== 0) throw new Error("only root may do this: run it as root");
+  if (process.getuid?.() !== 0) throw new Error("this test must run as root");
 }

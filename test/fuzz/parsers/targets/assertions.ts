@@ -7,7 +7,7 @@ export function assertInvariant(condition: boolean, invariant: string): asserts 
 
 /** Asserts that an error code is one of the known codes, which callers may compare against, and returns it. */
 export function assertKnownCode(code: string, codes: ReadonlySet<string>): string {
-  assertInvariant(codes.has(code), `${code} is a code of the list`);
+  assertInvariant(codes.has(code), `${code} is a declared error code`);
   return code;
 }
 

@@ -20,8 +20,7 @@ const CODES = new Set(CBOR_CODES);
 
 export const cbor: FuzzTarget = {
   name: "cbor",
-  about:
-    "decodeCbor: a value or a code; what is read says the same to cborg; written and read again it is the same",
+  about: "decodeCbor: returns a value or an error code, agrees with cborg, and round-trips",
   files: [
     "kernel/core/wire/cbor/validator.ts",
     "kernel/core/wire/cbor/codec.ts",
@@ -46,7 +45,7 @@ export const cbor: FuzzTarget = {
     }
     assertInvariant(lenient.ok, "the lenient mode accepts every input that the strict mode accepts");
     const value = toEncodable(decoded.value);
-    if (value === undefined) return "read, and never written";
+    if (value === undefined) return "a decoded value cannot be encoded";
     const encoded = encodeCbor(value);
     const again = decodeCbor(encoded, "refuse");
     assertInvariant(again.ok, "an encoded value can be decoded");

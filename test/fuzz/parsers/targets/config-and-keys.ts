@@ -39,7 +39,8 @@ function checkProblems(problems: readonly ConfigProblem[]): void {
 
 export const yaml: FuzzTarget = {
   name: "yaml",
-  about: "parseDirectoryFile: a directory within its bounds, or problems with a place and advice",
+  about:
+    "parseDirectoryFile: returns a configuration within its limits, or problems with a location and advice",
   files: [
     "adapters/daemon/config/directory-file.ts",
     "adapters/daemon/config/values/duration.ts",
@@ -131,7 +132,7 @@ const keyFile = (name: string) =>
 export const keys: FuzzTarget = {
   name: "keys",
   about:
-    "parsePublicKeys: keys that print as they were read, and a place for each wrong line; parsePrivateKeys: keys or advice",
+    "parsePublicKeys: keys round-trip, and each invalid line is located; parsePrivateKeys: returns keys or advice",
   files: ["adapters/crypto/ssh-keys/"],
   msPerMiB: 1_000,
   seeds: () => [

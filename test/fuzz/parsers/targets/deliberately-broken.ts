@@ -13,7 +13,7 @@ const base: Omit<FuzzTarget, "name" | "about" | "run"> = {
 export const plantedCrash: FuzzTarget = {
   ...base,
   name: "planted-crash",
-  about: "throws at two bytes in a row, which coverage leads to one by one",
+  about: "throws on a two-byte sequence, which coverage feedback finds one byte at a time",
   run(input) {
     if (input[0] === 0xbf) if (input[1] === 0x63) throw new Error("planted");
     return "ok";
@@ -23,7 +23,7 @@ export const plantedCrash: FuzzTarget = {
 export const plantedSlow: FuzzTarget = {
   ...base,
   name: "planted-slow",
-  about: "takes the square of the length",
+  about: "takes time quadratic in the input length",
   run(input) {
     let sum = 0;
     for (let a = 0; a < input.length; a++) for (let b = 0; b < a; b += 4) sum ^= input[b] ?? 0;
@@ -34,7 +34,7 @@ export const plantedSlow: FuzzTarget = {
 export const plantedLoop: FuzzTarget = {
   ...base,
   name: "planted-loop",
-  about: "never ends when the second byte is 0x9f",
+  about: "hangs when the second byte is 0x9f",
   run(input) {
     for (let at = 1; input[1] === 0x9f; at = 1) if (at > 1) break;
     return "ok";

@@ -138,15 +138,15 @@ function baseIndexes(): readonly VerifiedIndexText[] {
 export const index: FuzzTarget = {
   name: "index",
   about:
-    "parseIndex: an index or a code; printed again it is the same text, and every entry is found by its path; parseAlike agrees",
+    "parseIndex: returns an index or an error code, round-trips, finds every entry by path, and agrees with the incremental parser",
   files: ["kernel/core/index/"],
   msPerMiB: 50,
   seeds() {
     const { cases } = readTestVectors("index-malformed.json") as {
       cases: readonly { text_latin1: string }[];
     };
-    const folder = new URL("../../../support/vectors/index/", import.meta.url);
-    const good = readdirSync(folder).map((file) => readFileSync(new URL(file, folder)));
+    const directory = new URL("../../../support/vectors/index/", import.meta.url);
+    const good = readdirSync(directory).map((file) => readFileSync(new URL(file, directory)));
     return [...good, ...cases.map(({ text_latin1 }) => Buffer.from(text_latin1, "latin1"))].filter(
       ({ length }) => length < 4_096,
     );
@@ -196,7 +196,7 @@ const AFTER = concatParts(BEFORE.subarray(0, 1_000), Buffer.from("/new\n"), BEFO
 export const difference: FuzzTarget = {
   name: "difference",
   about:
-    "the difference of two indexes: a bounded text or none; any sums are answered; any text arrives as it is",
+    "index deltas: applying one yields bounded text or nothing, any checksums get a response, and any text round-trips",
   files: ["kernel/core/index/format/delta.ts"],
   msPerMiB: 200,
   seeds: () => [

@@ -19,8 +19,7 @@ const DETAILS = new Set([...CBOR_CODES, "not an image with signatures", "damaged
 
 export const state: FuzzTarget = {
   name: "state",
-  about:
-    "decodeState, decodePromise: a state or none; both agree on which; written and read again it is the same",
+  about: "state and upload record decoders: accept the same inputs, and round-trip",
   files: [
     "kernel/core/wire/cbor/validator.ts",
     "kernel/core/wire/cbor/codec.ts",

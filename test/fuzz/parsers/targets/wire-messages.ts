@@ -27,8 +27,7 @@ const FILES = ["kernel/core/wire/cbor/"];
 
 export const frames: FuzzTarget = {
   name: "frames",
-  about:
-    "decodeFrame: a message or a code, with the id where it can be read; written and read again it is the same",
+  about: "decodeFrame: returns a message or an error code, with the ID if it is readable, and round-trips",
   files: [...FILES, "kernel/core/wire/messages/frame.ts"],
   msPerMiB: 50,
   seeds() {
@@ -115,7 +114,7 @@ function checkRequestFields(request: Request): void {
 
 export const gossip: FuzzTarget = {
   name: "gossip",
-  about: "decodePacket: a packet or a code; written and read again it is the same",
+  about: "decodePacket: returns a packet or an error code, and round-trips",
   files: [...FILES, "kernel/core/wire/packets/packet.ts"],
   msPerMiB: 50,
   seeds() {

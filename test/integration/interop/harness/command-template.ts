@@ -19,12 +19,12 @@ const CLIENT_PLACEHOLDERS = ["port", "args", "hosts", "key", "dir"];
 /** Parses a command template. Returns an error message if the text is invalid. */
 export function parseTemplate(role: InteropRole, text: string, foreign = true): CommandTemplate | string {
   const words = splitShellWords(text);
-  if (words === null) return `a quote is not closed in ${text}`;
+  if (words === null) return `unclosed quote in ${text}`;
   if (words.length === 0) return "the command is empty";
   const placeholders = role === "client" ? CLIENT_PLACEHOLDERS : SERVER_PLACEHOLDERS;
   for (const [, placeholder = ""] of text.matchAll(/\{(\w*)\}/g))
     if (!placeholders.includes(placeholder))
-      return `{${placeholder}} means nothing here; there are ${placeholders.map((each) => `{${each}}`).join(" ")}`;
+      return `unknown placeholder {${placeholder}}; expected one of ${placeholders.map((each) => `{${each}}`).join(" ")}`;
   if (role !== "client")
     for (const placeholder of ["config", "db", "ip", "port", "machine_id"])
       if (!text.includes(`{${placeholder}}`))

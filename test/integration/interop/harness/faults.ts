@@ -28,7 +28,7 @@ export function flipFileBit(at: string, node: number, path: string, file: string
       chmodSync(full, mode & 0o777);
       utimesSync(full, atimeMs / 1_000, mtimeMs / 1_000);
     },
-    expectedError: /has other bytes/,
+    expectedError: /has different content/,
   };
 }
 
@@ -50,7 +50,7 @@ export function touchFile(at: string, node: number, path: string, file: string):
       const now = Date.now() / 1_000 + 0.000_5;
       utimesSync(`${harness.imageDirectoryOf(node, path)}${file}`, now, now);
     },
-    expectedError: /has the time/,
+    expectedError: /has the modification time/,
   };
 }
 
@@ -59,7 +59,7 @@ export function addStrayFile(at: string, node: number, path: string): RowFault {
     at,
     what: `a stray file appears in ${path} on server ${node}`,
     act: (harness) => writeFileSync(`${harness.imageDirectoryOf(node, path)}/stray`, "stray"),
-    expectedError: /is not in the tree/,
+    expectedError: /is not in the uploaded tree/,
   };
 }
 
@@ -78,10 +78,10 @@ export function corruptIndex(at: string, node: number, path: string): RowFault {
     at,
     what: `the index of ${path} gets an extra line on server ${node}`,
     act(harness) {
-      const state = readState(stateFile(harness.dbOf(node), path)) ?? failRow(`there is no state of ${path}`);
+      const state = readState(stateFile(harness.dbOf(node), path)) ?? failRow(`${path} has no state file`);
       appendFileSync(indexFile(harness.dbOf(node), state.image), "x\n");
     },
-    expectedError: /the index of .* is not what the tree makes/,
+    expectedError: /the index of .* does not match the tree/,
   };
 }
 
@@ -90,7 +90,7 @@ export function deleteStateFile(at: string, node: number, path: string): RowFaul
     at,
     what: `the state of ${path} is deleted on server ${node}`,
     act: (harness) => rmSync(stateFile(harness.dbOf(node), path)),
-    expectedError: /there is no state/,
+    expectedError: /has no state file/,
   };
 }
 
@@ -101,12 +101,12 @@ export function corruptSignature(at: string, node: number, path: string): RowFau
     act(harness) {
       const file = stateFile(harness.dbOf(node), path);
       const bytes = readFileSync(file);
-      const signature = readState(file)?.signatures.at(-1)?.bytes ?? failRow(`there is no state of ${path}`);
+      const signature = readState(file)?.signatures.at(-1)?.bytes ?? failRow(`${path} has no state file`);
       const offset = bytes.indexOf(signature);
       bytes[offset] = (bytes[offset] ?? 0) ^ 1;
       writeFileSync(file, bytes);
     },
-    expectedError: /no signature .* holds/,
+    expectedError: /has no valid signature/,
   };
 }
 
@@ -115,7 +115,7 @@ export function killServer(at: string, node: number): RowFault {
     at,
     what: `server ${node} is killed`,
     act: (harness) => harness.stop(node),
-    expectedError: new RegExp(`server \\d+ has|page .* of server ${node}|the client ended with`),
+    expectedError: new RegExp(`server \\d+ has|page .* of server ${node}|the client exited with`),
   };
 }
 

@@ -80,7 +80,7 @@ export class InteropHarness extends ServerProcesses {
   constructor(options: InteropHarnessOptions) {
     super(options.place);
     this.#options = options;
-    this.unknownKey = this.newKey("stranger");
+    this.unknownKey = this.newKey("unknown");
     const all = Array.from(options.cluster, (_, at) => at + 1);
     this.#setups = all.map((node) => ({
       role: roleOf(options.cluster[node - 1] ?? "s"),
@@ -240,7 +240,7 @@ export class InteropHarness extends ServerProcesses {
 
   expectStatus({ status, stderr }: ProcessResult, expected: number): void {
     if (status !== expected)
-      failRow(`the client ended with ${status}, not with ${expected}: ${stderr.trim().slice(-600)}`);
+      failRow(`the client exited with status ${status}, expected ${expected}: ${stderr.trim().slice(-600)}`);
   }
 
   /**
@@ -257,7 +257,7 @@ export class InteropHarness extends ServerProcesses {
       const unmet = await check();
       if (unmet === null) return;
       this.assertAlive();
-      if (performance.now() > deadline) failRow(`not in ${timeoutMs} ms: ${what}: ${unmet}`);
+      if (performance.now() > deadline) failRow(`timed out after ${timeoutMs} ms: ${what}: ${unmet}`);
       await pause(POLL_MS);
     }
   }
@@ -296,7 +296,7 @@ export class InteropHarness extends ServerProcesses {
   }
 
   #commandOf(program: InteropParticipant): CommandTemplate {
-    return this.#options.commands[program] ?? failRow(`there is no command of ${program}`);
+    return this.#options.commands[program] ?? failRow(`no command is configured for ${program}`);
   }
 
   /** Returns the last lines of every client and server log, for diagnosing a failure. */

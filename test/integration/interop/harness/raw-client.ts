@@ -82,7 +82,7 @@ export class RawClient extends RawConnection {
     const client = await RawClient.connect(harness, node);
     client.holdBlocks();
     await client.append(offer);
-    await harness.until(`server ${node} asks for blocks`, () =>
+    await harness.until(`server ${node} requests blocks`, () =>
       client.count("GetBlock") > 0 ? null : "not yet",
     );
     return client;
@@ -103,7 +103,9 @@ export class RawClient extends RawConnection {
   }
 
   override async request(type: string, requestFields: OutgoingFields): Promise<RawResponse> {
-    return (await super.request(type, requestFields, RESPONSE_TIMEOUT_MS)) ?? failRow(`no answer to ${type}`);
+    return (
+      (await super.request(type, requestFields, RESPONSE_TIMEOUT_MS)) ?? failRow(`no response to ${type}`)
+    );
   }
 
   /** Sends a request and returns the fields of its response. An error response fails the row. */
@@ -111,7 +113,7 @@ export class RawClient extends RawConnection {
     const response = await this.request(type, requestFields);
     return response.kind === "response"
       ? response.fields
-      : failRow(`${type} was answered with an error: ${response.text}`);
+      : failRow(`${type} returned an error: ${response.text}`);
   }
 
   /** Announces and uploads a tree. Returns null if the server accepts it, and otherwise the rejection reason. */

@@ -48,7 +48,7 @@ function cleanupRow(
       await harness.checkpoint("uploaded");
       for (const node of harness.all)
         await harness.until(
-          `server ${node} has ${retained.join(", ")} alone`,
+          `server ${node} has only ${retained.join(", ")}`,
           () => {
             const found = imagesIn(harness.rootOf(node)).join();
             return found === retained.join() ? null : `it has ${found}`;
@@ -71,7 +71,7 @@ async function waitForRemovalOnPage(
 ): Promise<void> {
   const entry = JSON.stringify(["/site/v2", imageOf(sampleSite("v2")).id]);
   for (const node of nodes)
-    await harness.until(`${page} of server ${node} tells of it`, async () => {
+    await harness.until(`${page} of server ${node} lists the removal`, async () => {
       const text = JSON.stringify(await harness.page(node, page));
       return text.includes(entry) ? null : `it shows ${text.slice(0, 300)}`;
     });
@@ -88,9 +88,9 @@ export const AUTO_CLEAN_ROWS: readonly InteropRow[] = [
     noExtraCheck,
     {
       ...misconfigure(
-        "server 2 keeps three",
+        "server 2 retains three images",
         (harness) => (harness.setup(2).directories = { site: { more: settings(harness, false, 3) } }),
-        /server 2 has v3, v4 alone: it has v2,v3,v4/,
+        /server 2 has only v3, v4: it has v2,v3,v4/,
       ),
     },
   ),
@@ -103,7 +103,7 @@ export const AUTO_CLEAN_ROWS: readonly InteropRow[] = [
     misconfigure(
       "server 1 has no keep list",
       (harness) => (harness.setup(1).directories = { site: { more: settings(harness, false) } }),
-      /server 1 has v1, v4 alone: it has v3,v4/,
+      /server 1 has only v1, v4: it has v3,v4/,
     ),
   ),
   cleanupRow(
@@ -119,7 +119,7 @@ export const AUTO_CLEAN_ROWS: readonly InteropRow[] = [
         await harness.stop(2);
         await harness.start(2);
       },
-      expectedError: /\/deleted\/ of server 2 tells of it: it shows \[\]/,
+      expectedError: /\/deleted\/ of server 2 lists the removal: it shows \[\]/,
     },
   ),
 ];

@@ -131,7 +131,7 @@ function uploadNewerImage(node: number): InteropRow["plant"] {
     at: "apart",
     what: `server ${node} gets an unexpected newer image`,
     act: (harness) => harness.upload("replace", sampleSite("overtaken"), PATH, harness.hosts(node)),
-    expectedError: /has other bytes/,
+    expectedError: /has different content/,
   };
 }
 
@@ -164,7 +164,7 @@ export const CATCH_UP_ROWS: readonly InteropRow[] = [
     id: "join-unlisted",
     title: "a server catches up from a peer that does not list it",
     cluster: "so",
-    needs: requiresOfServers("answers to servers that it does not list"),
+    needs: requiresOfServers("responses to unlisted servers"),
     async run(harness) {
       harness.setup(1).peers = [];
       await harness.startAll([1]);
@@ -230,14 +230,14 @@ export const CATCH_UP_ROWS: readonly InteropRow[] = [
     misconfigure(
       "the directory is not append-only",
       (harness) => harness.setupAll((setup) => (setup.directories = { site: {} })),
-      /has other bytes/,
+      /has different content/,
     ),
   ),
   {
     id: "conflict-equal-times",
     title: "both servers choose the same winner for equal timestamps",
     cluster: "so",
-    needs: requiresOfServers("a decision between equal timestamps"),
+    needs: requiresOfServers("a tie-break for equal timestamps"),
     async run(harness) {
       harness.isolateServers();
       await harness.startAll();
@@ -257,7 +257,7 @@ export const CATCH_UP_ROWS: readonly InteropRow[] = [
       await connectServers(harness);
       await harness.waitForImage(PATH, greater);
     },
-    plant: faultHandledByRow("first of two", "the second is a millisecond newer", /has other bytes/),
+    plant: faultHandledByRow("first of two", "the second is a millisecond newer", /has different content/),
   },
   {
     id: "killed-in-download-other",
@@ -279,11 +279,11 @@ export const CATCH_UP_ROWS: readonly InteropRow[] = [
     cluster: "sos",
     needs: [
       ...requiresOfClient("`safe to disconnect`"),
-      ...requiresOfServers("reports of the blocks that they hold"),
+      ...requiresOfServers("reports of block availability"),
     ],
     run: killClientWhenSafe,
     plant: misconfigure(
-      "server 3 has another key",
+      "server 3 has a different key",
       (harness) => (harness.setup(3).masterKeys = [harness.unknownKey]),
       /server 3 has|the client/,
     ),

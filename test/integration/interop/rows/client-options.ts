@@ -77,7 +77,7 @@ async function expectInvalidArgument(
   const ended = await harness.client("sync", args, harness.hosts(1)).ended;
   harness.expectStatus(ended, 1);
   if (harness.isForeign("client")) return;
-  expectTrue(`the client says ${expectedError}: ${ended.stderr}`, ended.stderr.includes(expectedError));
+  expectTrue(`the client prints ${expectedError}: ${ended.stderr}`, ended.stderr.includes(expectedError));
   expectSameJson("its stdout, and the images", [ended.stdout, readdirSync(harness.rootOf(1))], ["", []]);
 }
 
@@ -108,7 +108,7 @@ async function syncWithDeadCluster(harness: InteropHarness): Promise<void> {
   const hasRow = (row: object): boolean =>
     parseJsonRows(ended).some((each) => isDeepStrictEqual({ ...each, ...row }, each));
   expectTrue(
-    "a row names the server that is gone",
+    "a row names the stopped server",
     hasRow({ type: "error", reason: "unreachable", host: dead[0] }),
   );
   for (const [path, content] of sent) {
@@ -170,7 +170,7 @@ export const CLIENT_OPTION_ROWS: readonly InteropRow[] = [
       );
       await harness.waitForImage(PATH, V1);
     },
-    plant: wrongKeyFault("one of the clusters has another key", 3, /the client ended with 3/),
+    plant: wrongKeyFault("one of the clusters has a different key", 3, /the client exited with status 3/),
   },
   {
     id: "sync-dead-cluster",
@@ -239,7 +239,7 @@ export const CLIENT_OPTION_ROWS: readonly InteropRow[] = [
       at: "one is down",
       what: "the stopped server restarts",
       act: (harness) => harness.start(2),
-      expectedError: /the client ended with 0/,
+      expectedError: /the client exited with status 0/,
     },
   },
   {
@@ -257,7 +257,7 @@ export const CLIENT_OPTION_ROWS: readonly InteropRow[] = [
     plant: misconfigure(
       "server 1 has one level",
       (harness) => (harness.setup(1).directories = { site: {} }),
-      /the client ended with 3/,
+      /the client exited with status 3/,
     ),
   },
   {
@@ -292,7 +292,7 @@ export const CLIENT_OPTION_ROWS: readonly InteropRow[] = [
     plant: misconfigure(
       "one server does not name that file",
       (harness) => (harness.setup(1).directories = { site: {} }),
-      /the client ended with 3/,
+      /the client exited with status 3/,
     ),
   },
   {
@@ -306,7 +306,7 @@ export const CLIENT_OPTION_ROWS: readonly InteropRow[] = [
       harness.expectStatus(await harness.client("sync", args, harness.hosts(1), { key: null, env }).ended, 0);
       await harness.waitForImage(PATH, V1);
     },
-    plant: wrongKeyFault("the servers have another key", 1, /the client ended with 3/),
+    plant: wrongKeyFault("the servers have a different key", 1, /the client exited with status 3/),
   },
   {
     id: "key-by-default",
@@ -319,7 +319,7 @@ export const CLIENT_OPTION_ROWS: readonly InteropRow[] = [
       harness.expectStatus(await harness.client("sync", args, harness.hosts(2), { key: null, env }).ended, 0);
       await harness.waitForImage(PATH, V1);
     },
-    plant: wrongKeyFault("the servers have another key", 2, /the client ended with 3/),
+    plant: wrongKeyFault("the servers have a different key", 2, /the client exited with status 3/),
   },
   {
     id: "key-two",
@@ -340,7 +340,7 @@ export const CLIENT_OPTION_ROWS: readonly InteropRow[] = [
     plant: misconfigure(
       "no server has either key",
       (harness) => harness.setupAll((setup) => (setup.masterKeys = [harness.newKey("third")])),
-      /the client ended with 3/,
+      /the client exited with status 3/,
     ),
   },
   {
@@ -364,7 +364,7 @@ export const CLIENT_OPTION_ROWS: readonly InteropRow[] = [
       at: "asked",
       what: "the key file exists",
       act: (harness) => void harness.newKey("no-such-key"),
-      expectedError: /the client ended with 3/,
+      expectedError: /the client exited with status 3/,
     },
   },
   {
@@ -382,7 +382,7 @@ export const CLIENT_OPTION_ROWS: readonly InteropRow[] = [
       at: "scanned",
       what: "the source exists",
       act: (harness) => renameSync(harness.path("source-1"), harness.path("source-1-gone")),
-      expectedError: /the client ended with 0/,
+      expectedError: /the client exited with status 0/,
     },
   },
   {
@@ -442,6 +442,6 @@ export const CLIENT_OPTION_ROWS: readonly InteropRow[] = [
         expectTrue(`${word} says something`, `${ended.stdout}${ended.stderr}`.trim() !== "");
       }
     },
-    plant: faultHandledByRow("begun", "an unknown option is passed", /the client ended with/),
+    plant: faultHandledByRow("begun", "an unknown option is passed", /the client exited with/),
   },
 ];

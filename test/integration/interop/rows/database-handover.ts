@@ -52,13 +52,13 @@ function handoverRow(
         const hash = await baseHash(harness, 1);
         await harness.checkpoint("handed over");
         await restartAs(harness, 1, role);
-        await harness.until("the next has the same listing", async () => {
+        await harness.until("the next server has the same listing", async () => {
           const found = await baseHash(harness, 1);
           return found === hash ? null : `the hash of /site is ${found}, not ${hash}`;
         });
         await harness.waitForImage(PATH, V1);
         await harness.waitForImage("/site/odd", UNUSUAL_NAMES_TREE);
-        expectSameJson("the inode of a file that nobody replaced", inode(harness, 1), first);
+        expectSameJson("the inode of an unchanged file", inode(harness, 1), first);
         const path = `/site/turn-${step}`;
         await harness.upload("append", V2, path, harness.hosts(1));
         await harness.waitForImage(path, V2);
@@ -102,7 +102,7 @@ function interruptedDownloadRow(id: string, title: string, from: InteropRole, to
 function loseStateFile(at: string, path: string): InteropRow["plant"] {
   return {
     ...deleteStateFile(at, 1, path),
-    expectedError: /the next has the same listing: the hash of \/site is/,
+    expectedError: /the next server has the same listing: the hash of \/site is/,
   };
 }
 
@@ -155,7 +155,7 @@ export const DATABASE_ROWS: readonly InteropRow[] = [
         writeFileSync(stateFile(harness.dbOf(node), PATH), "no state");
         await harness.start(node);
         await harness.waitForImage("/site/odd", UNUSUAL_NAMES_TREE, [node]);
-        await harness.until("the state is put aside", () => {
+        await harness.until("the state file is moved aside", () => {
           const names = readdirSync(dirname(stateFile(harness.dbOf(node), PATH)));
           return names.some((name) => name.startsWith(".current.state.backup")) ? null : names.join(" ");
         });

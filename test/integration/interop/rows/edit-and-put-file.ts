@@ -114,7 +114,7 @@ async function editTwoClusters(harness: InteropHarness): Promise<void> {
   const expected = [`${harness.addressOf(1)} true`, `${harness.addressOf(3)} false`];
   expectSameJson("the result", [parseJsonResult(ended)["partial"], outcomes.toSorted()], [true, expected]);
   for (const word of ["replace_doesnt_match_index", "text_kept"])
-    expectTrue(`the client says ${word}`, ended.stdout.includes(word));
+    expectTrue(`the client prints ${word}`, ended.stdout.includes(word));
   await harness.waitForImage(PATH, withEntries(BEFORE, { "/index.html": "theirs" }), [3, 4]);
 }
 
@@ -162,7 +162,7 @@ export const EDIT_ROWS: readonly InteropRow[] = [
       harness.expectStatus(await edit(harness, "/index.html", script, 2).ended, 0);
       await harness.waitForImage(PATH, BEFORE);
     },
-    plant: faultHandledByRow("there", "the editor changes a byte", /has other bytes/),
+    plant: faultHandledByRow("there", "the editor changes a byte", /has different content/),
   },
   {
     id: "edit-given-up",
@@ -173,10 +173,10 @@ export const EDIT_ROWS: readonly InteropRow[] = [
       await harness.checkpoint("there");
       const script = harness.faultInjected ? `printf x >> "$1"` : `printf x >> "$1"; exit 1`;
       const { status } = await edit(harness, "/index.html", script, 1).ended;
-      if (status === 0) failRow("the client ended with 0");
+      if (status === 0) failRow("the client exited with status 0");
       await harness.waitForImage(PATH, BEFORE);
     },
-    plant: faultHandledByRow("there", "the editor does not fail", /ended with 0/),
+    plant: faultHandledByRow("there", "the editor does not fail", /exited with status 0/),
   },
   {
     id: "edit-second-writer",
@@ -197,7 +197,7 @@ export const EDIT_ROWS: readonly InteropRow[] = [
       await pause(POLL_MS);
       await harness.waitForImage(PATH, after);
     },
-    plant: faultHandledByRow("editing", "no upload replaces it", /ended with 0/),
+    plant: faultHandledByRow("editing", "no upload replaces it", /exited with status 0/),
   },
   putFileRow(
     "put-file-over",
@@ -234,10 +234,10 @@ export const EDIT_ROWS: readonly InteropRow[] = [
       await harness.startWithImage(PATH, BEFORE);
       await harness.checkpoint("there");
       const { status } = await put(harness, "x", harness.faultInjected ? "/x" : "/index.html/x", 1).ended;
-      if (status === 0) failRow("the client ended with 0");
+      if (status === 0) failRow("the client exited with status 0");
       await harness.waitForImage(PATH, BEFORE);
     },
-    plant: faultHandledByRow("there", "no parent of the path is a file", /ended with 0/),
+    plant: faultHandledByRow("there", "no parent of the path is a file", /exited with status 0/),
   },
   ...[0, 32_768, 65_536, 1_000_000].map((size) =>
     putFileRow(
@@ -269,7 +269,7 @@ export const EDIT_ROWS: readonly InteropRow[] = [
     id: "edit-absent",
     title: "edit exits when the directory does not exist",
     cluster: "s",
-    needs: requiresOfClient("an end where a directory is absent; 0.6.12 waits for ever"),
+    needs: requiresOfClient("an exit when the directory is missing; 0.6.12 waits forever"),
     async run(harness) {
       await harness.startAll();
       await harness.checkpoint("started");
@@ -279,7 +279,7 @@ export const EDIT_ROWS: readonly InteropRow[] = [
       at: "started",
       what: "the directory exists",
       act: (harness) => harness.upload("append", BEFORE, PATH, harness.hosts(1)),
-      expectedError: /ended with 0/,
+      expectedError: /exited with status 0/,
     },
   },
   {
@@ -289,7 +289,7 @@ export const EDIT_ROWS: readonly InteropRow[] = [
     async run(harness) {
       await harness.startWithImage(PATH, BEFORE);
       const { status } = await edit(harness, "/no-such-file", `printf x >> "$1"`, 2).ended;
-      if (status === 0) failRow("the client ended with 0");
+      if (status === 0) failRow("the client exited with status 0");
       await harness.checkpoint("ended");
       for (const node of harness.all) await harness.page(node, "/status/");
       await harness.waitForImage(PATH, BEFORE);

@@ -39,7 +39,7 @@ export const FEATURE_ROWS: readonly InteropRow[] = [
       at: "spread",
       what: "server 3 is killed",
       act: (harness) => harness.stop(3),
-      expectedError: /the client ended with 3|server 3 has/,
+      expectedError: /the client exited with status 3|server 3 has/,
     },
   },
   {
@@ -60,10 +60,10 @@ export const FEATURE_ROWS: readonly InteropRow[] = [
             ? null
             : harness.findMismatch(node, PATH, SMALL_FILES),
         );
-        expectSameJson(`what server ${node} asks`, requestTypes(), BASELINE_REQUESTS);
-        expectSameJson(`what server ${node} offers`, raw.serverFeatures, undefined);
+        expectSameJson(`the requests of server ${node}`, requestTypes(), BASELINE_REQUESTS);
+        expectSameJson(`the features that server ${node} offers`, raw.serverFeatures, undefined);
       }
     },
-    plant: faultHandledByRow("there", "the client offers all features", /what server 1 asks/),
+    plant: faultHandledByRow("there", "the client offers all features", /the requests of server 1/),
   },
 ];

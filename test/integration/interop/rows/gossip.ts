@@ -23,7 +23,7 @@ export const GOSSIP_ROWS: readonly InteropRow[] = [
     async (harness, peer) => {
       const list = ["/another", "/site"];
       for (const node of harness.all) {
-        await harness.until(`server ${node} tells its list`, () => {
+        await harness.until(`server ${node} sends its base directories`, () => {
           peer.sendHeartbeat(node, null);
           const received = peer.receivedFrom(node, "ConfigSync").map(({ body }) => body.get("paths"));
           return received.some((paths) => JSON.stringify(paths) === JSON.stringify(list))
@@ -38,7 +38,7 @@ export const GOSSIP_ROWS: readonly InteropRow[] = [
           await pause(POLL_MS);
         }
         expectSameJson(
-          `lists of server ${node} after it was known`,
+          `lists sent by server ${node} after the echo`,
           peer.receivedFrom(node, "ConfigSync").length,
           before,
         );
@@ -47,7 +47,7 @@ export const GOSSIP_ROWS: readonly InteropRow[] = [
     {
       what: "the peer never echoes the hash",
       act: () => undefined,
-      expectedError: /lists of server 1 after it was known/,
+      expectedError: /lists sent by server 1 after the echo/,
     },
     { site: {}, another: {} },
   ),
@@ -56,7 +56,7 @@ export const GOSSIP_ROWS: readonly InteropRow[] = [
     "a server gossips its base directory digests every second from its listening port",
     async (harness, peer) => {
       for (const node of harness.all)
-        await harness.until(`server ${node} tells the hash of /site`, () => {
+        await harness.until(`server ${node} gossips the hash of /site`, () => {
           peer.sendHeartbeat(node, null);
           const received = peer
             .receivedFrom(node, "BaseDirs")
@@ -76,7 +76,7 @@ export const GOSSIP_ROWS: readonly InteropRow[] = [
     {
       what: "server 2 is killed",
       act: (harness) => harness.stop(2),
-      expectedError: /server 2 tells the hash/,
+      expectedError: /server 2 gossips the hash/,
     },
   ),
   gossipRow(

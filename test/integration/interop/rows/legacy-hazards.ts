@@ -120,7 +120,7 @@ async function downgradeFromClusterKey(harness: InteropHarness): Promise<void> {
     };
     return security.servers.every(({ proved }) => proved) ? null : "not yet";
   };
-  for (const node of ours) await harness.until(`server ${node} has all proofs`, () => isProved(node));
+  for (const node of ours) await harness.until(`server ${node} has all receipts`, () => isProved(node));
   await harness.stop(2, "SIGTERM");
   const setup = harness.setup(2);
   setup.role = role;
@@ -190,7 +190,7 @@ export const LEGACY_HAZARD_ROWS: readonly InteropRow[] = [
     id: "not-text-through-server",
     title: "a non-UTF-8 name is replicated or refused, and crashes no server",
     cluster: "so",
-    needs: requiresOfClient("a refusal of names that end servers"),
+    needs: requiresOfClient("rejection of names that crash servers"),
     run: (harness) => uploadNonUtf8Name(harness, 1),
     plant: killServer("ended", 2),
   },
@@ -198,7 +198,7 @@ export const LEGACY_HAZARD_ROWS: readonly InteropRow[] = [
     id: "not-text-through-other",
     title: "a non-UTF-8 name crashes no server in a cluster of --other-server only",
     cluster: "oo",
-    needs: requiresOfClient("a refusal of names that end servers"),
+    needs: requiresOfClient("rejection of names that crash servers"),
     run: (harness) => uploadNonUtf8Name(harness, 1),
     plant: killServer("ended", 2),
   },

@@ -140,7 +140,7 @@ export const STATUS_PAGE_ROWS: readonly InteropRow[] = [
         return describeMismatch([machine_id, hostname], [String(node).padStart(32, "0"), `n${node}`]);
       }),
     misconfigure(
-      "one server has another host name",
+      "one server has a different host name",
       (harness) => (harness.setup(2).hostname = "liar"),
       /it shows .*liar/,
     ),
@@ -178,7 +178,7 @@ export const STATUS_PAGE_ROWS: readonly InteropRow[] = [
     },
     {
       at: "there",
-      what: "the state on a disk gets another date",
+      what: "the state file on one disk gets a different timestamp",
       act: (harness) => changeStoredTimestamp(harness, 2),
       expectedError: /base-dirs.* of server 2/,
     },
@@ -200,7 +200,7 @@ export const STATUS_PAGE_ROWS: readonly InteropRow[] = [
           signed,
           Buffer.from(text ?? "", "base64"),
         );
-        return good ? null : `the signature of ${String(timestamp)} does not hold`;
+        return good ? null : `the signature of ${String(timestamp)} is invalid`;
       }),
     {
       at: "there",
@@ -368,7 +368,7 @@ export const STATUS_PAGE_ROWS: readonly InteropRow[] = [
 export function listingHash(harness: InteropHarness, node: number, names: readonly string[]): string {
   const states = names.map((name) => {
     const state =
-      readState(stateFile(harness.dbOf(node), `/site/${name}`)) ?? failRow(`there is no state of ${name}`);
+      readState(stateFile(harness.dbOf(node), `/site/${name}`)) ?? failRow(`${name} has no state file`);
     const signatures = state.signatures.map(({ timestamp, bytes }) => [
       BigInt(timestamp),
       ["ssh-ed25519", bytes],

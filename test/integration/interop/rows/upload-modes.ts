@@ -232,7 +232,7 @@ export const UPLOAD_MODE_ROWS: readonly InteropRow[] = [
         0,
       );
       await harness.until("server 2 has the newer signature", () =>
-        newest() > before ? null : `its newest is still of ${before}`,
+        newest() > before ? null : `its newest signature is still dated ${before}`,
       );
       await harness.waitForImage(PATH, V1);
     },
@@ -243,7 +243,7 @@ export const UPLOAD_MODE_ROWS: readonly InteropRow[] = [
         harness.setup(2).masterKeys = [harness.unknownKey];
         harness.writeConfig(2);
       },
-      expectedError: /the client ended with 3/,
+      expectedError: /the client exited with status 3/,
     },
   },
   {
@@ -272,7 +272,7 @@ export const UPLOAD_MODE_ROWS: readonly InteropRow[] = [
       at: "there",
       what: "another client replaces it meanwhile",
       act: (harness) => harness.upload("replace", V2, PATH, harness.hosts(1)),
-      expectedError: /has other bytes|is not in the tree/,
+      expectedError: /has different content|is not in the uploaded tree/,
     },
   },
   {

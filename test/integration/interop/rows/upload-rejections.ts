@@ -136,15 +136,15 @@ async function checkRejectionViaClient(
     return ended;
   };
   const { stdout, stderr } = await sync();
-  expectTrue(`the client says ${reason}`, `${stdout}${stderr}`.includes(reason));
+  expectTrue(`the client prints ${reason}`, `${stdout}${stderr}`.includes(reason));
   if (harness.isForeign("client")) return;
   expectSameJson("its stdout", stdout, "");
   const isNamed = stderr
     .split("\n")
     .some((line) => line.includes(reason) && line.includes(harness.addressOf(node)));
-  expectTrue(`it names the server: ${stderr}`, isNamed);
+  expectTrue(`the client names the server: ${stderr}`, isNamed);
   if (key === harness.unknownKey)
-    expectTrue("it names the key", stderr.includes(key.publicLine.split(" ", 2).join(" ")));
+    expectTrue("the client names the key", stderr.includes(key.publicLine.split(" ", 2).join(" ")));
   if (reason !== "dir_is_append_only") return; // The JSON output has the same shape for every reason.
   const rows = parseJsonRows(await sync("--json"));
   const rejected = rows.find(({ type }) => type === "rejected");
@@ -200,7 +200,7 @@ export const REJECTION_ROWS: readonly InteropRow[] = [
         harness.writeConfig(1);
       },
       // Either message is possible, depending on when the server rereads the file.
-      expectedError: /the client ended with 0|expected "signature_mismatch", found null/,
+      expectedError: /the client exited with status 0|expected "signature_mismatch", found null/,
     },
   }),
   rejectionRow({
@@ -260,7 +260,7 @@ export const REJECTION_ROWS: readonly InteropRow[] = [
     id: "reject-nothing-to-match",
     title: "replace_doesnt_match_index: the path has no image",
     reason: "replace_doesnt_match_index",
-    needs: requiresOfServers("old_image as a condition where nothing is"),
+    needs: requiresOfServers("old_image as a condition on an empty path"),
     attempts: () => [replace(PATH, V2, { old: imageOf(V1).id })],
     syncArgs: (harness) => ["--replace", `${harness.source(V2)}:${PATH}:${imageOf(V1).id}`],
     plant: {
@@ -285,7 +285,7 @@ export const REJECTION_ROWS: readonly InteropRow[] = [
     id: "reject-future",
     title: "timestamp_in_future: a signature dated 15 minutes ahead",
     reason: "timestamp_in_future",
-    needs: requiresOfServers("a limit to the future"),
+    needs: requiresOfServers("a limit on future timestamps"),
     attempts: (harness) => [
       append(PATH, V2, { timestamp: Date.now() + (harness.faultInjected ? 0 : 3 * FIVE_MINUTES_MS) }),
     ],
@@ -295,7 +295,7 @@ export const REJECTION_ROWS: readonly InteropRow[] = [
     id: "reject-reserved-name",
     title: "reserved_name: a name that 0.6.12 uses for its own files",
     reason: "reserved_name",
-    needs: requiresOfServers("a check of names"),
+    needs: requiresOfServers("name validation"),
     attempts: (harness) =>
       (harness.faultInjected ? ["/site/x-new"] : ["/site/.x", "/site/x.new"]).map((path) => append(path)),
     plant: faultHandledByRow("there", "the name is not reserved", unexpectedReason("reserved_name")),
@@ -304,7 +304,7 @@ export const REJECTION_ROWS: readonly InteropRow[] = [
     id: "reject-long-name",
     title: "name_too_long: a name too long to take the prefixes and suffixes of related files",
     reason: "name_too_long",
-    needs: requiresOfServers("a check of names"),
+    needs: requiresOfServers("name validation"),
     attempts: (harness) => [append(`/site/${"n".repeat(harness.faultInjected ? 20 : 250)}`)],
     plant: faultHandledByRow("there", "the name is short", unexpectedReason("name_too_long")),
   }),

@@ -102,11 +102,7 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
         "Sec-WebSocket-Extensions": "permessage-deflate",
       });
       expectSameJson("status", good.status, 101);
-      expectSameJson(
-        "the accepted key",
-        good.headers["sec-websocket-accept"],
-        "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=",
-      );
+      expectSameJson("the accept key", good.headers["sec-websocket-accept"], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
       expectSameJson(
         "subprotocol and extension",
         [good.headers["sec-websocket-protocol"], good.headers["sec-websocket-extensions"]],
@@ -119,20 +115,20 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
         400,
       );
     },
-    faultHandledByRow("there", "another key is sent", /the accepted key/),
+    faultHandledByRow("there", "another key is sent", /the accept key/),
   ),
   requestRow(
     "wire-ping",
     "a pong echoes the payload of the ping",
     async (harness, client) => {
       client.socket.ping("are you there");
-      await harness.until("the pong comes", () =>
-        client.pongs.includes(harness.faultInjected ? "nobody" : "are you there")
+      await harness.until("the pong arrives", () =>
+        client.pongs.includes(harness.faultInjected ? "other payload" : "are you there")
           ? null
           : client.pongs.join(),
       );
     },
-    faultHandledByRow("there", "the row expects a different payload", /the pong comes/),
+    faultHandledByRow("there", "the row expects a different payload", /the pong arrives/),
   ),
   requestRow(
     "wire-noise",
@@ -146,7 +142,7 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
       const listing = await client.get("GetBaseDir", { path: "/site" });
       expectSameJson(`names at server ${node}`, [...asMap(listing.get("dirs")).keys()], ["current"]);
     },
-    faultHandledByRow("there", "the connection ends", /no answer to GetBaseDir/),
+    faultHandledByRow("there", "the connection closes", /no response to GetBaseDir/),
   ),
   requestRow(
     "wire-get-index",
@@ -168,9 +164,9 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
     },
     {
       at: "there",
-      what: "the index on the disk of server 2 is another one",
+      what: "server 2 has a different index on disk",
       act: (harness) => writeFileSync(indexFile(harness.dbOf(2), imageOf(V1).id), imageOf(V2).index),
-      expectedError: /GetIndex was answered with an error|the hash of the index/,
+      expectedError: /GetIndex returned an error|the hash of the index/,
     },
   ),
   requestRow(
@@ -205,7 +201,7 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
         text: "Hint is required for fetching blocks from server",
       });
     },
-    replaceImageFault(1, /the hash of the block|GetBlock was answered with an error/),
+    replaceImageFault(1, /the hash of the block|GetBlock returned an error/),
   ),
   requestRow(
     "wire-get-block-elsewhere",
@@ -224,7 +220,7 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
       "the hint stays inside the image",
       /an escape: expected "error", found "response"/,
     ),
-    requiresOfServers("hints that are held against the index"),
+    requiresOfServers("validation of hints against the index"),
   ),
   requestRow(
     "wire-get-base-dir",
@@ -250,7 +246,7 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
     },
     {
       at: "there",
-      what: "server 1 has one image more",
+      what: "server 1 has an extra image",
       act: (harness) => harness.upload("append", V2, "/site/more", harness.hosts(1)),
       expectedError: /the hash of the listing/,
     },
@@ -260,10 +256,12 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
     "uploading an image that the server already has triggers ReceivedImage, before or after the response",
     async (harness, client, node) => {
       await client.append({ path: PATH, content: V1 });
-      await harness.until("a notice comes", () => (client.notifications.length > 0 ? null : "there is none"));
+      await harness.until("a notification arrives", () =>
+        client.notifications.length > 0 ? null : "there is none",
+      );
       const [first] = client.notifications;
-      expectSameJson("the first notice", first?.type, "ReceivedImage");
-      const { fields } = first ?? failRow("there is no notice");
+      expectSameJson("the first notification", first?.type, "ReceivedImage");
+      const { fields } = first ?? failRow("no notification arrived");
       const received = [
         asHex(fields.get("id")),
         fields.get("path"),
@@ -290,7 +288,7 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
       await harness.checkpoint("started");
       const client = await RawClient.connect(harness, 1);
       await client.append({ path: PATH, content: V1 });
-      await harness.until("server 2 is forwarded", () => {
+      await harness.until("the receipt of server 2 is forwarded", () => {
         const received = client.notifications
           .filter(({ fields }) => fields.get("forwarded") === true)
           .map(({ fields }) => [
@@ -306,7 +304,7 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
       at: "started",
       what: "server 2 is killed",
       act: (harness) => harness.stop(2),
-      expectedError: /server 2 is forwarded/,
+      expectedError: /the receipt of server 2 is forwarded/,
     },
   },
   {
@@ -331,7 +329,7 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
     id: "wire-index-poisoned",
     title: "an index that does not match the signed image ID is rejected",
     cluster: "so",
-    needs: requiresOfServers("a check of indexes against the image id"),
+    needs: requiresOfServers("verification of indexes against the image ID"),
     async run(harness) {
       harness.isolateServers();
       await harness.startAll();
@@ -340,13 +338,13 @@ export const WIRE_PROTOCOL_ROWS: readonly InteropRow[] = [
         const client = await RawClient.connect(harness, node);
         if (!harness.faultInjected) client.falseIndex = imageOf(V2).index;
         await client.append({ path: PATH, content: V1 });
-        await harness.until("it asks for the index", () =>
+        await harness.until("the server requests the index", () =>
           client.count("GetIndex") > 1 || harness.faultInjected ? null : "not yet",
         );
         await pause(1_000);
-        expectTrue(`server ${node} has taken nothing`, harness.findMismatch(node, PATH, V1) !== null);
+        expectTrue(`server ${node} has stored nothing`, harness.findMismatch(node, PATH, V1) !== null);
       }
     },
-    plant: faultHandledByRow("started", "the index is correct", /server 1 has taken nothing/),
+    plant: faultHandledByRow("started", "the index is correct", /server 1 has stored nothing/),
   },
 ];

@@ -132,7 +132,7 @@ export async function uploadAndWait(
   const countersInode = databaseFileInode(root, "transfer");
   const { child, reports } = server.upload(fixture.keyFile, uploadArgs);
   const isFinished = (): boolean => server.hasEnded() || child.exitCode !== null;
-  await until("the upload ends, or the server does", isFinished, UPLOAD_TIMEOUT_MS);
+  await until("the upload finishes or the server exits", isFinished, UPLOAD_TIMEOUT_MS);
   if (!server.hasEnded()) await waitForIdleDisk(root, () => server.hasEnded());
   await waitForRewrite(root, "transfer", countersInode, () => server.hasEnded());
   child.kill("SIGKILL");

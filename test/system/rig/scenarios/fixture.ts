@@ -89,7 +89,7 @@ export class CrashFixture {
     const { net, port, publicKey } = this;
     const more = preload === undefined ? {} : { preload };
     const options = {
-      folder: runDirectory,
+      directory: runDirectory,
       root: disk.root,
       host: `${net}.${host}`,
       port,

@@ -75,7 +75,7 @@ async function makeInterruptedDisk(
   killAt: RegExp,
 ): Promise<void> {
   const scenario = CRASH_SCENARIOS.find((each) => each.name === name);
-  if (scenario === undefined) throw new Error(`there is no story ${name}`);
+  if (scenario === undefined) throw new Error(`unknown scenario ${name}`);
   const scope: TraceScope = { from: "listening", calls: MUTATING_CALLS };
   const { trace, root } = await traceScenario(fixture, scenario, scope);
   const point = parseTracedCalls(trace, root).findLast(({ text }) => killAt.test(text));

@@ -31,7 +31,7 @@ export async function runScenario<T>(
   fixture: CrashFixture,
   scenario: CrashScenario,
   host: number,
-  { trouble: fault, library }: { readonly trouble: PlannedFault | null; readonly library?: string },
+  { fault, library }: { readonly fault: PlannedFault | null; readonly library?: string },
   use: (run: ScenarioRun) => Promise<T>,
 ): Promise<T> {
   const { disk, own: runDirectory } = fixture.mount(scenario.start);
@@ -81,7 +81,7 @@ export async function restartAndInspect(
 ): Promise<DiskInspection> {
   const server = fixture.server(disk, runDirectory, host, "", null);
   try {
-    if (!(await server.listens())) throw new Error(`it does not start again: ${server.log()}`);
+    if (!(await server.listens())) throw new Error(`the server does not restart: ${server.log()}`);
     await waitForIdleDisk(disk.root);
     return inspectDisk(disk.root);
   } finally {

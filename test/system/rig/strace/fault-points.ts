@@ -37,7 +37,7 @@ export async function findFaultPoints(
   const { trace, root } = await traceTypicalRun(fixture, scenario, all);
   const traced = parseTracedCalls(trace, root);
   const pathBasedCall = traced.find(({ call }) => PATH_BASED_CALLS.some((each) => each === call));
-  if (pathBasedCall !== undefined) throw new Error(`a call by path: ${pathBasedCall.text}`);
+  if (pathBasedCall !== undefined) throw new Error(`a path-based call: ${pathBasedCall.text}`);
   if (scenario.from === "listening") return traced.map((each) => ({ ...each, look: all }));
   const changes: TraceScope = { from: "start", calls: MUTATING_CALLS };
   const opens: TraceScope = {

@@ -33,7 +33,7 @@ export type StraceOptions = {
 };
 
 export type TracedServerOptions = {
-  readonly folder: string;
+  readonly directory: string;
   /** The disk's mount point, which contains `db` and `site`. */
   readonly root: string;
   readonly host: string;
@@ -55,7 +55,7 @@ export class TracedServer {
   constructor(options: TracedServerOptions, straceOptions: StraceOptions | null = null) {
     this.#options = options;
     this.#watch = straceOptions;
-    const { folder: directory, root, host, port, publicKey, yaml, preload } = options;
+    const { directory, root, host, port, publicKey, yaml, preload } = options;
     this.#time = databaseFileInode(root, "time");
     const config = join(directory, "config");
     const directories = { site: { directory: join(root, "site"), more: yaml } };
@@ -137,7 +137,7 @@ export class TracedServer {
     const status = `${tasks}/${thread}/status`;
     const traced = (): boolean =>
       existsSync(status) && !/^TracerPid:\t0$/m.test(readFileSync(status, "utf8"));
-    await until("strace looks at the server", () => traced() && existsSync(straceOptions.trace));
+    await until("strace is attached to the server", () => traced() && existsSync(straceOptions.trace));
   }
 }
 
