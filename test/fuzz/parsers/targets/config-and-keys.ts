@@ -28,8 +28,8 @@ function checkProblems(problems: readonly ConfigProblem[]): void {
     assertInvariant(problem.line >= 1 && problem.col >= 1, "a problem has a line and a column");
     const printed = formatConfigProblem(problem);
     assertInvariant(/^f:\d+:\d+: .+: .+$/s.test(printed), "a problem states the error and its remedy");
-    // oxlint-disable-next-line no-control-regex
     assertInvariant(
+      // oxlint-disable-next-line no-control-regex
       !/[\u0000-\u0009\u000b-\u001f\u007f-\u009f]/.test(printed),
       "a message contains no control characters",
     );
