@@ -72,7 +72,7 @@ export type ServeOptions = {
   readonly wall: () => number;
   /** Returns the host names that HTTP requests may use, besides those in the peer list. A reload may change them. */
   readonly names: () => readonly string[];
-  /** If true, peers come from the local cantal agent instead of `etc/peers.txt`. */
+  /** If true, peers come from the local cantal agent instead of `peers.txt`. */
   readonly cantal: boolean;
   /** If true, datagrams are accepted from addresses that are not in the peer list. */
   readonly acceptUnlisted: boolean;

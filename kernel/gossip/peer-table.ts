@@ -29,7 +29,7 @@ import { type BaseDirs, MASK_WHOLE, type GossipedProgress } from "../core/wire/p
 export type Peer = {
   readonly machine: MachineId;
   address: Address;
-  /** This peer's entry in `etc/peers.txt`, as the operator wrote it. */
+  /** This peer's entry in `peers.txt`, as the operator wrote it. */
   name: string;
   lastSeenAt: MonoMs;
   /**
@@ -54,7 +54,7 @@ export type Peer = {
 /** An address in the peer list, with all its per-address state, so that each packet needs only one lookup. */
 export type PeerListEntry = {
   readonly address: Address;
-  /** The entry in `etc/peers.txt` that resolved to this address. */
+  /** The entry in `peers.txt` that resolved to this address. */
   name: string;
   /** True during the grace period after the address was removed from the peer list. */
   isDelisted: boolean;

@@ -111,7 +111,7 @@ function summariseProblem({ file, line, what }: ConfigProblem): string {
   return `${basename(file)}${line > 1 ? `:${line}` : ""}: ${what}`;
 }
 
-/** Returns true for the warning about a missing `etc/peers.txt`, which a standalone server does not need. */
+/** Returns true for the warning about a missing `peers.txt`, which a standalone server does not need. */
 function isMissingPeersFile(path: string, { file, what }: ConfigProblem): boolean {
   return file === join(path, "peers.txt") && what === "no such file";
 }

@@ -1,5 +1,5 @@
 /**
- * Loads the configuration directory: `master.key`, `etc/peers.txt`, `server.yaml`, `configs/NAME.yaml`, `keys/NAME.key` and
+ * Loads the configuration directory: `master.key`, `peers.txt`, `server.yaml`, `configs/NAME.yaml`, `keys/NAME.key` and
  * `retired-keys/NAME.key`. The problems of all files are collected and reported together. A file may be a symlink to
  * another file inside the directory, because that is how secrets are mounted into containers.
  */
@@ -132,7 +132,7 @@ export function loadConfigDirectory(path: string, db: string): ConfigLoadResult 
 }
 
 /**
- * Reloads only `etc/peers.txt`. A file with no valid line is an error here, so that a running server keeps its last good
+ * Reloads only `peers.txt`. A file with no valid line is an error here, so that a running server keeps its last good
  * list.
  */
 export function readPeers(path: string): ProblemCollector & PeersFileContent {
@@ -225,7 +225,7 @@ function readServerFile(path: string, collector: ProblemCollector): ServerFileCo
   return empty;
 }
 
-/** Reads `etc/peers.txt`. If it contains no valid host at all, that problem is appended to `unusableFileProblems`. */
+/** Reads `peers.txt`. If it contains no valid host at all, that problem is appended to `unusableFileProblems`. */
 function readPeersFile(
   path: string,
   collector: ProblemCollector,

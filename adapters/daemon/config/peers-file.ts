@@ -1,5 +1,5 @@
 /**
- * Parses `etc/peers.txt`, which lists one host per line. An invalid line is skipped and never prevents start-up.
+ * Parses `peers.txt`, which lists one host per line. An invalid line is skipped and never prevents start-up.
  *
  * Ciruela 0.6.12 accepts only letters, digits, `.`, `_` and `-`, and reports and skips other lines. We also accept IPv6
  * addresses, HOST:PORT, DNS SRV names (`_ciruela._tcp.example.org`), comments, commas, list dashes, quotes and terminal

@@ -1,5 +1,5 @@
 /**
- * Polls the local cantal monitoring agent for peers, as an alternative to `etc/peers.txt`. A cantal that has just restarted
+ * Polls the local cantal monitoring agent for peers, as an alternative to `peers.txt`. A cantal that has just restarted
  * knows no peers yet, so we keep the peers that it listed earlier for ten minutes. A failed request leaves the peer
  * list unchanged.
  */

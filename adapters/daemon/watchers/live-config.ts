@@ -64,7 +64,7 @@ export type LiveConfigOptions = {
   readonly path: string;
   readonly db: string;
   readonly start: LoadedConfig;
-  /** The listen address, used to warn about unreachable peers. Null if peers do not come from `etc/peers.txt`. */
+  /** The listen address, used to warn about unreachable peers. Null if peers do not come from `peers.txt`. */
   readonly host: string | null;
   readonly security: LiveSecurity;
 };

@@ -16,7 +16,7 @@ const TICK_MS = 2_000; // Names expire only after minutes, so faster ticks would
 const BATCH_DELAY_MS = 250; // Batches the results of several lookups into one update.
 
 export type PeerWatch = {
-  /** Replaces the list with the current entries of `etc/peers.txt`. */
+  /** Replaces the list with the current entries of `peers.txt`. */
   replace(entries: readonly PeerEntry[]): void;
   close(): void;
 };

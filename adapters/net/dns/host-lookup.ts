@@ -23,7 +23,7 @@ import { createDnsClient } from "./resolver.ts";
 
 const CONCURRENT_DNS_QUERIES_MAX = 32; // Limits the number of open sockets.
 const CONCURRENT_SYSTEM_LOOKUPS_MAX = 2; // Half of Node's thread pool; the rest verifies signatures.
-const WAITING_MAX = 10_000; // The maximum size of `etc/peers.txt`. Further lookups fail.
+const WAITING_MAX = 10_000; // The maximum size of `peers.txt`. Further lookups fail.
 const ADDRESSES_MAX = 4_096; // Per name: as many as fit in a DNS response.
 const SERVICE_TARGETS_MAX = 1_024; // Per SRV name.
 const HOSTS_FILE = "/etc/hosts";
@@ -94,7 +94,7 @@ export function createHostResolver(options: HostResolverOptions): HostResolver {
         ...new Set(found.slice(0, ADDRESSES_MAX).map((each) => normaliseAddress(each, port))),
       ];
       if (isIP(host) !== 0) return done(addresses([host]));
-      // Older servers pass on even invalid lines of their `etc/peers.txt`.
+      // Older servers pass on even invalid lines of their `peers.txt`.
       if (host === "" || isMalformedIPv4(host)) return done([]);
       if (host.startsWith("_")) return void findService(host, port).then(done);
       void find(host).then((found) => done(addresses(found)));

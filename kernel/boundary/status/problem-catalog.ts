@@ -21,7 +21,7 @@ export const PROBLEMS = {
     "Fix the line that the message names.",
   ],
   peers: [
-    "A line of `etc/peers.txt` is not a valid host, or a peer cannot be reached from the `--host` address.",
+    "A line of `peers.txt` is not a valid host, or a peer cannot be reached from the `--host` address.",
     "Fix the line, or start the server with `--host ::` to use both IPv4 and IPv6.",
   ],
   "cluster key": [
@@ -74,11 +74,11 @@ export const PROBLEMS = {
   ],
   network: [
     "This server receives nothing from any peer, or cannot reach any peer over TCP. It replaces the `peer` problems of the servers that are running.",
-    "Open this server's port for UDP and TCP in both directions, and check that the other servers list it in `etc/peers.txt`.",
+    "Open this server's port for UDP and TCP in both directions, and check that the other servers list it in `peers.txt`.",
   ],
   "peer ADDRESS": [
     "A listed server has been unreachable for a minute, or is reachable over UDP but failed three requests over TCP. Also reported for a name that does not resolve.",
-    "Start that server, open its port for TCP and UDP, and list this server in its `etc/peers.txt`.",
+    "Start that server, open its port for TCP and UDP, and list this server in its `peers.txt`.",
   ],
   "key of ADDRESS": [
     "A listed server has no cluster key or a different one, so its datagrams are dropped.",

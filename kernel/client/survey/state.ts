@@ -148,7 +148,7 @@ export type SurveyTarget = {
 export type PeerSighting = {
   readonly machine: MachineId | null;
   readonly hostname: string | null;
-  /** This peer's entry in `etc/peers.txt`, as the operator wrote it. */
+  /** This peer's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
   readonly lastHeard: string | null;
   /** The number of servers that have seen this peer recently. */
@@ -161,7 +161,7 @@ export type PeerSighting = {
 
 /** The merged reports of the servers that list an address but receive no gossip from it. */
 export type SilentPeerReport = {
-  /** This peer's entry in `etc/peers.txt`, as the operator wrote it. */
+  /** This peer's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
   /** When any reporting server last saw the peer, in RFC 3339. Null if none has seen it since starting. */
   readonly since: string | null;

@@ -1,5 +1,5 @@
 /**
- * Bad input in the file system: upload sources, key files, `etc/peers.txt`, and unexpected entries in the image directory.
+ * Bad input in the file system: upload sources, key files, `peers.txt`, and unexpected entries in the image directory.
  * Titles start with a case ID from `case-catalog.ts`.
  */
 import { execFileSync } from "node:child_process";

@@ -89,7 +89,7 @@ test.each([
   ],
   [
     "Configuration",
-    "Addresses per name in `etc/peers.txt`",
+    "Addresses per name in `peers.txt`",
     formatNumber(valueOf("ADDRESSES_OF_NAME_MAX", "kernel/gossip/peer-list.ts")),
   ],
   [
@@ -112,7 +112,7 @@ test.each([
   ],
   [
     "Configuration",
-    "Size of `etc/peers.txt`, a key file or a keep list",
+    "Size of `peers.txt`, a key file or a keep list",
     formatNumber(valueOf("FILE_BYTES_MAX", "adapters/daemon/config/values/text-file.ts") / MIB, "MiB"),
   ],
 ])('the %s table documents "%s" as %s', (heading, limit, value) => {

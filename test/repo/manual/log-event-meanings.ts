@@ -20,7 +20,7 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   configuration_kept:
     "A reload failed. The previous configuration stays active, and new keys and peers are not applied yet.",
   keys_kept: "A key file is invalid. Its previous keys stay active.",
-  peers_kept: "`etc/peers.txt` is invalid. The previous peers stay active.",
+  peers_kept: "`peers.txt` is invalid. The previous peers stay active.",
   cluster_key_kept: "`cluster.key` is invalid or missing. The previous keys stay active.",
   page_token_skipped: "`page-tokens.txt` has an invalid line or is unreadable.",
   certificate_kept:

@@ -18,7 +18,7 @@ export type TestServerConfig = {
   /** Public keys for `master.key`, one line each. */
   readonly masterKeys: readonly string[];
   readonly namedKeys?: Readonly<Record<string, readonly string[]>>;
-  /** The peer addresses for `etc/peers.txt`. */
+  /** The peer addresses for `peers.txt`. */
   readonly peers: readonly string[];
   readonly directories: Readonly<Record<string, DirectoryOptions & { readonly directory: string }>>;
 };

@@ -14,9 +14,9 @@ import { type MemoryCgroup, createMemoryCgroup } from "./memory-cgroup.ts";
 /** Memory limit for each server, which no attack may cause it to exceed. */
 const MEMORY_MIB_MAX = 256;
 const SERVERS = [1, 2] as const;
-/** Number of a server that is listed in `etc/peers.txt` but not running. The tests send from its address. */
+/** Number of a server that is listed in `peers.txt` but not running. The tests send from its address. */
 export const LISTED_HOST = 3;
-/** Number of a host that is not in any server's `etc/peers.txt`. */
+/** Number of a host that is not in any server's `peers.txt`. */
 export const UNLISTED_HOST = 66;
 
 export const INITIAL_FILES = { "data.json": '{"rate": 1}\n', "in/large": "large ".repeat(30_000) };

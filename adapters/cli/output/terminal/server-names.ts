@@ -13,12 +13,12 @@ export type ServerNames = {
   of(server: NamedServer): string;
   /** Joins the sorted server names into a phrase, such as "web1 and web2". */
   list(servers: readonly NamedServer[]): string;
-  /** Joins server names into a phrase, given the servers' entries in another server's `etc/peers.txt`. */
+  /** Joins server names into a phrase, given the servers' entries in another server's `peers.txt`. */
   listEntries(entries: readonly string[]): string;
 };
 
 /**
- * A server is named by its host name, else by its entry in `etc/peers.txt`, else by its IP address. The address and port are shown only if
+ * A server is named by its host name, else by its entry in `peers.txt`, else by its IP address. The address and port are shown only if
  * several servers would have the same name.
  *
  * @param known  every server that the command may name; of two entries for one server, the first that has a host name wins

@@ -2,7 +2,7 @@
  * Maps machine IDs to addresses and back. There are three sources, in this order of precedence:
  *
  * 1. The connection on which a server identified itself, which may be a tunnel.
- * 2. Its name from `etc/peers.txt`, as this client resolves it, unless other servers share that name.
+ * 2. Its name from `peers.txt`, as this client resolves it, unless other servers share that name.
  * 3. The address at which its peers list it.
  */
 import { type Address, hostOf, type MachineId } from "../../../core/model/ids.ts";

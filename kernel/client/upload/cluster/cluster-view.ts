@@ -26,7 +26,7 @@ export type ClusterMember = {
   readonly machine: MachineId | null;
   /** The addresses at which peers list this member. */
   readonly addresses: Set<string>;
-  /** This member's entry in `etc/peers.txt`. */
+  /** This member's entry in `peers.txt`. */
   name: string | null;
   /**
    * The servers that have listed this member, each with the number of surveys in which it has since omitted the member.

@@ -8,7 +8,7 @@
  * - At least one of those servers also reports listed peers that it has never seen, which older releases do not.
  *
  * A late or failed response therefore removes no server, and when lists disagree the longer one wins. An omission
- * counts only once the server has resolved its `etc/peers.txt`. It must occur twice because a list is read from two pages,
+ * counts only once the server has resolved its `peers.txt`. It must occur twice because a list is read from two pages,
  * and a peer can move between them.
  */
 import type { Address, MachineId, Now } from "../../../core/model/ids.ts";

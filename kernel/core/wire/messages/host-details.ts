@@ -1,7 +1,7 @@
 /**
  * CBOR encoding of the optional `details` field, which accompanies `hosts` in a response.
  *
- * `hosts` only has the names from `etc/peers.txt`. A name does not identify a server when several share it in DNS, and it
+ * `hosts` only has the names from `peers.txt`. A name does not identify a server when several share it in DNS, and it
  * has no port, which a client behind a tunnel cannot infer.
  */
 import type { MachineId } from "../../model/ids.ts";

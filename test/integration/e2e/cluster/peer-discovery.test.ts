@@ -1,5 +1,5 @@
 /**
- * Tests how real servers discover their peers, through cantal or `etc/peers.txt`, and how they handle an unreadable list or
+ * Tests how real servers discover their peers, through cantal or `peers.txt`, and how they handle an unreadable list or
  * a reinstalled peer.
  */
 import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";

@@ -1,5 +1,5 @@
 /**
- * Tests uploads that are waiting for a stopped server of a closed cluster when that server is removed from `etc/peers.txt`.
+ * Tests uploads that are waiting for a stopped server of a closed cluster when that server is removed from `peers.txt`.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";

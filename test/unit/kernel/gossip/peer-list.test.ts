@@ -1,4 +1,4 @@
-/** Tests how the names in `etc/peers.txt` are resolved, refreshed and turned into updates of the peer addresses. */
+/** Tests how the names in `peers.txt` are resolved, refreshed and turned into updates of the peer addresses. */
 import { expect, test } from "vitest";
 import type { Address, MonoMs } from "../../../../kernel/core/model/ids.ts";
 import {

@@ -1,5 +1,5 @@
 /**
- * Tests the parsers for configuration values (durations, integers, lines of `etc/peers.txt`) and the helpers that quote and
+ * Tests the parsers for configuration values (durations, integers, lines of `peers.txt`) and the helpers that quote and
  * read text.
  */
 import { readFileSync } from "node:fs";
