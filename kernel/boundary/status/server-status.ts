@@ -12,6 +12,7 @@ import {
   type JsonPage,
   stringFieldOf,
 } from "./status-page-parser.ts";
+import { asArray, asObject } from "./json-values.ts";
 
 export type ReportedProblem = { readonly about: string; readonly what: string };
 
@@ -100,18 +101,15 @@ export function asHostname(text: string | null): string | null {
 
 export function parseServerStatus(page: JsonPage): ServerStatus {
   const { problems, features } = page;
-  const [peers, process] = [page["peers"], page["process"]].map((each) => (isJsonObject(each) ? each : {}));
-  const { silent, copies, known, resolved } = peers ?? {};
-  const [startedAt, at] = [process?.["start_time"], process?.["timestamp"]].map((each) =>
-    typeof each === "number" ? each : null,
-  );
+  const { silent, copies, known, resolved } = asObject(page["peers"]);
+  const { start_time: startedAt, timestamp: at } = asObject(page["process"]);
   return {
     isOurs: isNonLegacyStatus(page),
     machine: machineIdFieldOf(page),
     hostname: stringFieldOf(page, "hostname"),
     run: stringFieldOf(page, "run"),
-    startedAt: startedAt ?? null,
-    upMs: startedAt == null || at == null ? null : at - startedAt,
+    startedAt: typeof startedAt === "number" ? startedAt : null,
+    upMs: typeof startedAt === "number" && typeof at === "number" ? at - startedAt : null,
     problems: rowsOf(problems).flatMap((row) => {
       const [about, what] = [stringFieldOf(row, "about"), stringFieldOf(row, "what")];
       return about === null || what === null ? [] : [{ about, what }];
@@ -143,7 +141,7 @@ export function parseServerStatus(page: JsonPage): ServerStatus {
         },
       ];
     }),
-    features: (Array.isArray(features) ? features.slice(0, FEATURES_MAX) : []).filter(isText),
+    features: asArray(features).slice(0, FEATURES_MAX).filter(isText),
   };
 }
 
@@ -152,7 +150,7 @@ function isText(value: unknown): value is string {
 }
 
 function rowsOf(value: unknown): readonly JsonPage[] {
-  return (Array.isArray(value) ? value.slice(0, ROWS_MAX) : []).filter(isJsonObject);
+  return asArray(value).slice(0, ROWS_MAX).filter(isJsonObject);
 }
 
 /**

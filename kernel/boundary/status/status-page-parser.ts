@@ -6,13 +6,14 @@ import { BASES_MAX } from "../../reconciliation/catalog.ts";
 import { type MachineId, parseMachineId, parseVPath, type VPath } from "../../core/model/ids.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/text.ts";
 import { LISTING_BYTES_MAX } from "../../core/wire/limits.ts";
+import { asArray, asObject, isJsonObject, type JsonPage } from "./json-values.ts";
+
+export { isJsonObject, type JsonPage };
 
 /** Size limit for the page that lists all base directories: 100,000 of them, with paths of 250 characters. */
 export const BASES_PAGE_BYTES_MAX = BASES_MAX * 400;
 /** Size limit for the page of one base directory. A listing in JSON is less than twice its size on the wire. */
 export const LIST_PAGE_BYTES_MAX = 2 * LISTING_BYTES_MAX;
-
-export type JsonPage = Readonly<Record<string, unknown>>;
 
 export function parseJsonPage(body: Uint8Array | null): JsonPage | null {
   const text = body === null ? null : utf8Decode(body);
@@ -41,10 +42,6 @@ export function* streamPageFields(body: Uint8Array): Generator<readonly [name: s
 /** Matches one `"path": {...}` field after `{` or a comma. Every repetition is bounded, so no input makes it slow. */
 const FIELD_PATTERN = /\s{0,9}[{,]\s{0,9}("(?:[^"\\]|\\.){0,6144}"\s{0,9}:\s{0,9}\{[^{}]{0,999}\})/;
 
-export function isJsonObject(value: unknown): value is JsonPage {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
-}
-
 /** Returns the machine ID from a status page. Every release includes this field. */
 export function machineIdFieldOf(page: JsonPage): MachineId | null {
   return parseMachineId((stringFieldOf(page, "machine_id") ?? "").toLowerCase());
@@ -53,6 +50,11 @@ export function machineIdFieldOf(page: JsonPage): MachineId | null {
 export function stringFieldOf(page: JsonPage, name: string): string | null {
   const value = page[name];
   return typeof value === "string" ? value : null;
+}
+
+/** Returns the RFC 3339 timestamp of each entry in a list of signatures, or an empty string where it has none. */
+export function signatureTimesOf(signatures: unknown): readonly string[] {
+  return asArray(signatures).map((each) => stringFieldOf(asObject(each), "timestamp") ?? "");
 }
 
 /**

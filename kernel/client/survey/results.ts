@@ -5,7 +5,12 @@
 import { parseReportedDownload } from "./download-status.ts";
 import { formatNoInboundUdp } from "../../boundary/status/connectivity-errors.ts";
 import { type Address, joinVPath, keyOf, parseImageId, type VPath } from "../../core/model/ids.ts";
-import { isJsonObject, type JsonPage, stringFieldOf } from "../../boundary/status/status-page-parser.ts";
+import {
+  isJsonObject,
+  type JsonPage,
+  signatureTimesOf,
+  stringFieldOf,
+} from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339, rfc3339 } from "../../core/base/rfc3339.ts";
 import { unseenServers } from "../../core/model/multi-address-hosts.ts";
 import {
@@ -304,9 +309,5 @@ function holdingsOf(
 
 /** Returns the newest signature time of an entry. RFC 3339 times in UTC can be compared as strings. */
 function newestSignatureTime(entry: JsonPage): string {
-  const { signatures } = entry;
-  const times = (Array.isArray(signatures) ? signatures : []).map((each: unknown) =>
-    isJsonObject(each) ? (stringFieldOf(each, "timestamp") ?? "") : "",
-  );
-  return times.reduce((newest, each) => (each > newest ? each : newest), "");
+  return signatureTimesOf(entry["signatures"]).reduce((newest, each) => (each > newest ? each : newest), "");
 }

@@ -8,6 +8,7 @@ import { type ImageId, nameOf, parseImageId, type VPath } from "../../../../kern
 import {
   isJsonObject,
   type JsonPage,
+  signatureTimesOf,
   stringFieldOf,
 } from "../../../../kernel/boundary/status/status-page-parser.ts";
 
@@ -41,10 +42,7 @@ export function isNewerServedVersion(version: ServedVersion, before: ServedVersi
 function parseVersionEntry(entry: unknown): ServedVersion | null {
   const image = isJsonObject(entry) ? parseImageId(stringFieldOf(entry, "image") ?? "") : null;
   if (!isJsonObject(entry) || image === null) return null;
-  const { signatures } = entry;
-  const times = (Array.isArray(signatures) ? signatures : []).map((each: unknown) =>
-    isJsonObject(each) ? Date.parse(stringFieldOf(each, "timestamp") ?? "") : Number.NaN,
-  );
+  const times = signatureTimesOf(entry["signatures"]).map((time) => Date.parse(time));
   return { image, signed: Math.max(0, ...times.filter((time) => !Number.isNaN(time))) };
 }
 

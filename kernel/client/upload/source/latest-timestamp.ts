@@ -18,7 +18,7 @@ import {
   newestPagePaths,
   type JsonPage,
   parseJsonPage,
-  stringFieldOf,
+  signatureTimesOf,
 } from "../../../boundary/status/status-page-parser.ts";
 import { parseRfc3339 } from "../../../core/base/rfc3339.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
@@ -202,9 +202,7 @@ function recordTimestamps(
 }
 
 function newestTimestampIn({ signatures }: JsonPage): number {
-  const times = (Array.isArray(signatures) ? signatures : []).map((each: unknown) =>
-    isJsonObject(each) ? (parseRfc3339(stringFieldOf(each, "timestamp") ?? "") ?? 0) : 0,
-  );
+  const times = signatureTimesOf(signatures).map((time) => parseRfc3339(time) ?? 0);
   return Math.max(0, ...times);
 }
 

@@ -13,6 +13,7 @@ import {
   type JsonPage,
   percentDecode,
 } from "../../../boundary/status/status-page-parser.ts";
+import { asArray } from "../../../boundary/status/json-values.ts";
 
 type DirectoryPredicate = (key: string) => boolean;
 type PageFilter = (value: unknown, isVisible: DirectoryPredicate) => unknown;
@@ -23,16 +24,16 @@ const isPathVisible = (isVisible: DirectoryPredicate, path: unknown): boolean =>
 const keepAll: PageFilter = (value) => value;
 const byKey: PageFilter = (value, isVisible) => pick(value, isVisible);
 const byPath: PageFilter = (value, isVisible) => pick(value, (path) => isPathVisible(isVisible, path));
-const keys: PageFilter = (value, isVisible) => listOf(value).filter((key) => isVisible(String(key)));
+const keys: PageFilter = (value, isVisible) => asArray(value).filter((key) => isVisible(String(key)));
 /** Filters a list whose rows are paths, pairs of path and image, or objects with a `path` field. */
 const rows: PageFilter = (value, isVisible) =>
-  listOf(value).filter((row) =>
+  asArray(value).filter((row) =>
     isPathVisible(isVisible, Array.isArray(row) ? row[0] : isJsonObject(row) ? row["path"] : row),
   );
 /** Connectivity problems, which every user may see because they affect all directories and name none. */
 const CONNECTIVITY_PROBLEM = /^(?:network$|key of |connections of )/;
 const problems: PageFilter = (value, isVisible) =>
-  listOf(value).filter((row) => {
+  asArray(value).filter((row) => {
     const about = isJsonObject(row) ? String(row["about"]) : "";
     const key = directoryOfProblem(about);
     return key === null ? CONNECTIVITY_PROBLEM.test(about) : isVisible(key);
@@ -81,7 +82,7 @@ const CLUSTER_PAGES: ReadonlyMap<string, PageFilter> = new Map<string, PageFilte
     "/servers/",
     objectFilter({
       ...unchanged("now", "again_ms", "epoch", "number", "heard"),
-      servers: (value, isVisible) => listOf(value).map((each) => relayed(each, isVisible)),
+      servers: (value, isVisible) => asArray(value).map((each) => relayed(each, isVisible)),
       self: overview,
     }),
   ],
@@ -110,10 +111,6 @@ function pick(page: unknown, isWanted: (name: string) => boolean): JsonPage {
 
 function entriesOf(value: unknown): readonly (readonly [string, unknown])[] {
   return isJsonObject(value) ? Object.entries(value) : [];
-}
-
-function listOf(value: unknown): readonly unknown[] {
-  return Array.isArray(value) ? value : [];
 }
 
 const ONLY_PARAM = "only=";

@@ -7,6 +7,7 @@ import {
   isConnectivityError,
 } from "../../../../../kernel/boundary/status/connectivity-errors.ts";
 import { SECURITY_MODES, type SecurityMode } from "../../../../../kernel/boundary/security-mode.ts";
+import { asArray, asObject } from "../../../../../kernel/boundary/status/json-values.ts";
 
 export type VersionInfo = { readonly image: string; readonly signed: number | null };
 export type ServerProblem = { readonly about: string; readonly what: string; readonly since: number | null };
@@ -95,15 +96,9 @@ export type ChangeEntry = {
   readonly linkedBytes: number | null;
 };
 
-type JsonObject = Readonly<Record<string, unknown>>;
-
-function asObject(value: unknown): JsonObject {
-  return typeof value === "object" && value !== null && !Array.isArray(value) ? (value as JsonObject) : {};
-}
 const asString = (value: unknown): string => (typeof value === "string" ? value : "");
 const asNumber = (value: unknown): number | null =>
   typeof value === "number" && Number.isFinite(value) ? value : null;
-const asArray = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
 
 function asTime(value: unknown): number | null {
   const time = typeof value === "number" ? value : Date.parse(asString(value));
