@@ -4,9 +4,8 @@ import { benchmarkScript } from "../../scenarios/generators/benchmark-scenario.t
 import { kernelCast } from "../../runner/protocols/kernel-protocol.ts";
 import { runScript } from "../../runner/run.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import { defineCommand, EXIT, optional, printLine, SimUsageError, withDefault } from "../command-spec.ts";
+import { defineCommand, EXIT, optional, SimUsageError, withDefault } from "../command-spec.ts";
 import { createFastCrypto } from "../workers/fast-crypto.ts";
-import { measureMemoryLatencyNs } from "./memory-latency.ts";
 import { asList, asInteger, SERVERS_MAX } from "../options.ts";
 import { type TableColumn, startTable } from "../output/table.ts";
 
@@ -18,8 +17,6 @@ const REPETITIONS_MAX = 100;
 const DEFAULT_REPETITIONS = 3;
 /** From this cluster size, a scenario runs only once by default: it takes minutes, so JIT warm-up is negligible. */
 const LARGE_CLUSTER_MIN = 500;
-const SMALL_WORKING_SET_BYTES = 4 * 1024 ** 2; // exceeds a core's private caches
-const LARGE_WORKING_SET_BYTES = 256 * 1024 ** 2;
 
 /** Simulated microseconds (`time`), CPU microseconds (`cpu`) and number of events (`steps`) of a run. */
 type SpeedSample = Readonly<Record<"time" | "cpu" | "steps", number>>;
@@ -38,8 +35,7 @@ export const speed = defineCommand({
   summary: "Measure the speed of the simulator",
   examples: ["--nodes 5,100"],
   about: `Measures simulated seconds per CPU second in one process, including planning, disks, signatures and checks.
-Each fault plan runs several times and the fastest run is reported. The last line gives the current memory
-latency of this machine, which dominates the speed of large clusters.`,
+Each fault plan runs several times and the fastest run is reported.`,
   options: {
     "--nodes": withDefault("5,100,1000", asList(asInteger(1, SERVERS_MAX)), "cluster sizes"),
     "--length": withDefault(
@@ -85,10 +81,6 @@ latency of this machine, which dominates the speed of large clusters.`,
         [...fastest.values()].reduce((total, each) => total + each[name], 0);
       print({ size, runs: fastest.size, time: sum("time"), cpu: sum("cpu"), steps: sum("steps") });
     }
-    const [near, far] = [SMALL_WORKING_SET_BYTES, LARGE_WORKING_SET_BYTES].map((bytes) =>
-      measureMemoryLatencyNs(bytes).toFixed(0),
-    );
-    printLine(`memory latency: ${near} ns per load within 4 MiB, ${far} ns within 256 MiB`);
     return EXIT.ok;
   },
 });
