@@ -7,6 +7,7 @@ import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { removeRecursively } from "../disk/remove-directory.ts";
 import { newKeyPair } from "../crypto/ssh-keys/generate-key-pair.ts";
@@ -77,7 +78,7 @@ export async function createDemoCluster(servers: number): Promise<DemoCluster> {
       if (child.exitCode !== null)
         throw new Error(`server ${number} exited with status ${child.exitCode}:\n${stderrTail}`);
       if (performance.now() > deadline) throw new Error(`server ${number} is not responding:\n${stderrTail}`);
-      await pause(20);
+      await sleep(20);
     }
   }
 
@@ -115,12 +116,6 @@ async function stopProcess(child: ChildProcess): Promise<void> {
   const killTimer = setTimeout(() => child.kill("SIGKILL"), STOP_MS_MAX);
   await ended;
   clearTimeout(killTimer);
-}
-
-export function pause(ms: number): Promise<void> {
-  return new Promise((done) => {
-    setTimeout(done, ms);
-  });
 }
 
 function acceptsConnections(host: string, port: number): Promise<boolean> {

@@ -13,8 +13,9 @@ import {
   statSync,
 } from "node:fs";
 import { basename, join, resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { type DemoCluster, createDemoCluster, pause } from "./local-cluster.ts";
+import { type DemoCluster, createDemoCluster } from "./local-cluster.ts";
 import { digestTree } from "./tree-digest.ts";
 
 const CATCH_UP_MS_MAX = 60_000;
@@ -156,7 +157,7 @@ async function waitFor(condition: () => boolean): Promise<boolean> {
   const deadline = performance.now() + CATCH_UP_MS_MAX;
   while (!condition()) {
     if (performance.now() > deadline) return false;
-    await pause(50);
+    await sleep(50);
   }
   return true;
 }
@@ -174,7 +175,7 @@ function startReader(path: string, digests: readonly string[]): { stop(): Promis
       const version = readOnce(path);
       if (version !== null) counts.reads += 1;
       if (version !== null && !digests.includes(version)) counts.torn += 1;
-      await pause(1);
+      await sleep(1);
     }
   })();
   return {
