@@ -107,6 +107,7 @@ const KERNEL_INTERFACE = [
   "core/base/bounded-map.ts",
   "core/base/brand.ts",
   "core/base/result.ts",
+  "core/base/shell-quote.ts",
   "core/base/text.ts",
   "core/features/",
   "core/index/",

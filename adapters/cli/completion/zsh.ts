@@ -4,6 +4,7 @@
  */
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { OptionModel, CommandModel, CompletionKind } from "../args/help-model.ts";
+import { singleQuote } from "../../../kernel/core/base/shell-quote.ts";
 
 export function generateZshCompletion(programs: readonly CommandModel[]): string {
   const names = programs.map(({ name }) => name).join(" ");
@@ -28,12 +29,12 @@ fi
 function programCase(program: CommandModel): string {
   const { name, options, commands } = program;
   if (commands.length === 0) return `    ${name})\n${argumentsOf(program, "      ", [])}      ;;\n`;
-  const list = commands.map((each) => quote(`${each.name}:${each.about.replaceAll(":", "\\:")}`));
+  const list = commands.map((each) => singleQuote(`${each.name}:${each.about.replaceAll(":", "\\:")}`));
   const cases = commands.map(
     (each) =>
       `            ${each.name})\n${argumentsOf(each, "              ", positionalSpecsOf(each))}              ;;\n`,
   );
-  const states = [quote("1: :->command"), quote("*:: :->rest")];
+  const states = [singleQuote("1: :->command"), singleQuote("*:: :->rest")];
   return `    ${name})
 ${argumentsOf({ options }, "      ", states, "-C ")}      case $state in
         command)
@@ -69,14 +70,14 @@ function specOf({ short, long, form, value, about: description }: OptionModel): 
   const action = form === null || value === null ? "" : `:${form.replaceAll(":", "\\:")}:${actionOf(value)}`;
   const tail = `${message}${action}`;
   const flag = value === null ? long : `${long}=`;
-  if (short === null) return quote(`*${flag}${tail}`);
-  return `'*'{${value === null ? short : `${short}+`},${flag}}${quote(tail)}`;
+  if (short === null) return singleQuote(`*${flag}${tail}`);
+  return `'*'{${value === null ? short : `${short}+`},${flag}}${singleQuote(tail)}`;
 }
 
 function positionalSpecsOf({ words }: CommandModel): readonly string[] {
   if (words === null) return [];
-  if (words.value.kind !== "host") return [quote(`1:${words.about}:${actionOf(words.value)}`)];
-  return [quote(`*:server:${actionOf(words.value)}`)];
+  if (words.value.kind !== "host") return [singleQuote(`1:${words.about}:${actionOf(words.value)}`)];
+  return [singleQuote(`*:server:${actionOf(words.value)}`)];
 }
 
 function actionOf(value: CompletionKind): string {
@@ -96,8 +97,4 @@ function actionOf(value: CompletionKind): string {
     default:
       return unreachable(value);
   }
-}
-
-function quote(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`;
 }

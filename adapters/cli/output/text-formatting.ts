@@ -6,6 +6,7 @@ import { escapeBytes } from "../../../kernel/core/index/format/escape.ts";
 import { type ByteString, textOfByteString } from "../../../kernel/core/base/text.ts";
 import { formatBytes } from "../../format-bytes.ts";
 import { UNSAFE_CHARACTERS, escapeForTerminal } from "../../process/io/terminal-escaping.ts";
+import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 
 const TEXT_LENGTH_MAX = 1_024; // Maximum number of characters printed from one untrusted string.
 
@@ -28,14 +29,11 @@ export function textOfPath(path: ByteString): string {
   return textOfByteString(path) ?? escapeBytes(path);
 }
 
-const SHELL_SAFE_PATTERN = /^[A-Za-z0-9_%+:,./@-]+$/;
-
 /**
  * Quotes an argument so that it can be pasted into a shell. Control characters require a shell that supports `$'\n'`.
  */
 export function shellQuote(text: string): string {
-  if (SHELL_SAFE_PATTERN.test(text)) return text;
-  if (text.search(UNSAFE_CHARACTERS) < 0) return `'${text.replaceAll("'", "'\\''")}'`;
+  if (text.search(UNSAFE_CHARACTERS) < 0) return quoteShellArgument(text);
   const escaped = text.replace(/['\\]/g, (character) => `\\${character}`).replace(UNSAFE_CHARACTERS, octalOf);
   return `$'${escaped}'`;
 }

@@ -4,6 +4,7 @@
  */
 import { existsSync } from "node:fs";
 import { truncateMessage } from "../../daemon/config/values/config-problem.ts";
+import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 
 /**
  * Returns an `ssh-keygen` command that creates `file`, or a numbered variant of it if `file` or its `.pub` file already
@@ -12,7 +13,7 @@ import { truncateMessage } from "../../daemon/config/values/config-problem.ts";
 export function keygenCommand(file: string): string {
   let name = file;
   for (let next = 2; existsSync(name) || existsSync(`${name}.pub`); next++) name = `${file}_${next}`;
-  return `ssh-keygen -t ed25519 -N '' -f ${quoteForShell(name)}`;
+  return `ssh-keygen -t ed25519 -N '' -f ${quoteShellArgument(name)}`;
 }
 
 export const PASSPHRASE_PROTECTED = "protected by a passphrase";
@@ -34,9 +35,4 @@ export function unsupportedCipherMessage(cipher: string): string {
 
 export function damagedKeyMessage(detail: string): string {
   return `damaged (${detail}): copy the file again`;
-}
-
-/** Quotes text for a shell, unless it contains only safe characters. */
-export function quoteForShell(text: string): string {
-  return /^[A-Za-z0-9_./+:@%-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

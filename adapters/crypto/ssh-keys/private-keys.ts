@@ -6,10 +6,11 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { utf16Problem } from "../../daemon/config/values/text-file.ts";
-import { keygenCommand, quoteForShell } from "./error-messages.ts";
+import { keygenCommand } from "./error-messages.ts";
 import { readKeyFile } from "./piped-keys.ts";
 import { type LockedKey, parsePrivateKeys } from "./private-key-parser.ts";
 import { parsePublicKeys } from "./public-keys.ts";
+import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 
 /** A key that can sign, whether we hold the private key or an ssh-agent does. */
 export type SigningKey = {
@@ -100,7 +101,9 @@ export function findPrivateKeys(
       return;
     }
     if ((read.mode & OTHERS_MAY_READ) !== 0) {
-      warnings.push(`${file}: this key is readable by other users: run \`chmod 600 ${quoteForShell(file)}\``);
+      warnings.push(
+        `${file}: this key is readable by other users: run \`chmod 600 ${quoteShellArgument(file)}\``,
+      );
     }
     const wide = utf16Problem(file, read.bytes);
     if (wide === null) add(file, read.bytes.toString("utf8"), file);

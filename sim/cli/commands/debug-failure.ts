@@ -29,7 +29,7 @@ import {
   parseRunTarget,
 } from "../options.ts";
 import { isRecording, saveRegressionRecording, replayRecordingFile } from "./replay-recording.ts";
-import { quoteShellArgument } from "../output/shell-quote.ts";
+import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import { describeRunFailure } from "../output/run-summary.ts";
 import { HTML_OPTION, showViews } from "../output/run-views.ts";
 import { createWorkload } from "../workers/workload.ts";

@@ -3,7 +3,7 @@
  * also runs each regression script, first unchanged and later with other seeds. Scripts and new seeds alternate so that
  * they share the CPU time.
  */
-import { quoteShellArgument } from "../output/shell-quote.ts";
+import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import { readdir, readFile } from "node:fs/promises";
 import { relative } from "node:path";
 import { fileURLToPath } from "node:url";

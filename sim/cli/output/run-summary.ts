@@ -1,5 +1,5 @@
 /** Formats the results of runs for the terminal, including the commands that reproduce a failure. */
-import { quoteShellArgument } from "./shell-quote.ts";
+import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import type { RunReport, CustomProtocolChecks } from "../../runner/checking/check-script.ts";
 import { countOccurrences, formatCounts, sumCounts, sumBy } from "../../runner/checking/counters.ts";
 import type { CoverageCounts } from "../../runner/faults/fault-coverage.ts";

@@ -5,7 +5,7 @@ import { parseScript } from "../../scenarios/script/parse-script.ts";
 import { printScript } from "../../scenarios/script/script.ts";
 import { SimUsageError } from "../command-spec.ts";
 import { type ScriptFile, type SeedRange, type Shard, type RunTarget, SINGLE_SHARD } from "../options.ts";
-import { quoteShellArgument } from "../output/shell-quote.ts";
+import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import type { SimTask } from "./worker.ts";
 
 export type RunInput = SimTask["of"];
