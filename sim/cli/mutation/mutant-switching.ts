@@ -40,7 +40,7 @@ const COMBINED_MUTANTS_MAX = 6;
 /** Variable names of the kernel caches that outlive a run, by source file. */
 const KERNEL_CACHES: Readonly<Record<string, string>> = {
   "kernel/storage/database/parsed-index-cache.ts": "parsed",
-  "kernel/core/wire/packets/decode-cache.ts": "familiar",
+  "kernel/core/wire/packets/decode-cache.ts": "cache",
 };
 
 /** @param groups sets of mutants that can be active in any combination */
