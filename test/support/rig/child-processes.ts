@@ -1,5 +1,8 @@
 /** Starts child processes for tests, collects their output, and polls for conditions. */
 import { type ChildProcess, spawn } from "node:child_process";
+import { setTimeout as pause } from "node:timers/promises";
+
+export { pause };
 
 const DEFAULT_TIMEOUT_MS = 20_000;
 const POLL_INTERVAL_MS = 10;
@@ -107,8 +110,4 @@ export async function until(
     if (performance.now() > deadline) throw new Error(`timed out after ${timeoutMs} ms: ${description}`);
     await pause(POLL_INTERVAL_MS);
   }
-}
-
-export function pause(ms: number): Promise<void> {
-  return new Promise((done) => setTimeout(done, ms));
 }
