@@ -6,7 +6,7 @@ import sys
 import time
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../readers"))
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../../readers"))
 import ciruela_reader
 
 mode, path = sys.argv[1:]

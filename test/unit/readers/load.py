@@ -8,7 +8,7 @@ import threading
 import time
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../readers"))
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../../readers"))
 import ciruela_reader
 
 REQUESTS_PER_SECOND = 1000
