@@ -266,7 +266,7 @@ test("BK10 the client warns when it has no private key, and the server rejects t
     `${rig.path("tree")}:/site/x`,
     rig.addressOf(1),
   ];
-  const env = { ...process.env, HOME: rig.path("nobody"), CIRUELA_KEY: undefined };
+  const env = { ...process.env, HOME: rig.path("no-home"), CIRUELA_KEY: undefined };
   const client = spawn(process.execPath, [CLIENT_PROGRAM, ...args], {
     env,
     stdio: ["ignore", "pipe", "pipe"],

@@ -15,13 +15,19 @@ test("extracts each limit's value, unit and reason from a doc comment or a trail
     "/** As many as a",
     " * crowd. And more. */",
     "export const CROWD_MAX = 2 ** 3;",
-    "const WAIT_MS_MAX = 5_000; // nobody waits longer",
+    "const WAIT_MS_MAX = 5_000; // no client waits longer",
     "const OTHER = 1;",
     "const NAME_BYTES_MAX = 255;",
   ].join("\n");
   expect(limitsOf("kernel/x.ts", text)).toEqual([
     { name: "CROWD_MAX", value: "2 ** 3", unit: "", reason: "As many as a crowd", file: "kernel/x.ts" },
-    { name: "WAIT_MS_MAX", value: "5_000", unit: "ms", reason: "nobody waits longer", file: "kernel/x.ts" },
+    {
+      name: "WAIT_MS_MAX",
+      value: "5_000",
+      unit: "ms",
+      reason: "no client waits longer",
+      file: "kernel/x.ts",
+    },
     { name: "NAME_BYTES_MAX", value: "255", unit: "bytes", reason: "", file: "kernel/x.ts" },
   ]);
 });

@@ -156,14 +156,14 @@ test.each(LANGUAGES)(
     withApplication(command, "watch", async ({ next, send }, { path, put }) => {
       put("1");
       expect(await next()).toBe("1");
-      send("go on");
+      send("continue");
       put("2");
       expect(await next()).toBe("2");
       put("3");
       put("4"); // The callback is still busy with version 2.
-      send("go on");
+      send("continue");
       expect(await next()).toBe("4");
-      send("go on");
+      send("continue");
       remove(path);
       put("5");
       expect(await next()).toBe("5");
@@ -174,13 +174,13 @@ test.each(LANGUAGES)("%s keeps watching after the parent directory is replaced",
   withApplication(command, "watch", async ({ next, send }, { path, put }) => {
     put("1");
     expect(await next()).toBe("1");
-    send("go on");
+    send("continue");
     const parent = dirname(path);
     renameSync(parent, `${parent}.old`);
     mkdirSync(parent);
     put("2");
     expect(await next()).toBe("2");
-    send("go on");
+    send("continue");
     put("3");
     expect(await next()).toBe("3");
   }),
@@ -200,7 +200,7 @@ test.each(LANGUAGES)(
 );
 
 /**
- * Runs a script against a directory `current`. The script may rename its siblings `wrong` (invalid JSON) and `mended`
+ * Runs a script against a directory `current`. The script may rename its siblings `wrong` (invalid JSON) and `fixed`
  * (valid JSON) into its place.
  */
 async function runScriptOnSite(
@@ -217,7 +217,7 @@ async function runScriptOnSite(
         ? {}
         : { "current/index.html": "page", "current/style.css": "style", "current/prices.json": prices }),
       "wrong/prices.json": "[2,]",
-      "mended/prices.json": "[3]",
+      "fixed/prices.json": "[3]",
     });
     const [program, ...args] =
       language === "js" ? [process.execPath, "--input-type=module", "-e"] : ["python3", "-c"];
@@ -241,7 +241,7 @@ console.error = (...words) => (said++, error(...words));
 put("wrong");
 while (said === 0) await setTimeout(10);
 console.log(prices);
-put("mended");
+put("fixed");
 while (prices?.[0] !== 3) await setTimeout(10);
 console.log(prices);
 process.exit();`;
@@ -298,7 +298,7 @@ import os
 if os.fork() != 0:
     os._exit(os.waitstatus_to_exitcode(os.wait()[1]))
 print(answer, prices())
-for name in "wrong", "mended":
+for name in "wrong", "fixed":
     os.rename(site, site + name)
     print(prices(), end=" ")
     os.rename(os.path.join(os.path.dirname(site), name), site)

@@ -69,11 +69,11 @@ const digests = () => new Set(SERVERS.map((server) => digestTree(current(server)
 test("adds, removes, renames, copies and chmods files in one version, and uploads only new content", async () => {
   const large = readFileSync(current(1, "/pool/large"));
   const added = file("new", randomBytes(40_000));
-  mkdirSync(rig.path("folder/inner"), { recursive: true });
-  writeFileSync(rig.path("folder/inner/x"), "x");
+  mkdirSync(rig.path("guides/inner"), { recursive: true });
+  writeFileSync(rig.path("guides/inner/x"), "x");
   const list = file("changes", `# two more\nremove /pool/old\n\nput ${file("index2", "two\n")}:/index\n`);
   const argv = `--put ${added}:/pool/new --rename /pool/large:/pool/big --copy /pool/big:/copy --clear-exec /run`;
-  const more = `--set-exec /pool/new --put ${rig.path("folder")}:/folder --changes ${list} --json`;
+  const more = `--set-exec /pool/new --put ${rig.path("guides")}:/guides --changes ${list} --json`;
   const ended = await patch(2, ...`${argv} ${more}`.split(" "));
   expect(ended.status, ended.stdout).toBe(0);
   expect(parseJsonResult(ended)["bytes"]).toBeLessThan(3 * 41_000);
@@ -87,7 +87,7 @@ test("adds, removes, renames, copies and chmods files in one version, and upload
     expect(statSync(current(server, "/run")).mode & 0o777).toBe(0o644);
     expect(readFileSync(current(server, "/index"), "utf8")).toBe("two\n");
     expect(readFileSync(current(server, "/pool/link"), "utf8")).toBe("two\n");
-    expect(readFileSync(current(server, "/folder/inner/x"), "utf8")).toBe("x");
+    expect(readFileSync(current(server, "/guides/inner/x"), "utf8")).toBe("x");
     expect(existsSync(current(server, "/pool/old"))).toBe(false);
     expect(existsSync(current(server, "/pool/large"))).toBe(false);
     expect(existsSync(current(server, "/pool/empty"))).toBe(true);

@@ -191,12 +191,12 @@ test("exits with status 0 when the reader closes its stdout", async () => {
 });
 
 test("exits at startup with a hint when the path, command or host is invalid", async () => {
-  mkdirSync(rig.path("folder"));
+  mkdirSync(rig.path("directory"));
   const watch = (...args: readonly string[]) => rig.client(["watch", "-d", ...args]);
   const cases = [
-    [await watch("/no/such/folder"), 66, "add one of its servers as HOST"],
+    [await watch("/no/such/directory"), 66, "add one of its servers as HOST"],
     [await watch(rig.keyFile), 66, "is not a directory"],
-    [await watch(rig.path("folder"), "--", "no-such-program"), 66, '"no-such-program" cannot be started'],
+    [await watch(rig.path("directory"), "--", "no-such-program"), 66, '"no-such-program" cannot be started'],
     [await watch("/other/current", host), 66, "omit the host to watch a local directory"],
     [await watch("/site/current", `${rig.addressOf(9)}:1`), 69, "to run a command, put it after --"],
     [await watch("/site/current", "./program"), 64, "to run a command, put it after --"],

@@ -63,10 +63,10 @@ const current = (server: number): string => `${rig.rootOf(server)}/current`;
 /** Uploads a fresh directory and waits until every server has it. */
 async function upload(edit: (source: string) => void = () => {}): Promise<void> {
   const source = rig.path(`source${commits++}`);
-  mkdirSync(`${source}/folder/inner`, { recursive: true });
+  mkdirSync(`${source}/guides/inner`, { recursive: true });
   writeFileSync(`${source}/large`, randomBytes(LARGE_BYTES));
-  writeFileSync(`${source}/folder/small`, "small");
-  writeFileSync(`${source}/folder/inner/moved`, randomBytes(100_000));
+  writeFileSync(`${source}/guides/small`, "small");
+  writeFileSync(`${source}/guides/inner/moved`, randomBytes(100_000));
   edit(source);
   await replaceWith(source);
 }
@@ -270,18 +270,18 @@ test("uploads written, truncated, extended and renamed files so that the servers
   const { expectedTree, entries } = mounted;
   write(mounted, "/large", 1_000_000, randomBytes(200_000));
   write(mounted, "/new", 70_000, randomBytes(40_000)); // The file starts with a hole.
-  write(mounted, "/folder/whole", 0, randomBytes(100_000));
-  const moved = fileAt(mounted, "/folder/inner/moved");
-  entries.delete("/folder/inner/moved");
+  write(mounted, "/guides/whole", 0, randomBytes(100_000));
+  const moved = fileAt(mounted, "/guides/inner/moved");
+  entries.delete("/guides/inner/moved");
   entries.set("/shorter", { ...moved, path: "/shorter" as ByteString, size: 50_000, executable: true });
-  renameSync(`${expectedTree}/folder/inner/moved`, `${expectedTree}/shorter`);
+  renameSync(`${expectedTree}/guides/inner/moved`, `${expectedTree}/shorter`);
   truncateSync(`${expectedTree}/shorter`, 50_000);
   chmodSync(`${expectedTree}/shorter`, 0o755);
-  const small = fileAt(mounted, "/folder/small");
+  const small = fileAt(mounted, "/guides/small");
   // This file was truncated to three bytes and then extended.
-  entries.set("/folder/small", { ...small, size: 200_000, base: { entry: small.base?.entry ?? 0, size: 3 } });
-  truncateSync(`${expectedTree}/folder/small`, 3);
-  truncateSync(`${expectedTree}/folder/small`, 200_000);
+  entries.set("/guides/small", { ...small, size: 200_000, base: { entry: small.base?.entry ?? 0, size: 3 } });
+  truncateSync(`${expectedTree}/guides/small`, 3);
+  truncateSync(`${expectedTree}/guides/small`, 200_000);
   entries.set("/link", { kind: "link", path: "/link" as ByteString, target: "large" as ByteString });
   symlinkSync("large", `${expectedTree}/link`);
   entries.set("/empty", { kind: "directory", path: "/empty" as ByteString });
@@ -300,14 +300,14 @@ test("keeps the changes when another upload came first, and reapplies them with 
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));
   // This mount renames a file that the other upload removes, so no server has its blocks any more.
-  const moved = fileAt(mounted, "/folder/inner/moved");
-  mounted.entries.delete("/folder/inner/moved");
+  const moved = fileAt(mounted, "/guides/inner/moved");
+  mounted.entries.delete("/guides/inner/moved");
   mounted.entries.set("/mine", { ...moved, path: "/mine" as ByteString });
-  renameSync(`${mounted.expectedTree}/folder/inner/moved`, `${mounted.expectedTree}/mine`);
+  renameSync(`${mounted.expectedTree}/guides/inner/moved`, `${mounted.expectedTree}/mine`);
   const theirs = rig.path(`theirs${commits++}`);
   cpSync(current(1), theirs, { recursive: true });
-  rmSync(`${theirs}/folder/inner/moved`);
-  appendFileSync(`${theirs}/folder/small`, " and more");
+  rmSync(`${theirs}/guides/inner/moved`);
+  appendFileSync(`${theirs}/guides/small`, " and more");
   writeFileSync(`${theirs}/yours`, "yours");
   await replaceWith(theirs);
   const first = await commit(mounted);
@@ -316,7 +316,7 @@ test("keeps the changes when another upload came first, and reapplies them with 
   await waitForTreeOnAllServers(theirs);
   const second = await commit(mounted, 3);
   expect(second.end, second.messages.join("\n")).toMatchObject({ kind: "made", status: 0 });
-  writeFileSync(`${mounted.expectedTree}/folder/small`, "small and more");
+  writeFileSync(`${mounted.expectedTree}/guides/small`, "small and more");
   writeFileSync(`${mounted.expectedTree}/yours`, "yours");
   await waitForTreeOnAllServers(mounted.expectedTree);
 });
@@ -325,31 +325,31 @@ test("merges concurrent commits from two mounts that changed different files", a
   await upload();
   const [one, other] = [await mount(), await mount()];
   write(one, "/large", 5, Buffer.from("changed"));
-  write(other, "/folder/small", 0, Buffer.from("SMALL"));
+  write(other, "/guides/small", 0, Buffer.from("SMALL"));
   const both = await Promise.all([one, other].map((each) => commit(each, 5)));
   expect(both, JSON.stringify(both)).toMatchObject([{ end: { kind: "made" } }, { end: { kind: "made" } }]);
-  writeFileSync(`${one.expectedTree}/folder/small`, "SMALL");
+  writeFileSync(`${one.expectedTree}/guides/small`, "SMALL");
   await waitForTreeOnAllServers(one.expectedTree);
 });
 
 test("reports a conflict and uploads nothing when another upload changed the same file", async () => {
   await upload();
   const mounted = await mount();
-  write(mounted, "/folder/small", 0, Buffer.from("mine"));
+  write(mounted, "/guides/small", 0, Buffer.from("mine"));
   const theirs = rig.path(`theirs${commits++}`);
   cpSync(current(1), theirs, { recursive: true });
-  writeFileSync(`${theirs}/folder/small`, "theirs");
+  writeFileSync(`${theirs}/guides/small`, "theirs");
   await replaceWith(theirs);
   const { end, messages } = await commit(mounted, 3);
   expect(end).toEqual({ kind: "failed", status: 65 });
-  expect(messages.at(-1)).toMatch(/^conflict: .*"?\/folder\/small"?; your changes are kept in/);
+  expect(messages.at(-1)).toMatch(/^conflict: .*"?\/guides\/small"?; your changes are kept in/);
   await waitForTreeOnAllServers(theirs);
 });
 
 test("uploads nothing when a file was rewritten with identical content", async () => {
   await upload();
   const mounted = await mount();
-  write(mounted, "/folder/small", 0, Buffer.from("small"));
+  write(mounted, "/guides/small", 0, Buffer.from("small"));
   const { end, reports } = await commit(mounted);
   expect(end).toEqual({ kind: "unchanged", status: 0 });
   expect(reports).toEqual([]);
@@ -408,7 +408,7 @@ test("`get` returns exactly the mounted tree after its changes are committed", a
   const large = tree.find(ROOT_INO, toByteString("large")).ino;
   edit.write(large, LARGE_BYTES, randomBytes(10));
   edit.write(large, 100_000, randomBytes(90_000));
-  const directoryIno = tree.find(ROOT_INO, toByteString("folder")).ino;
+  const directoryIno = tree.find(ROOT_INO, toByteString("guides")).ino;
   const inner = tree.find(directoryIno, toByteString("inner")).ino;
   edit.rename({ directory: inner, name: toByteString("moved") }, inRoot("here"), "replace");
   edit.write(tree.find(ROOT_INO, toByteString("here")).ino, 50, Buffer.from("renamed, then changed"));

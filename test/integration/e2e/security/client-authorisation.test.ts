@@ -37,7 +37,7 @@ const knownClustersFile = (): string => rig.path("home/.config/ciruela/known_clu
 beforeAll(async () => {
   await build();
   rig = await ClusterRig.create("127.0.37");
-  [team, reader, unknownKey] = [rig.newKey("team"), rig.newKey("reader"), rig.newKey("stranger")];
+  [team, reader, unknownKey] = [rig.newKey("team"), rig.newKey("reader"), rig.newKey("unknown")];
   [bob, revokedKey] = [rig.newKey("bob"), rig.newKey("leaver")];
   entry = rig.addressOf(1);
   const keys = {

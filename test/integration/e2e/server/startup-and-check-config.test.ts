@@ -309,7 +309,7 @@ directories:
   a: {check: [${rig.keyFile}], after: [${rig.path("server-9")}]}
   b: {check: no-such-program, after: [${loop}]}
   c: {check: "{}/comes/with/the/version", after: ./as-this-one}
-  site: {check: sh, after: sh, hook-directory: no-folder}
+  site: {check: sh, after: sh, hook-directory: no-directory}
 `;
     writeFileSync(file, text);
     const { status, stdout, stderr } = await run(9, ["--check-config"]);
@@ -329,7 +329,7 @@ directories:
       `5: after "${rig.path("server-9")}" ${cannot}it is a directory${remedy}`,
       `6: check "no-such-program" ${cannot}it was not found in PATH${remedy}`,
       `6: after "${loop}" ${cannot}it is a symbolic link loop${remedy}`,
-      `8: hook-directory "${rig.path("server-9/config/no-folder")}": there is no such directory: create it, or specify another directory`,
+      `8: hook-directory "${rig.path("server-9/config/no-directory")}": there is no such directory: create it, or specify another directory`,
     ]);
   });
 

@@ -26,7 +26,7 @@ beforeAll(async () => {
     writeFileSync(join(rig.configOf(server), "server.yaml"), `after: [${after}]\n`);
   }
   await Promise.all(SERVERS.map((server) => rig.start(server)));
-  writeFileTree(rig.path("source"), { app: "v1", "app.bak": "v0", "folder/inner": "" });
+  writeFileTree(rig.path("source"), { app: "v1", "app.bak": "v0", "guides/inner": "" });
   writeFileSync(rig.path("new"), "v2");
 }, 60_000);
 afterAll(() => rig.close());
@@ -93,13 +93,13 @@ test("passes the changes of skipped versions to the after hook, including files 
   await until("the first hook is running", () => readFileSync(hookInputFile, "utf8").includes("/one"));
   await waitForFileOnAllServers("skipped", "one");
   rmSync(hookInputFile);
-  all.push(change("patch", "skipped", `--remove /folder ${put("folder")} ${put("two")}`));
+  all.push(change("patch", "skipped", `--remove /guides ${put("guides")} ${put("two")}`));
   await waitForFileOnAllServers("skipped", "two");
   all.push(change("patch", "skipped", `--remove /app ${put("app/inner")}`));
   await waitForFileOnAllServers("skipped", "app/inner");
   releaseHooks();
   expect(await Promise.all(all)).toMatchObject([{ status: 0 }, { status: 0 }, { status: 0 }]);
-  const lines = ["added /app/inner", "added /folder", "added /two", "removed /app", "removed /folder/inner"];
+  const lines = ["added /app/inner", "added /guides", "added /two", "removed /app", "removed /guides/inner"];
   expect(readFileSync(hookInputFile, "utf8").trim().split("\n").toSorted()).toEqual(lines);
 });
 

@@ -170,7 +170,7 @@ test("--json reports the upload as typed objects and ends with the result", asyn
 });
 
 test("exits with status 3 when all servers reject the upload, and prints the server, reason and keys tried", async () => {
-  const unknownKey = newKey("stranger");
+  const unknownKey = newKey("unknown");
   await rig.sync("--append", `${source}:/once/there`, host);
   const other = rig.path("other");
   mkdirSync(other, { recursive: true });
@@ -179,7 +179,7 @@ test("exits with status 3 when all servers reject the upload, and prints the ser
   const refusals: readonly (readonly [string, readonly string[]])[] = [
     ["no_config", ["-i", rig.keyFile, "--append", `${source}:/nowhere/x`]],
     ["config_level_mismatch", ["-i", rig.keyFile, "--append", `${source}:/site/too/deep`]],
-    ["signature_mismatch", ["-i", unknownKey.file, "--append", `${source}:/site/stranger`]],
+    ["signature_mismatch", ["-i", unknownKey.file, "--append", `${source}:/site/unknown`]],
     ["already_exists", ["-i", rig.keyFile, "--append", `${other}:/once/there`]],
     ["dir_is_append_only", ["-i", rig.keyFile, "--replace", `${other}:/once/there`]],
     ["replace_doesnt_match_index", ["-i", rig.keyFile, "--replace", `${other}:/site/lines:${id}`]],
@@ -196,7 +196,7 @@ test("exits with status 3 when all servers reject the upload, and prints the ser
       expect(line[0]).toContain(unknownKey.publicKey.split(" ", 2).join(" "));
     expect(run.stdout).toBe("");
   }
-  expect(existsSync(`${rig.rootOf(1)}/stranger`)).toBe(false);
+  expect(existsSync(`${rig.rootOf(1)}/unknown`)).toBe(false);
   expect(digestTree(`${rig.rootOf(1, "once")}/there`).digest).toBe(digestTree(source).digest);
   const weak = await rig.sync("--append-weak", `${other}:/once/there`, host);
   expect(weak, weak.stderr).toMatchObject({ status: 0, stdout: "" });

@@ -81,8 +81,8 @@ test.concurrent.each<[string, string, readonly string[], Partial<Hook>, string]>
     "has no working directory",
     "true",
     [],
-    { directory: pathOf("no-folder") },
-    `its working directory is ${pathOf("no-folder")}: there is no such directory`,
+    { directory: pathOf("no-directory") },
+    `its working directory is ${pathOf("no-directory")}: there is no such directory`,
   ],
   [
     "has a file as its working directory",

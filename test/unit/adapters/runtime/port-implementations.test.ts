@@ -311,7 +311,7 @@ test("process statistics are finite numbers, and appear after the first two samp
   expect(Object.keys(stats.threads())).toContain("main");
 });
 
-test("process statistics are sampled less often while nobody reads them, and at the normal rate after a read", async () => {
+test("process statistics are sampled less often while they are not read, and at the normal rate after a read", async () => {
   const stats = createProcessStats(10);
   cleanups.push(() => stats.close());
   const waitSamples = (samples: number) => new Promise((done) => setTimeout(done, samples * 10));

@@ -1,10 +1,10 @@
 // A download that no source can complete is eventually aborted, and its stage is deleted.
 define uploaded: start peers=$*; upload a A@0; done put_promise; watch abort=stage
-define lacks: done load_index blocks=$*; done prepare_stage missing=all
+define needs: done load_index blocks=$*; done prepare_stage missing=all
 define unindexed: fail load_index index_missing
 
 # aborts a download that has no source, and deletes its stage
-uploaded 0; lacks 1; close c1; wait 3min until=abort; page /downloading/
+uploaded 0; needs 1; close c1; wait 3min until=abort; page /downloading/
 ----
   after 2min: disk abort /site/a stage=stage-A
   /downloading/ {}
@@ -21,7 +21,7 @@ wait 20s step=250ms
   after 15s: to c1: GetIndex A
 
 # aborts the download after two minutes of retries when the client can no longer read a block
-uploaded 0; lacks 2; done GetBlock write_block; always GetBlock: fail GetBlock CantReadBlock
+uploaded 0; needs 2; done GetBlock write_block; always GetBlock: fail GetBlock CantReadBlock
 wait 3min until=abort; count GetBlock
 ----
   after 2min: disk abort /site/a stage=stage-A
@@ -34,7 +34,7 @@ wait 3min until=abort
   after 90s: disk abort /site/a stage=stage-A
 
 # never writes a block whose length differs from the length in the index
-define sends: uploaded 0; lacks 1; watch write_block abort; always GetBlock: done GetBlock data=$*
+define sends: uploaded 0; needs 1; watch write_block abort; always GetBlock: done GetBlock data=$*
 sends 10; wait 3min until=abort; count log:block_refused
 ----
   after 2min: disk abort /site/a
@@ -50,7 +50,7 @@ uploaded 2; unindexed; boasts; every 1s: gossip n1 Complete image=A
 wait 4min until=abort
 ----
   after 170s: disk abort /site/a stage=stage-A
-uploaded 2; lacks 1; boasts; every 1s: gossip n1 Complete image=A
+uploaded 2; needs 1; boasts; every 1s: gossip n1 Complete image=A
 wait 4min until=abort
 ----
   after 220s: disk abort /site/a stage=stage-A
@@ -65,7 +65,7 @@ watch GetIndex abort; wait 10s
   after 5s: to n2: GetIndex A
 
 # uses a longer but finite timeout for a slow peer that has already sent blocks
-uploaded 1 abandonMs=1min; lacks 2; close c1; always dial: done dial
+uploaded 1 abandonMs=1min; needs 2; close c1; always dial: done dial
 every 1s: gossip n1 Complete image=A
 wait 1s; done GetBlock write_block; wait 14min until=abort
 ----

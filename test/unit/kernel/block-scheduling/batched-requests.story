@@ -1,17 +1,17 @@
 // Batched block requests (`GetBlocks`): they go only to sources with the many-blocks feature, are limited in size, and
 // tolerate partial responses.
 define uploaded: start; connect c1 offer=$*; upload a A@0; done put_promise
-define lacks: done load_index blocks=$*; done prepare_stage missing=all
-define eight: uploaded many-blocks; lacks 8
+define needs: done load_index blocks=$*; done prepare_stage missing=all
+define eight: uploaded many-blocks; needs 8
 
 # batches adjacent blocks up to the response limit when the client supports it
-uploaded many-blocks; watch GetBlocks=blocks GetBlock; lacks 20
+uploaded many-blocks; watch GetBlocks=blocks GetBlock; needs 20
 ----
   to c1: GetBlocks /site/a A blocks=[0 1 2 3 4 5 6 7]
   to c1: GetBlocks /site/a A blocks=[8 9 10 11 12 13 14 15]
 
 # requests blocks individually from a client that does not support batching
-uploaded ""; watch GetBlocks GetBlock; lacks 20
+uploaded ""; watch GetBlocks GetBlock; needs 20
 ----
   to c1: GetBlock (16 times)
 
@@ -76,7 +76,7 @@ wait 6s step=300ms
   after 5700ms: to n1: GetBlock
 
 # ignores responses to block requests that were sent before a disk error restarted the download
-uploaded ""; lacks 20; done GetBlock; fail write_block no_space; wait 1s; done load_index prepare_stage missing=[19]
+uploaded ""; needs 20; done GetBlock; fail write_block no_space; wait 1s; done load_index prepare_stage missing=[19]
 watch write_block; repeat 15: done GetBlock
 ----
   nothing

@@ -1,29 +1,29 @@
 // Downloads whose uploader does not have the missing data, as happens in a rollback or a patch.
-define lacks: upload a A@40; done put_promise; done load_index blocks=1; done prepare_stage missing=all; watch receipts problems=what
+define needs: upload a A@40; done put_promise; done load_index blocks=1; done prepare_stage missing=all; watch receipts problems=what
 define declines: always GetBlock: fail GetBlock "block not found in any version"
 
 # a single server reports a damaged retained version, and aborts the rollback within seconds
-start peers=0 keepVersions=2; put a A@10; put a B@20; lacks; declines
+start peers=0 keepVersions=2; put a A@10; put a B@20; needs; declines
 wait 10s
 ----
   after 2s: problem: download /site/a: no source for the file file: it is damaged or missing in the version that this server has retained, the client does not have it, and no other server has it; upload the complete directory with `ciruela sync`, or choose another version
   after 3s: to c1: AbortedImage /site/a A cluster_abort_no_file_source
 
 # does not treat the uploader's read error as missing data
-start peers=0; lacks; always GetBlock: fail GetBlock CantReadBlock
+start peers=0; needs; always GetBlock: fail GetBlock CantReadBlock
 wait 30s
 ----
   nothing
 
 # delays the abort while a listed peer is unresponsive, and names that peer in the problem
-start peers=1; lacks; declines
+start peers=1; needs; declines
 wait 3min until=abort
 ----
   after 2s: problem: download /site/a: no source for the file file: this server has no intact copy, the client does not have it, and no other server has supplied it (waiting for n1); upload the complete directory with `ciruela sync`, or choose another version
   after 130s: to c1: AbortedImage /site/a A cluster_abort_no_file_source
 
 # clears the problem when another uploader supplies the missing block
-start peers=1; lacks; declines; wait 4s
+start peers=1; needs; declines; wait 4s
 ----
   after 2s: problem: download /site/a: no source for the file file: this server has no intact copy, the client does not have it, and no other server has supplied it (waiting for n1); upload the complete directory with `ciruela sync`, or choose another version
 upload a A@40 by=c2; wait 1s; always GetBlock: done GetBlock

@@ -2,17 +2,17 @@
 // Peers announce the blocks that they have, so that a download avoids requests that would fail.
 define alone: start peers=4; repeat 4: gossip n% ConfigSync
 define downloading: alone; upload a A@0; done put_promise; close c1; done load_index blocks=$*
-define lacks: done prepare_stage missing=all
+define needs: done prepare_stage missing=all
 define begins: gossip n3 Downloading image=A mask=$*
 
 # probes peers one at a time when a few blocks have no known source
-downloading 3; watch dial; lacks; skip 1ms; skip 250ms
+downloading 3; watch dial; needs; skip 1ms; skip 250ms
 ----
   dial n3
   after 250ms: dial n2
 
 # probes all peers at once when many blocks have no known source
-downloading 200; watch dial; lacks
+downloading 200; watch dial; needs
 ----
   dial n2
   dial n4
@@ -34,7 +34,7 @@ start peers=1; gossip n1 ConfigSync paths=[/other]; asks
   to c1: accepted /site/a A hosts={}
 
 # requests the remaining blocks over one connection as soon as a peer announces the complete image
-downloading 3; watch dial GetBlock; lacks
+downloading 3; watch dial GetBlock; needs
 ----
   dial n3
 gossip n4 Complete image=A; always dial: done dial

@@ -27,7 +27,7 @@ beforeAll(() => {
   const client = buildHelpModel((write) => describeClient("1.2.3", write));
   for (const shell of SHELLS)
     writeFileSync(join(directory, shell), generateCompletionScript(shell, client, "1.2.3"));
-  mkdirSync(join(directory, "work", "a folder"), { recursive: true });
+  mkdirSync(join(directory, "work", "a directory"), { recursive: true });
   writeFileSync(join(directory, "work", "a key"), "");
 });
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
@@ -97,13 +97,13 @@ test.each(installedShells)("%s completes commands, options and option values", (
 
 test("bash completes files for keys, only directories for sources, and nothing for remote paths", () => {
   const { bash } = completers;
-  expect(bash("ciruela sync -i a").toSorted()).toEqual(["a folder", "a key"]);
-  expect(bash("ciruela sync --identity=a").toSorted()).toEqual(["a folder", "a key"]);
-  expect(bash("ciruela sync --replace a")).toEqual(["a folder"]);
+  expect(bash("ciruela sync -i a").toSorted()).toEqual(["a directory", "a key"]);
+  expect(bash("ciruela sync --identity=a").toSorted()).toEqual(["a directory", "a key"]);
+  expect(bash("ciruela sync --replace a")).toEqual(["a directory"]);
   expect(bash("ciruela sync --replace a:/si")).toEqual([]);
   expect(bash("ciruela ls -d /")).toEqual([]);
   expect(bash("ciruela sync -- --e")).toEqual([]);
-  expect(bash("ciruela-server keygen a").toSorted()).toEqual(["a folder", "a key"]);
+  expect(bash("ciruela-server keygen a").toSorted()).toEqual(["a directory", "a key"]);
 });
 
 test("prints the script for a supported shell and rejects other shells", async () => {

@@ -28,10 +28,10 @@ const patchArgs = (...puts: readonly string[]) =>
 const patch = (...puts: readonly string[]): Promise<ProcessResult> => rig.client(patchArgs(...puts));
 
 test("uploads the content of a named symlink or pipe, but preserves symlinks inside a directory", async () => {
-  writeFileTree(rig.path("folder"), { file: "file\n" });
-  symlinkSync("file", rig.path("folder/link"));
-  symlinkSync(rig.path("folder"), rig.path("latest"));
-  const ended = await patch(`${rig.path("folder/link")}:/named`, `${rig.path("latest")}:/latest`);
+  writeFileTree(rig.path("guides"), { file: "file\n" });
+  symlinkSync("file", rig.path("guides/link"));
+  symlinkSync(rig.path("guides"), rig.path("latest"));
+  const ended = await patch(`${rig.path("guides/link")}:/named`, `${rig.path("latest")}:/latest`);
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   expect(lstatSync(current("/named")).isFile()).toBe(true);
   expect(readFileSync(current("/named"), "utf8")).toBe("file\n");

@@ -184,8 +184,8 @@ test("a mixed server supports plaintext and TLS, and retries with TLS when a pee
   mixed.links.dial(11 as ConnId, mixed.http.address, false);
   await until(() => mixed.events.length === 5);
   expect(mixed.events.slice(1).sort()).toEqual([
-    "open 11 dialled in plain",
-    "open 2 accepted in plain",
+    "open 11 dialled in plaintext",
+    "open 2 accepted in plaintext",
     "open 4 accepted cluster",
     "open 9 dialled cluster",
   ]);

@@ -59,7 +59,7 @@ export async function openSecureTestServer(
     dialler,
     events: {
       open(conn, _, side, __, proof) {
-        events.push(`open ${conn} ${side} ${proof?.by ?? "in plain"}`);
+        events.push(`open ${conn} ${side} ${proof?.by ?? "in plaintext"}`);
         if (proof !== null) proofs.push(proof);
       },
       frame(conn, bytes) {

@@ -19,7 +19,7 @@ const VALID_CONFIG = "directory: /srv/a\nappend-only: true\nnum-levels: 1\n";
 let base = "";
 let directory = "";
 beforeEach(() => {
-  base = mkdtempSync(join(tmpdir(), "folder-"));
+  base = mkdtempSync(join(tmpdir(), "config-"));
   directory = join(base, "etc");
   mkdirSync(directory);
 });
@@ -59,7 +59,7 @@ test("loads the sorted base directories, the keys and the peers, and ignores bac
     "configs/#c.yaml#": "no",
     "keys/ci.key": KEY_1,
     "keys/README": "no key",
-    "master.key": "# nobody\n",
+    "master.key": "# no keys\n",
     "peers.txt": "10.0.0.1\n",
   });
   const result = loadConfigDirectory(directory, join(base, "db"));
@@ -156,7 +156,7 @@ test("follows symlinks inside the configuration directory, as used by mounted se
 
 test("reports the errors of all files in one pass", () => {
   write({
-    "configs/a.yaml": `${VALID_CONFIG}upload-keys: [nobody]\n`,
+    "configs/a.yaml": `${VALID_CONFIG}upload-keys: [missing]\n`,
     "configs/b.yaml": "num-levels: 0\n",
     "configs/x.yml": VALID_CONFIG,
     "keys/ci.key": `nonsense\n${KEY_1}`,
@@ -185,7 +185,7 @@ test("reports the errors of all files in one pass", () => {
       "keys/loop.key:1:1: a symbolic link loop: replace it with a regular file",
       "keys/out.key:1:1: a symbolic link to a file outside its directory: copy the file into the directory",
       "keys/pipe.key:1:1: not a regular file: replace it with a regular file",
-      'configs/a.yaml:4:15: key "nobody" not found: put the public key in keys/nobody.key',
+      'configs/a.yaml:4:15: key "missing" not found: put the public key in keys/missing.key',
     ],
     warnings: [
       "configs/x.yml:1:1: ignored: only *.yaml files are read: rename it to x.yaml",

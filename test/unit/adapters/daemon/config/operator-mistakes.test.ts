@@ -322,7 +322,7 @@ describe("an invalid key file", () => {
 
 test("a warning about an option points to the line of that option", () => {
   write("configs/b.yaml", `# b\n${siteConfig("", join(base, "none"))}`);
-  const own = "  site:\n    after: /no/own\n  other:\n    hook-directory: /no/folder\n";
+  const own = "  site:\n    after: /no/own\n  other:\n    hook-directory: /no/directory\n";
   write("server.yaml", `zone: a\ncheck: /no/check\ndirectories:\n${own}`);
   const positions = runCheckConfig().text.match(/^\S+:\d+:\d+: \S+/gm);
   expect(positions?.toSorted()).toEqual([

@@ -21,7 +21,7 @@ beforeEach(() => {
         );
       },
     },
-    isListed: (address) => address !== "stranger:1",
+    isListed: (address) => address !== "unlisted:1",
     mono: Date.now,
   });
 });
@@ -42,7 +42,7 @@ test("fetches a peer's page once, and serves it to all callers until it expires"
 });
 
 test("never contacts an address outside the peer list", () => {
-  expect(pages.get("stranger:1", "/paths/")).toBeNull();
+  expect(pages.get("unlisted:1", "/paths/")).toBeNull();
   expect(requests).toEqual([]);
 });
 

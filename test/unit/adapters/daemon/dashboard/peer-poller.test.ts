@@ -196,7 +196,7 @@ test("combines the paths of all browsers into one request that fits the header s
   expect(requests.at(-1)?.path.length).toBeLessThan(4_100);
 });
 
-test("uses the last gossip packet as the last-seen time of a server that died while nobody was watching", () => {
+test("uses the last gossip packet as the last-seen time of a server that died while no dashboard was open", () => {
   relay.replace(createPeers(2));
   pollFor(5_000);
   vi.advanceTimersByTime(3_600_000);

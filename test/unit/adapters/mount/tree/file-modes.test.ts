@@ -14,7 +14,7 @@ import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { withSignatureTimes, type FixtureEntry, createInMemoryVersion } from "../reader/in-memory-version.ts";
 
 const INITIAL_FILES: Readonly<Record<string, FixtureEntry>> = {
-  folder: { directory: { x: { bytes: "x" } } },
+  guides: { directory: { x: { bytes: "x" } } },
   text: { bytes: "text" },
 };
 const version = createInMemoryVersion(INITIAL_FILES, 1_700_000_000_000);
@@ -26,12 +26,12 @@ const toName = (text: string): ByteString => text as ByteString;
 function openTree(): {
   readonly tree: OverlayTree;
   readonly changes: WriteOperations;
-  readonly folder: string;
+  readonly changesDirectory: string;
 } {
   const changesDirectory = join(top, String(directoryCount++));
   const tree = createOverlayTree({ ...withSignatureTimes(version), changes: changesDirectory });
   if (tree.changes === null) throw new Error("the tree must be writable");
-  return { tree, changes: tree.changes, folder: changesDirectory };
+  return { tree, changes: tree.changes, changesDirectory };
 }
 
 function createFile(changes: WriteOperations, directory: Ino, name: string, mode: number): void {
@@ -54,8 +54,8 @@ test("does not count a chmod as a change unless it affects the exec bit, and res
 });
 
 test("a draft lists the new private files that an upload would make world-readable", () => {
-  const { tree, changes, folder: changesDirectory } = openTree();
-  const inner = tree.find(ROOT_INO, toName("folder")).ino;
+  const { tree, changes, changesDirectory } = openTree();
+  const inner = tree.find(ROOT_INO, toName("guides")).ino;
   createFile(changes, ROOT_INO, "key", 0o600);
   createFile(changes, ROOT_INO, "open", 0o604);
   const secret = changes.createDirectory(ROOT_INO, toName("secret"), 0o700).ino;
@@ -70,6 +70,6 @@ test("a draft lists the new private files that an upload would make world-readab
     { directory: inner, name: toName("t") },
     "keep",
   );
-  expect(readDraft(version.index, changesDirectory).privatePaths).toEqual(["/folder/new", "/key", "/secret"]);
+  expect(readDraft(version.index, changesDirectory).privatePaths).toEqual(["/guides/new", "/key", "/secret"]);
   tree.close();
 });

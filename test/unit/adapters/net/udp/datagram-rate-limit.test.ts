@@ -49,13 +49,13 @@ test.each([
       );
 
     for (let at = 1; at <= FLOOD_DATAGRAMS; at++) {
-      await send(flooder, "stranger");
+      await send(flooder, "unlisted");
       if (at % 100 > 0) continue;
       await send(peerSocket, "peer");
       await until(() => receivedCounts.get("peer") === at / 100); // so all earlier datagrams were read or dropped
     }
-    expect(receivedCounts.get("stranger")).toBeGreaterThanOrEqual(2_000);
-    expect(receivedCounts.get("stranger")).toBeLessThan(FLOOD_DATAGRAMS);
+    expect(receivedCounts.get("unlisted")).toBeGreaterThanOrEqual(2_000);
+    expect(receivedCounts.get("unlisted")).toBeLessThan(FLOOD_DATAGRAMS);
     // The limit resets every second, so the unlisted host is eventually received again.
     await until(() => {
       void send(flooder, "again");

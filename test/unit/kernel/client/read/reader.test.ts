@@ -228,7 +228,7 @@ function read(
           : { ok: false, code: "index_invalid", detail: "" },
       });
     } else if (effect.kind === "disk" && effect.request.kind === "copy_block") {
-      const result = { ok: false, code: "no_space", detail: "no room" } as const;
+      const result = { ok: false, code: "no_space", detail: "no space left" } as const;
       const event: Event = { kind: "disk_done", op: effect.op, result };
       writes.add(event);
       if (disk?.isFast === true) waiting.unshift(event);
@@ -455,7 +455,7 @@ test("removes a partial tree after the last write finishes when the disk is full
   for (const isFast of [true, false]) {
     const done: string[] = [];
     const { reading } = read([honest], true, true, { isFast, done });
-    expect(reading).toMatchObject({ ok: false, code: "local_disk", detail: "no room" });
+    expect(reading).toMatchObject({ ok: false, code: "local_disk", detail: "no space left" });
     expect(done).toEqual(isFast ? ["written", "removed"] : ["written", "written", "written", "removed"]);
   }
 });

@@ -13,7 +13,7 @@ import type { ByteString } from "../../../../../../kernel/core/base/text.ts";
 let directory: string;
 let source: RootName;
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), "ciruela-shelves-"));
+  directory = mkdtempSync(join(tmpdir(), "ciruela-scan-cache-"));
   source = join(directory, "source") as RootName;
   mkdirSync(source);
   for (let at = 0; at < 300; at++) writeFileSync(join(source, `${at}`), `${at}`);

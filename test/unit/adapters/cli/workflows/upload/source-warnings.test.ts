@@ -30,7 +30,7 @@ async function uploadFiles(name: string): Promise<void> {
   const first = await rig.sync("--replace", `${source}:/site/${name}`, host);
   expect(first, first.stderr).toMatchObject({ status: 0 });
   rmSync(source, { recursive: true });
-  mkdirSync(`${source}/empty/folders`, { recursive: true });
+  mkdirSync(`${source}/empty/directories`, { recursive: true });
 }
 
 test("requires --allow-empty to replace files with an empty source", async () => {

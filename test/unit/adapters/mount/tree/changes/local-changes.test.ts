@@ -23,7 +23,7 @@ const SIGNED_MS = 1_700_000_000_000;
 const LARGE_FILE = Uint8Array.from({ length: 1_000_000 }, (_, inRoot) => (inRoot * 7) % 251);
 const INITIAL_FILES: Readonly<Record<string, FixtureEntry>> = {
   big: { bytes: LARGE_FILE },
-  folder: { directory: { x: { bytes: "x" }, inner: { directory: { y: { bytes: "y" } } } } },
+  guides: { directory: { x: { bytes: "x" }, inner: { directory: { y: { bytes: "y" } } } } },
   text: { bytes: "text" },
 };
 
@@ -141,7 +141,7 @@ test("a file that stays open across an upload continues on top of the new versio
   // The deleted file is still open and keeps its local content.
   changes.write(deleted, 4, Buffer.from("!"));
   expect(await textOf(tree, deleted)).toBe("open!");
-  expect(namesOf(tree)).toEqual(["big", "folder", "log"]);
+  expect(namesOf(tree)).toEqual(["big", "guides", "log"]);
   tree.forget(deleted, 1);
   expect(errnoOf(() => tree.attributesOf(deleted))).toBe("ENOENT");
   tree.close();
@@ -150,14 +150,14 @@ test("a file that stays open across an upload continues on top of the new versio
 test("discarding changes restores the version, while open files keep their content", async () => {
   const directory = newDirectory();
   const { tree, changes } = openTree(directory);
-  const [text, x] = [find(tree, "text"), find(tree, "folder", "x")];
+  const [text, x] = [find(tree, "text"), find(tree, "guides", "x")];
   for (const ino of [text, x]) tree.recordLookup(ino);
   changes.write(text, 0, Buffer.from("TEXT"));
-  changes.rename(inRoot("folder"), inRoot("moved"), "replace");
+  changes.rename(inRoot("guides"), inRoot("moved"), "replace");
   expect(tree.isChanged).toBe(true);
   const outdated = tree.discard();
   expect(outdated.names).toContainEqual({ directory: ROOT_INO, name: "text" });
-  expect([tree.isChanged, namesOf(tree)]).toEqual([false, ["big", "folder", "text"]]);
+  expect([tree.isChanged, namesOf(tree)]).toEqual([false, ["big", "guides", "text"]]);
   expect(find(tree, "text")).not.toBe(text);
   expect(await textOf(tree, find(tree, "text"))).toBe("text");
   expect(await textOf(tree, text)).toBe("TEXT");
@@ -180,7 +180,7 @@ test("discarding changes for a new version drops them, even from a file of the s
   );
   expect(find(tree, "text")).not.toBe(text);
   expect(await textOf(tree, find(tree, "text"))).toBe("text");
-  expect(namesOf(tree)).toEqual(["big", "folder", "more", "text"]);
+  expect(namesOf(tree)).toEqual(["big", "guides", "more", "text"]);
   expect(tree.attributesOf(ROOT_INO).modifiedNs).not.toBe(before); // otherwise Linux would keep its cached listing
   tree.close();
 });
@@ -196,7 +196,9 @@ test("opens an empty changes directory with any version, but pending changes onl
   expect(namesOf(second.tree)).toEqual(["text"]);
   second.changes.createDirectory(ROOT_INO, toName("kept"), 0o755);
   second.tree.close();
-  expect(() => openTree(directory)).toThrow("changes are shown over their own version");
+  expect(() => openTree(directory)).toThrow(
+    "a journal is replayed only on the version that it was written for",
+  );
 });
 
 test("reports no changes after every change has been undone", () => {
@@ -215,7 +217,7 @@ test("compacts the journal after many writes without losing any", async () => {
   const directory = newDirectory();
   const { tree, changes } = openTree(directory);
   const { ino } = changes.createFile(ROOT_INO, toName("database"), 0o644);
-  changes.rename(inRoot("folder"), inRoot("moved"), "replace");
+  changes.rename(inRoot("guides"), inRoot("moved"), "replace");
   const byte = Buffer.from("b");
   for (let round = 0; round < 70_000; round++) changes.write(ino, (round * 7_919) % 10_000, byte);
   const { size } = fs.statSync(join(directory, "journal"));
@@ -249,11 +251,11 @@ test.each(["torn", "damaged"])(
     const text = fs.readFileSync(journal, "latin1").replace(/\0+$/, "");
     fs.writeFileSync(journal, damage === "torn" ? text.slice(0, -9) : text.replace("last", "lost"), "latin1");
     const again = openTree(directory);
-    expect(namesOf(again.tree)).toEqual(["big", "first", "folder", "text"]);
+    expect(namesOf(again.tree)).toEqual(["big", "first", "guides", "text"]);
     again.changes.createDirectory(ROOT_INO, toName("next"), 0o755);
     again.tree.close();
     const third = openTree(directory).tree;
-    expect(namesOf(third)).toEqual(["big", "first", "folder", "next", "text"]);
+    expect(namesOf(third)).toEqual(["big", "first", "guides", "next", "text"]);
     third.close();
   },
 );
@@ -267,14 +269,14 @@ test("rejects names, link targets, paths and depths that exceed the limits of an
   let directory: Ino = ROOT_INO;
   for (let depth = 0; depth < 11; depth++) directory = changes.createDirectory(directory, long, 0o755).ino;
   const destination = { directory, name: toName("n".repeat(250)) };
-  expectTooLong(() => changes.rename(inRoot("folder"), destination, "replace")); // the path of a descendant would be too long
+  expectTooLong(() => changes.rename(inRoot("guides"), destination, "replace")); // the path of a descendant would be too long
   changes.rename(inRoot("text"), destination, "replace");
-  expectTooLong(() => changes.rename(inRoot("folder"), destination, "exchange"));
-  expect(namesOf(tree)).toEqual(["big", "folder", long]);
+  expectTooLong(() => changes.rename(inRoot("guides"), destination, "exchange"));
+  expect(namesOf(tree)).toEqual(["big", "guides", long]);
 
   let deep: Ino = ROOT_INO;
   for (let depth = 0; depth < 255; depth++) deep = changes.createDirectory(deep, toName("d"), 0o755).ino;
-  expectTooLong(() => changes.rename(inRoot("folder"), { directory: deep, name: toName("d") }, "replace"));
+  expectTooLong(() => changes.rename(inRoot("guides"), { directory: deep, name: toName("d") }, "replace"));
   deep = changes.createDirectory(deep, toName("d"), 0o755).ino;
   expectTooLong(() => changes.createDirectory(deep, toName("d"), 0o755));
   changes.createFile(deep, toName("file"), 0o644);
@@ -312,7 +314,7 @@ test.runIf(hasSmallDisk)(
     changes.write(ino, size + 20, Buffer.from("!"));
     expect((await textOf(tree, ino)).slice(size)).toBe(`${"\0".repeat(20)}!`);
 
-    const directory = find(tree, "folder");
+    const directory = find(tree, "guides");
     let created = 0;
     while (errnoOf(() => changes.createDirectory(directory, toName(`d${created}`), 0o755)) === "done")
       created += 1;
@@ -325,7 +327,7 @@ test.runIf(hasSmallDisk)(
     changes.write(next.ino, 0, bytes);
     changes.write(next.ino, bytes.length, bytes);
     const after = openAfterKill(smallDisk);
-    expect(namesOf(after)).toEqual(["folder", "next"]);
+    expect(namesOf(after)).toEqual(["guides", "next"]);
     expect(await textOf(after, find(after, "next"))).toBe("b".repeat(200_000));
     after.close();
     tree.close();

@@ -24,7 +24,7 @@ import {
 const SIGNED_MS = 1_700_000_000_000;
 const LATER_MS = SIGNED_MS + 60_000;
 const INITIAL_FILES: Readonly<Record<string, FixtureEntry>> = {
-  folder: { directory: { x: { bytes: "x" } } },
+  guides: { directory: { x: { bytes: "x" } } },
   log: { bytes: "log\n" },
   rates: { bytes: "1.08" },
 };
@@ -84,14 +84,14 @@ test("a file rewritten with identical content takes the servers' content after a
 
 test("unmerged files keep their local mtime after a merge, and merged ones get the new version's", () => {
   const { tree, changes } = openTree();
-  for (const name of ["log", "rates", "folder"]) lookUp(tree, name);
+  for (const name of ["log", "rates", "guides"]) lookUp(tree, name);
   changes.write(tree.find(ROOT_INO, toName("log")).ino, 0, Buffer.from("LOG"));
   changes.setModified(tree.find(ROOT_INO, toName("log")).ino, 5_000n);
   const own = { ...INITIAL_FILES, log: { bytes: "LOG\n" } };
   const merged = {
     ...own,
     rates: { bytes: "1.09" },
-    folder: { directory: { x: { bytes: "x" }, y: { bytes: "y" } } },
+    guides: { directory: { x: { bytes: "x" }, y: { bytes: "y" } } },
   };
   tree.settle(
     withSignatureTimes(createInMemoryVersion(merged, LATER_MS)),

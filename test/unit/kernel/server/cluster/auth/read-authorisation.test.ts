@@ -134,7 +134,7 @@ test("filters server-wide pages down to the directories that the user may read",
   setProblem(node, "download /site/a", "its disk is full");
   setProblem(node, "upload-keys of secret", "none");
   setProblem(node, "configuration", "configs/secret.yaml is wrong");
-  setProblem(node, "space in /srv/secret", "make room");
+  setProblem(node, "space in /srv/secret", "free some space");
   setProblem(node, "key of 10.0.0.9:1", "it differs");
   setProblem(node, "network", "none is heard");
   const page = (proof: AuthProof, target: string) => {

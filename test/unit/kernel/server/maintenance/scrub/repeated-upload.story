@@ -2,7 +2,7 @@
 define two: has a A@-1; has b B@-2; start peers=1 scrubBlocks=4 $*
 define again: upload a A@0; done put_state
 define damaged: two wasClean=false; wait 1s; done scrub_shape wrong="/file differs"; fail put_promise no_space
-define mends: done put_promise load_index prepare_stage
+define repairs: done put_promise load_index prepare_stage
 
 # repairs a damaged image from a repeated upload, and sends the receipt after the repair
 damaged; watch answer receipts put_promise GetBlock problems; again
@@ -33,7 +33,7 @@ done scrub_blocks; open; watch scrub_shape; wait 1min
   open: nothing
 
 # downloads an image with modified contents again before sending the receipt
-two; again; watch receipts log:image_damaged problems; done scrub_shape scrub_blocks wrong="/file differs"; mends
+two; again; watch receipts log:image_damaged problems; done scrub_shape scrub_blocks wrong="/file differs"; repairs
 ----
   log image_damaged /site/a A
   problem: damage of /site/a
@@ -43,7 +43,7 @@ done commit
   problem over: damage of /site/a
 
 # downloads an image that was deleted from the disk again before sending the receipt
-two; again; watch receipts log:image_damaged problems=what; done scrub_shape wrong="missing: a"; mends
+two; again; watch receipts log:image_damaged problems=what; done scrub_shape wrong="missing: a"; repairs
 ----
   log image_damaged /site/a A
   problem: damage of /site/a: the stored version is damaged, missing: a: the server downloads it again as soon as a peer has it; look for a program that writes there, or check the disk
@@ -117,6 +117,6 @@ two; again; watch GetIndexAt=isOwing; confirm
 done scrub_shape wrong="missing: a"; confirm
 ----
   to c1: answer GetIndexAt isOwing=true
-mends; done commit; confirm
+repairs; done commit; confirm
 ----
   to c1: answer GetIndexAt (no isOwing)

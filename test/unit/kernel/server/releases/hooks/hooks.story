@@ -37,12 +37,12 @@ arrive A@1; check
 # rejects a version that the check hook modified, and repairs the images that share its files
 define writes: has a B@-1; hooked check=lint; arrive A@0; check; $* run_hook
 define told: watch put_mark=mark receipts; done find_written files=[/log]; done put_mark abort
-define mended: watch find_written=[stage since] put_promise problems=what; open find_written; done find_written files=[/log]
+define recovers: watch find_written=[stage since] put_promise problems=what; open find_written; done find_written files=[/log]
 writes done; told
 ----
   disk put_mark /site/a mark={owed=[] refused=A@0{why="the hook modified the version's files (log)"} failed=null}
   to c1: AbortedImage /site/a A check_changed
-mended
+recovers
 ----
   problem: hooks of /site/a: the `check` hook rejected 00000000: the hook modified the version's files (log); deploy a corrected version, or fix the server and run `ciruela release retry`
   open: find_written /site/a B stage=null since=@0
@@ -51,14 +51,14 @@ mended
 
 # detects files modified by a check hook that rejected the version or did not finish
 define writes: has a B@-1; hooked check=lint; arrive A@0; check; fail run_hook $*
-define mended: watch receipts; done find_written files=[/log]; done put_mark abort find_written files=[/log]; open put_promise
-writes refused; mended; page /history/site/a refused; page /status/ problems.about
+define recovers: watch receipts; done find_written files=[/log]; done put_mark abort find_written files=[/log]; open put_promise
+writes refused; recovers; page /history/site/a refused; page /status/ problems.about
 ----
   to c1: AbortedImage /site/a A check_changed
   open: put_promise /site/a B@-1
   /history/site/a refused=A@0
   /status/ problems.about=["hooks of /site/a" "damage of /site/a"]
-writes failed; mended; page /history/site/a refused; page /status/ problems.about
+writes failed; recovers; page /history/site/a refused; page /status/ problems.about
 ----
   to c1: AbortedImage /site/a A check_changed
   open: put_promise /site/a B@-1
@@ -192,7 +192,7 @@ config site check=lint; page /history/site/a refused
 ----
   problem: hooks of /site/a
   /history/site/a refused=B@5
-config site check=mended; page /history/site/a refused
+config site check=fixed; page /history/site/a refused
 ----
   disk put_mark /site/a mark={owed=[] refused=null failed=null}
   problem over: hooks of /site/a

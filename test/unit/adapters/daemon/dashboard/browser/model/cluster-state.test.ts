@@ -220,7 +220,7 @@ test("shows a server with a different cluster key as one row about the key, not 
 });
 
 test.each([
-  ["space in", "the image needs 9 MiB (no_space): make room"],
+  ["space in", "the image needs 9 MiB (no_space): free some space"],
   ["space in", describeDiskError({ code: "no_space", detail: "ENOSPC" })],
   ["disk of", describeDiskError({ code: "read_only", detail: "" })],
   ["frozen disk", "no data has arrived for several minutes: the disk of /a is not responding: thaw it"],
