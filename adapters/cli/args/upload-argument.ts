@@ -44,9 +44,13 @@ export function parseUploadArgument(mode: UploadMode, text: string): Result<Uplo
   if (source.includes("\0")) return invalid("the source directory contains a NUL character", example);
   if (destination.includes(":")) {
     const image = `--replace ./build:/site/current:${"0123456789abcdef".repeat(4)}`;
+    const colon = destination.indexOf(":");
+    const oldId = destination.slice(colon + 1);
+    const problem = /^[0-9a-f]{4,63}$/i.test(oldId) ? "is an abbreviated image ID" : "is not an image ID";
+    const command = `ciruela status --plain -d ${examplePath(destination.slice(0, colon))} HOST`;
     return mode === "replace"
       ? invalid(
-          `${quoted(destination.slice(destination.indexOf(":") + 1))} is not an image ID (use all 64 digits, which \`ciruela status --plain\` prints)`,
+          `${quoted(oldId)} ${problem} (OLD_ID needs all 64 digits, which \`${command}\` prints)`,
           image,
         )
       : invalid("the destination contains a colon", example);

@@ -71,7 +71,7 @@ type AuditComparison = { readonly expected: ExpectedVersion | null; readonly row
 const OPTIONS = {
   ...readOptions("30s"),
   dir: DIR_OPTION,
-  expect: optional("--expect <HASH>", "expect the version with this image ID", parseFullImageId),
+  expect: optional("--expect <HASH>", "expect the version with this full image ID", parseFullImageId),
   local: optional("--local <DIR>", "expect the contents of this local directory"),
   index: optional("--index <FILE>", "expect the index in this file, such as one saved by --remember"),
   remember: optional(
@@ -109,11 +109,12 @@ export default defineCommand({
   run: withTrustedKeys(audit, ({ against }) => against.length === 0),
 });
 
+/** Rejects a prefix, because the servers under audit would resolve it, and a short one is easy to forge. */
 function parseFullImageId(text: string): ImageId {
   const image = parseImageId(text.toLowerCase());
   if (image === null)
     throw new InvalidArgumentError(
-      "Expected the full 64-digit image ID, which `ciruela status --plain` prints.",
+      "Expected the full 64-digit image ID, which `ciruela status --plain -d PATH HOST` prints. For an earlier version, use `ciruela history --plain -d PATH HOST`.",
     );
   return image;
 }

@@ -156,6 +156,12 @@ test("exits with a distinct status for an unreachable server, a missing local di
   expect((await audit("127.0.29.99")).status).toBe(69);
   expect((await audit("--local", rig.path("nowhere"), rig.addressOf(1))).status).toBe(66);
   expect((await audit("--expect", "abc", rig.addressOf(1))).status).toBe(64);
+  expect(
+    await rig.client(["audit", "-d", "/site/current", "--expect", "19076ed6", rig.addressOf(1)]),
+  ).toMatchObject({
+    status: 64,
+    stderr: expect.stringContaining("`ciruela status --plain -d PATH HOST`"),
+  });
   expect((await audit("--against", "127.0.29.99", "-t", "2s", rig.addressOf(1))).status).toBe(69);
 });
 

@@ -140,6 +140,11 @@ test.each([
   ["destination", ["sync", "--replace", "a", "n1"], /the destination is missing/],
   ["destination", ["sync", "--replace", ":/site/x", "n1"], /no source/],
   ["destination", ["sync", "--replace", "a:/site/x:12", "n1"], /is not an image ID/],
+  [
+    "destination",
+    ["sync", "--replace", "a:b:/site/x:19076ed6", "n1"],
+    /"19076ed6" is an abbreviated image ID .*`ciruela status --plain -d \/site\/x HOST`/,
+  ],
   ["destination", ["sync", "--append", `a:/site/x:${ID}`, "n1"], /only --replace/],
   ["destination", ["sync", "--append", "a:/k/1", "--replace", "b:/k/1", "n1"], /two uploads/],
   ["destination", ["sync", "--append", "a:/k/.tmp", "n1"], /starts with a dot/],
