@@ -1,6 +1,6 @@
 /** `ciruela diff`: lists the entries that differ between two versions of a path. */
 import { findPredecessor } from "../../../kernel/client/survey/release-history.ts";
-import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { okResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/setup.ts";
@@ -16,6 +16,7 @@ import {
   readVersionIndex,
   formatSignedBy,
   incompleteHistoryError,
+  KEEP_VERSIONS_ADVICE,
   VERSION_STATUSES,
   fetchVersionHistory,
 } from "../workflows/read/version-history.ts";
@@ -61,8 +62,11 @@ export default defineCommand({
       return failVersionLookup(
         reporter,
         path,
-        incompleteHistoryError(history) ??
-          errorResult("no_such_version", "there is no earlier version to compare with"),
+        incompleteHistoryError(history) ?? {
+          code: "no_such_version",
+          detail: "there is no earlier version to compare with",
+          remedy: KEEP_VERSIONS_ADVICE,
+        },
       );
     const [untrusted] = [newer.value, older.value].filter(
       (each) => filterTrustedVersions([each], trust).length === 0,

@@ -44,11 +44,7 @@ import {
   printDryRun,
 } from "../workflows/upload/re-sign-version.ts";
 import { UNKNOWN_SIGNER } from "../workflows/trust/identify-signer.ts";
-import {
-  findVersionByPrefix,
-  formatSignedBy,
-  formatHistoryError,
-} from "../workflows/read/version-history.ts";
+import { findVersionByPrefix, formatSignedBy, formatLookupError } from "../workflows/read/version-history.ts";
 
 const SUBCOMMANDS = ["stop", "retry"] as const;
 const OPTIONS = {
@@ -60,7 +56,7 @@ const OPTIONS = {
   ),
   canary: optional(
     "--canary <STEPS>",
-    "with `retry`, roll out in steps, as `sync --canary` does",
+    "with `retry`, roll out in steps, as `sync --canary` does (default: all servers at once)",
     parseCanarySteps,
   ),
   trustedKeys: trustedKeysOption("require the target version to be signed by a key in FILE"),
@@ -81,6 +77,7 @@ export default defineCommand({
   remarks: [
     "`stop` cancels a version that is not yet live on every server, because it is still replicating, being checked by a hook or running on canaries. All servers keep or return to the previous version. `ciruela rollback` skips cancelled versions.",
     "`retry` deploys a version again after it was rejected by a `check` hook or cancelled. You do not need the original files, but at least one server must still have the version, which requires `keep-versions` in server.yaml.",
+    "`retry` does not repeat the steps of a failed canary rollout: it deploys to all servers at once. To retry in steps, pass --canary again.",
     "Both subcommands sign with your deploy key. Neither uploads any files.",
   ],
   statuses: {
@@ -178,7 +175,7 @@ async function retry(
       `${printable(path)}: ${displayId(reporter, arriving.image)} is still being deployed: wait for it, or run \`ciruela release stop\` first`,
     );
   const selected = command.to === null ? null : findVersionByPrefix(state, command.to);
-  if (selected?.ok === false) return fail(selected.code, formatHistoryError(path, selected));
+  if (selected?.ok === false) return fail(selected.code, formatLookupError(reporter, path, selected));
   const target = selected?.value ?? findVersionToRerelease(state);
   if (target === null && refused !== null)
     return failWithoutVersion(
@@ -200,6 +197,10 @@ async function retry(
     target === current && state.behind.length > 0 ? `, for ${formatServerNames(state.behind)}` : "";
   const message = `${printable(path)}: retrying ${target.image}, ${formatSignedBy(target)}${where}`;
   const plan: ResignPlan = { message, operation: { kind: "redeploy", path, target } };
+  if (canary === null)
+    reporter.note(
+      "note: a retry deploys to all servers at once, without canary steps; to retry in steps, add an option such as --canary 1,all",
+    );
   if (dryRun)
     return printDryRun(reporter, plan, {
       path,

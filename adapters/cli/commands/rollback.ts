@@ -54,7 +54,8 @@ import {
   readVersionIndex,
   type HistoryVersion,
   formatSignedBy,
-  formatHistoryError,
+  formatLookupError,
+  KEEP_VERSIONS_ADVICE,
 } from "../workflows/read/version-history.ts";
 
 const OPTIONS = {
@@ -109,7 +110,7 @@ async function rollback(
   const state = await fetchReleaseState(command, keys, reporter);
   if (typeof state === "number") return state;
   const selected = command.to === null ? null : findVersionByPrefix(state, command.to);
-  if (selected?.ok === false) return fail(selected.code, formatHistoryError(path, selected));
+  if (selected?.ok === false) return fail(selected.code, formatLookupError(reporter, path, selected));
   const target = selected?.value ?? defaultTargetOf(state);
   if (target === null)
     return failWithoutVersion(reporter, path, state, noTargetMessage(path, state, reporter));
@@ -141,7 +142,7 @@ async function rollback(
     : `${printable(path)}: from ${newest.image}, ${signed}, back to ${target.image}, ${formatSignedBy(target)}`;
   if (selected === null && !isSame && from !== undefined && wasRestoredAfter(from, target))
     reporter.note(
-      `warning: ${printable(path)} was already rolled back from ${shortId(target.image)} to ${shortId(from.image)}, so this rollback restores ${shortId(target.image)}; to go further back, use --to with an ID from \`ciruela history\``,
+      `warning: ${shortId(from.image)} was deployed to ${printable(path)} both before and after ${shortId(target.image)}, so this rollback restores ${shortId(target.image)}; to go further back, use --to with an ID from \`ciruela history\``,
     );
   const isStop = isInFlight && target === findFallbackVersion(state, newest);
   const isReversible =
@@ -164,7 +165,7 @@ async function rollback(
 
 /**
  * Returns true if `current` was first deployed before `replaced`, which means that its latest deployment undid
- * `replaced`.
+ * `replaced`. The history does not show whether that was a rollback or a new upload.
  */
 function wasRestoredAfter(current: HistoryVersion, replaced: HistoryVersion): boolean {
   return current.first !== null && current.first.timestamp < replaced.timestamp;
@@ -189,16 +190,18 @@ function noTargetMessage(path: VPath, state: ReleaseState, reporter: Reporter): 
   );
   const suggested = skipped.find(({ isTakenBack }) => !isTakenBack) ?? skipped[0];
   if (suggested === undefined)
-    return formatHistoryError(path, {
+    return formatLookupError(reporter, path, {
       code: "no_such_version",
       detail: "no previous version was kept",
+      remedy: `deploy the version that you want with \`ciruela sync\`; ${KEEP_VERSIONS_ADVICE}`,
     });
   const causes = new Set(
     skipped.map((each) => (each.isTakenBack ? "was cancelled" : "failed its `after` hook")),
   );
   const problem = `other versions are retained, but each of them ${[...causes].join(" or ")}, so nothing was changed`;
   const remedy = `to roll back anyway, choose one from \`ciruela history\`, such as --to ${displayId(reporter, suggested.image)}`;
-  return `${printable(path)}: no_such_version: ${problem}; ${remedy}`;
+  const code = reporter.terminal === undefined ? "no_such_version: " : "";
+  return `${printable(path)}: ${code}${problem}; ${remedy}`;
 }
 
 async function printRollbackPreview(

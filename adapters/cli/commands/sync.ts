@@ -62,7 +62,7 @@ export default defineCommand({
   ],
   remarks: [
     "One HOST is enough, because the servers replicate the version among themselves. Each HOST is treated as a separate cluster and gets its own upload. To list several servers of the same cluster, in case one is down, add -m.",
-    "OLD_ID is not a lock. Each server compares it only with its own copy, so an upload through a server that is behind or cut off can overwrite a newer version. See docs/guarantees.md.",
+    "OLD_ID is a full image ID, as printed by `ciruela status --plain`. It is not a lock. Each server compares it only with its own copy, so an upload through a server that is behind or cut off can overwrite a newer version. See docs/guarantees.md.",
   ],
   statuses: {
     ...LEGACY_STATUSES,

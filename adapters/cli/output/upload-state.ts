@@ -51,6 +51,8 @@ export type UploadStatus = {
   safe: boolean;
   /** The hook results that each server reported, keyed by machine ID. */
   readonly hooks: Map<string, HookReport>;
+  /** Machine IDs of the servers whose receipt was forwarded by a peer, and may therefore omit their hook results. */
+  readonly forwarded: Set<string>;
   finished: {
     readonly ok: boolean;
     readonly why: UploadEndReason;
@@ -102,6 +104,7 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
         upload.holders = [...upload.holders, { machine, address, hostname }];
         upload.missing = upload.missing.filter((each) => each.machine !== machine);
       }
+      if (report.forwarded) upload.forwarded.add(report.machine);
       upload.aborted.delete(report.host);
       break;
     case "aborted":
@@ -183,6 +186,7 @@ function getOrCreateUpload(
     servers: 0,
     safe: false,
     hooks: new Map(),
+    forwarded: new Set(),
     finished: null,
   };
   state.uploads.set(name, upload);

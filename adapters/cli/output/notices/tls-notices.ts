@@ -2,6 +2,7 @@
  * Formats messages about TLS clusters: the first connection to a cluster, untrusted servers, and rejected user keys.
  */
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
+import { NO_KEY_CAUSE } from "../plain/messages.ts";
 import { printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
 import type { TrustNotice } from "../../../crypto/tls/client-dialler.ts";
 import type { COMMAND_REASONS, WARNING_REASONS } from "../reason-codes.ts";
@@ -56,7 +57,7 @@ export function formatTlsNotice(notice: TrustNotice, file: string | null): TlsNo
       const keys = notice.keys.map(({ publicKey }) => printPublicKey(publicKey));
       const advice =
         keys.length === 0
-          ? "no private key was found: create one with `ssh-keygen -t ed25519`, or specify one with -i"
+          ? NO_KEY_CAUSE
           : `accepts none of your keys: ask its operator to add one, or specify another with -i; keys tried: ${keys.join(", ")}`;
       return { reason: "key_not_allowed", message: `${name}: the cluster is closed and ${advice}`, host };
     }

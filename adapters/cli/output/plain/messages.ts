@@ -1,7 +1,7 @@
 /**
  * Formats the progress and result messages of the plain-text output.
  *
- * Scripts match some lines that 0.6.12 printed, so these must keep their form (see `docs/compatibility.md`):
+ * Scripts match some lines that 0.6.12 printed, so these must keep their form (see `docs/reference/compatibility.md`):
  * `Ciruela VERSION: read N private keys`, `Done ID. Indexed ...`, `Progress of`, `Upload to`,
  * `Upload error: network error:`, `fetched from` (the servers that have the image), `rejected by` and `N servers left`.
  */
@@ -29,6 +29,9 @@ const NAMES_MAX = 3;
  */
 export const UPLOAD_IN_PROGRESS = "already_uploading_different_version";
 
+/** The end of the error for a closed cluster when the user has no key. */
+export const NO_KEY_CAUSE =
+  "no private key was found: create one with `ssh-keygen -t ed25519`, or specify one with -i";
 export const NO_KEY_WARNING =
   "warning: no private key was found, so servers will reject the upload: create one with `ssh-keygen -t ed25519`, or specify one with -i";
 
@@ -138,20 +141,32 @@ export function formatHookFailure(
 }
 
 /**
- * Returns the servers that reported no passed check hook, provided that others did. A restart makes a server forget its
- * check result.
+ * Describes the servers that reported no passed check hook, provided that others did. Returns null if there are none.
+ *
+ * A missing result does not prove that no hook ran. A restart makes a server forget its result, and a receipt that a
+ * peer derives from periodic gossip carries none. Such receipts are routine when the servers already had the version,
+ * so forwarded receipts are ignored if nothing was uploaded.
  */
-export function uncheckedServers({ holders, hooks }: UploadStatus): readonly ServerName[] {
-  const isChecked = ({ machine }: (typeof holders)[number]): boolean =>
-    machine !== null && hooks.get(machine)?.check === "passed";
-  const others = holders.filter((each) => !isChecked(each));
-  return others.length === holders.length ? [] : others;
+export function describeUncheckedServers(
+  { holders, hooks, forwarded, bytes }: UploadStatus,
+  listNames: (servers: readonly ServerName[]) => string,
+): string | null {
+  const isChecked = ({ machine }: ServerName): boolean => hooks.get(machine ?? "")?.check === "passed";
+  const isUnknown = ({ machine }: ServerName): boolean =>
+    machine !== null && forwarded.has(machine) && !hooks.has(machine);
+  const unchecked = holders.filter((each) => !isChecked(each) && (bytes > 0 || !isUnknown(each)));
+  if (unchecked.length === 0 || !holders.some(isChecked)) return null;
+  const alternatives = unchecked.some(isUnknown)
+    ? "ran it before a restart, or the result was not forwarded"
+    : "or ran it before a restart";
+  return `${listNames(unchecked)} ran no check hook, ${alternatives}`;
 }
 
 export function formatUncheckedNote(upload: UploadStatus): string | null {
-  const others = uncheckedServers(upload);
-  if (others.length === 0) return null;
-  return `note: ${formatUploadName(upload)}: ${formatNameList(others.map(formatServerName), ", ...")} ran no check hook, or ran it before a restart`;
+  const text = describeUncheckedServers(upload, (servers) =>
+    formatNameList(servers.map(formatServerName), ", ..."),
+  );
+  return text === null ? null : `note: ${formatUploadName(upload)}: ${text}`;
 }
 
 /**

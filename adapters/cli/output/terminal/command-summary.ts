@@ -18,6 +18,8 @@ export type ConnectionFailure = Extract<UploaderReport, { type: "unreachable" }>
 export type CommandOutcome = {
   readonly status: number;
   readonly isInterrupted: boolean;
+  /** True if the command would have deployed a version, as opposed to only reading. */
+  readonly isDeployment: boolean;
   /** True if a source directory was scanned, in which case an upload request may have been sent. */
   readonly hasScanned: boolean;
   readonly uploads: readonly UploadStatus[];
@@ -57,6 +59,7 @@ export function summariseCommand(run: CommandOutcome): readonly string[] {
   const outcomes = [
     ...successes.map(({ outcome }) => outcome),
     ...(status === EXIT.ok ? [] : errors.map((message) => `Error: ${message}`)),
+    ...(status === EXIT.ok ? [] : describeDeniedUploads(run)),
     ...failures.map(({ outcome }) => outcome),
   ];
   if (isInterrupted && run.uploads.length === 0)
@@ -75,6 +78,22 @@ export function summariseCommand(run: CommandOutcome): readonly string[] {
   ];
 }
 
+/** Names what was not deployed because authentication failed, which the authentication errors themselves do not. */
+function describeDeniedUploads(run: CommandOutcome): readonly string[] {
+  const { uploads, errors, connectionFailures, contextOf } = run;
+  if (uploads.length === 0)
+    return run.isDeployment && !run.isInterrupted && errors.some(isAuthentication)
+      ? ["Error: nothing was deployed."]
+      : [];
+  return uploads
+    .filter((upload) => isAuthenticationFailure(upload, connectionFailures))
+    .map((upload) => `Error: nothing was deployed to ${contextOf(upload).label}.`);
+}
+
+function isAuthentication({ reason }: CommandError): boolean {
+  return AUTHENTICATION_ERRORS.includes(reason);
+}
+
 function isAuthenticationFailure(upload: UploadStatus, failures: readonly ConnectionFailure[]): boolean {
   if (upload.finished?.why !== "unreachable" || upload.accepted.length > 0) return false;
   return failures.some(({ cluster, host }) => cluster === upload.cluster && authFailureAdvice(host) !== null);
@@ -82,7 +101,6 @@ function isAuthenticationFailure(upload: UploadStatus, failures: readonly Connec
 
 /** Merges identical authentication errors from several hosts, and drops follow-up errors that only refer to them. */
 function mergeErrors(errors: readonly CommandError[]): readonly string[] {
-  const isAuthentication = ({ reason }: CommandError): boolean => AUTHENTICATION_ERRORS.includes(reason);
   const refusals = errors.filter(isAuthentication).map(({ message }) => {
     const split = message.indexOf(": ");
     return { host: message.slice(0, split), explanation: message.slice(split + 2) };

@@ -63,8 +63,11 @@ export function describeFailureCauses(
   publicKeys: readonly string[],
 ): readonly (readonly string[])[] {
   const hooks = describeHookFailures(upload, names);
+  // A server that rejected the version without sending its hook's result would otherwise not be named at all.
+  const isUnnamed = ({ reason, server }: ServerRejection): boolean =>
+    reason === CHECK_REFUSED && server.machine !== null && !upload.hooks.has(server.machine);
   const rejections = rejectionsOf(upload).filter(
-    ({ reason }) => hooks.length === 0 || !HOOK_CONSEQUENCES.includes(reason),
+    (each) => hooks.length === 0 || !HOOK_CONSEQUENCES.includes(each.reason) || isUnnamed(each),
   );
   const byReason = [...groupBy(rejections, ({ reason }) => reason)].toSorted(([a], [b]) =>
     compareNames(a, b),

@@ -5,6 +5,7 @@ import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts"
 import { pluralise } from "../../../plural.ts";
 import { printable, shortId } from "../text-formatting.ts";
 import { compareNames, groupBy, joinNames, relativeTime, renderTable } from "./format.ts";
+import { describeRevertedRollout, findRevertedRollout, type RevertedRollout } from "./reverted-rollout.ts";
 import { createServerNames, type ServerNames } from "./server-names.ts";
 import {
   describeRelays,
@@ -59,12 +60,17 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
   const servers = configured.length > 0 ? configured : view.servers;
   const responding = servers.filter(({ answered }) => answered);
   const copies = responding.flatMap((server) => server.holdings.map((holding) => ({ ...holding, server })));
+  const reverted = path === null ? null : findRevertedRollout(path, responding);
   const paths = [...groupBy(copies, (copy) => copy.path)]
     .toSorted(([a], [b]) => compareNames(a, b))
-    .map(([each, group]) => ({ path: each, ...statusOfPath(each, group, servers, view, names) }));
+    .map(([each, group]) => ({
+      path: each,
+      ...statusOfPath(each, group, servers, { ...view, reverted }, names),
+    }));
   const rows = paths.flatMap((each) => each.rows);
   const findings = [
     ...describeProblems(responding, names),
+    ...(reverted === null ? [] : [describeRevertedRollout(reverted, names, nowMs)]),
     ...describeOutdated(paths, names),
     ...describeUnresponsiveServers(
       servers.filter(({ answered }) => !answered),
@@ -104,7 +110,7 @@ function statusOfPath(
   path: VPath,
   copies: readonly ImageReplica[],
   servers: readonly SurveyedServer[],
-  { signers, configured, nowMs }: StatusView,
+  { signers, configured, nowMs, reverted }: StatusView & { readonly reverted: RevertedRollout | null },
   names: ServerNames,
 ): PathStatus {
   const holders = new Set(copies.map(({ server }) => server));
@@ -130,10 +136,13 @@ function statusOfPath(
       ...(versions.length > 1 && live.length > 0 ? [`live on ${listOf(live)}`] : []),
       ...[...pending].map(([state, some]) => `${listOf(some)}: ${state}`),
     ];
+    // A revert re-signs the previous version, which is not a deployment of it.
+    const deployedMs =
+      reverted?.restored.image === image ? (reverted.restored.first?.timestamp ?? signedMs) : signedMs;
     return [
       printable(path),
       shortId(image, images),
-      signedMs === 0 ? "not signed" : relativeTime(signedMs, nowMs),
+      signedMs === 0 ? "not signed" : relativeTime(deployedMs, nowMs),
       signers.get(signerKey({ path, image })) ?? "",
       `${live.length} of ${expected.length}`,
       states.join("; "),

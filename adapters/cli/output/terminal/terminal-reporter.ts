@@ -19,6 +19,7 @@ import { truncateToWidth, GREEN, colourise, RED, type Screen, YELLOW } from "../
 import { formatRescanWarning } from "../notices/rescan-warning.ts";
 import {
   formatClockSkewWarning,
+  NO_KEY_CAUSE,
   NO_KEY_WARNING,
   formatSlowClockWarning,
   formatSourceError,
@@ -80,6 +81,8 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
   let conclusion: readonly string[] = [];
   let ownNames: readonly ServerName[] = [];
   let isInterrupted = false;
+  /** True once the signing keys are loaded, which happens only in commands that deploy. */
+  let isDeployment = false;
 
   function write(output: Output, lines: readonly string[]): void {
     const highlight = (line: string): string =>
@@ -187,6 +190,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
     },
     keys(keys, warnings, signers = []) {
       publicKeys = keys;
+      isDeployment = true;
       const names = signers.map(({ publicKey, comment = null }) => keyName(publicKey, comment));
       signedBy = names.length === 0 ? "" : ` Signed by ${joinNames(names)}.`;
       for (const warning of warnings) note(`warning: ${printable(warning)}`);
@@ -201,9 +205,11 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
     bytes: (bytes) => stdout.write(bytes),
     note,
     error(reason, message, { winner } = {}) {
+      // A command that deploys has already printed `NO_KEY_WARNING`, with the same advice.
+      const text = isDeployment ? message.replace(NO_KEY_CAUSE, "requires a key") : message;
       errors.push({
         reason,
-        message: winner === undefined ? message : message.replaceAll(winner, shortId(winner)),
+        message: winner === undefined ? text : text.replaceAll(winner, shortId(winner)),
       });
     },
     interrupted() {
@@ -218,6 +224,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
       const summary = summariseCommand({
         status,
         isInterrupted,
+        isDeployment,
         hasScanned,
         uploads,
         errors,

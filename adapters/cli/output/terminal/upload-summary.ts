@@ -11,7 +11,7 @@ import type {
 } from "../../../../kernel/boundary/upload-events.ts";
 import { pluralise } from "../../../plural.ts";
 import { outstandingServersOf, type UploadStatus } from "../upload-state.ts";
-import { uncheckedServers } from "../plain/messages.ts";
+import { describeUncheckedServers } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../text-formatting.ts";
 import { authFailureAt } from "../notices/auth-failures.ts";
 import { CANARY_FAILED, describeFailureCauses, rejectionsOf, TAKEN_BACK } from "./failure-causes.ts";
@@ -57,14 +57,17 @@ export function summariseUpload(upload: UploadStatus, context: UploadContext): U
   const details = [serverRows(upload, context, names), ...describeFailureCauses(upload, names, publicKeys)];
   if (finished === null) return { details, outcome: describeInterruption(upload, context, names) };
   if (!finished.ok) {
-    const advice = finished.why === "deadline" ? adviseFewerServers(upload) : [];
+    const advice =
+      finished.why === "deadline"
+        ? adviseFewerServers(upload)
+        : describeUnreportedServers(upload, context, names);
     return { details: [...details, advice], outcome: describeFailure(upload, finished.why, context, names) };
   }
   // Skip the note about check hooks for a rollback or redeployment, because servers ran their check when the version
   // first arrived.
-  const unchecked = operation === null ? uncheckedServers(upload) : [];
-  if (unchecked.length > 0)
-    details.push([`Note: ${names.list(unchecked)} ran no check hook, or ran it before a restart.`]);
+  const unchecked =
+    operation === null ? describeUncheckedServers(upload, (servers) => names.list(servers)) : null;
+  if (unchecked !== null) details.push([`Note: ${unchecked}.`]);
   if (operation !== null && outstandingServersOf(upload).length === 0)
     details.push(followUpAdvice(operation));
   return { details, outcome: describeDeployment(upload, finished.elapsedMs, context) };
@@ -80,6 +83,34 @@ export function adviseFewerServers(upload: UploadStatus): readonly string[] {
   const isBlocked = missing.length > 0 && missing.every(({ cause }) => cause === "unreachable");
   if (!isBlocked || unmet.length === 0) return [];
   return [`Use --confirm ${holders.length} to succeed with ${pluralise(holders.length, "server")}.`];
+}
+
+/**
+ * Names the reachable servers whose hook result is unknown. The client stops at the first failures, so a server that is
+ * absent from the list of failures has not necessarily passed. A failed canary reverts every server regardless.
+ */
+function describeUnreportedServers(
+  upload: UploadStatus,
+  { survey, isCanary }: UploadContext,
+  names: ServerNames,
+): readonly string[] {
+  if (isCanary || !hasFailedHook(upload)) return [];
+  const reported = [...upload.holders, ...rejectionsOf(upload).map(({ server }) => server)];
+  const hasReported = ({ machine, address, addresses = [] }: NamedServer): boolean =>
+    upload.hooks.has(machine ?? "") ||
+    reported.some(
+      (other) =>
+        (machine !== null && other.machine === machine) ||
+        (other.address !== null && [address, ...addresses].includes(other.address)),
+    );
+  // The survey adds servers that the upload had not discovered when it ended.
+  const unreported = [
+    ...upload.missing.filter((server) => withSurvey(server, survey).cause !== "unreachable"),
+    ...survey.filter(({ answered, isConfigured }) => answered && isConfigured !== false),
+  ].filter((server) => !hasReported(server));
+  return unreported.length === 0
+    ? []
+    : [`${names.list(unreported)} had not reported a result when the client stopped waiting.`];
 }
 
 function serverRows(upload: UploadStatus, context: UploadContext, names: ServerNames): readonly string[] {

@@ -205,7 +205,15 @@ const EXIT_BY_HISTORY_ERROR = {
   ambiguous: SYSEXIT.usage,
 } as const;
 
-type HistoryError = { readonly code: keyof typeof EXIT_BY_HISTORY_ERROR; readonly detail: string };
+type HistoryError = {
+  readonly code: keyof typeof EXIT_BY_HISTORY_ERROR;
+  readonly detail: string;
+  /** For `no_such_version`, the remedy for this particular cause. */
+  readonly remedy?: string;
+};
+
+export const KEEP_VERSIONS_ADVICE =
+  "servers keep earlier versions only if `keep-versions` is set in server.yaml";
 
 export function formatHistoryError(path: string, { code, detail }: HistoryError): string {
   const reasonText =
@@ -216,7 +224,19 @@ export function formatHistoryError(path: string, { code, detail }: HistoryError)
   return `${printable(path)}: ${code}: ${formatReasonText(reasonText)}${more}`;
 }
 
+/** Formats a failure to look up a version. The concise format names only the actual cause of `no_such_version`. */
+export function formatLookupError(reporter: Reporter, path: string, error: HistoryError): string {
+  if (reporter.terminal === undefined || error.code !== "no_such_version")
+    return formatHistoryError(path, error);
+  const { detail, remedy = "list the versions with `ciruela history`" } = error;
+  return `${printable(path)}: ${printable(detail)}: ${remedy}`;
+}
+
 /** Reports a failure to look up a version, and returns the exit status. */
 export function failVersionLookup(reporter: Reporter, path: string, refusal: HistoryError): number {
-  return reporter.fail(refusal.code, formatHistoryError(path, refusal), EXIT_BY_HISTORY_ERROR[refusal.code]);
+  return reporter.fail(
+    refusal.code,
+    formatLookupError(reporter, path, refusal),
+    EXIT_BY_HISTORY_ERROR[refusal.code],
+  );
 }

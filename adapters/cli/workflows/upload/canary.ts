@@ -8,6 +8,7 @@ import type { UploadJob } from "../../../../kernel/client/upload/uploader.ts";
 import { parseMachineId, type ImageId, type MachineId } from "../../../../kernel/core/model/ids.ts";
 import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
+import { pluralise } from "../../../plural.ts";
 import type { CanaryStep } from "../../args/canary-steps.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { EXIT } from "../../session/exit-status.ts";
@@ -68,8 +69,9 @@ export async function planCanaryRollout(
       reporter.note(
         `note: ${uploadName}: ${formatServerNames(affected)} ${cause}, so it is left for the last step`,
       );
-    const groups = assignCanaryGroups(responding, steps);
+    const groups = assignCanaryGroups(responding, silent, steps);
     if (!groups.ok) return groups;
+    for (const warning of describeReducedSteps(responding, silent, steps)) reporter.note(warning);
     const before = currentImageOf(responding);
     const trust = await loadTrustPolicy(command, job.path, keys);
     if (!trust.ok) return trust;
@@ -110,9 +112,12 @@ export function canaryExitStatusOf(code: CanaryPlanError): number {
 /**
  * Assigns each server to the first step that selects it. Servers are sorted by name, so that every rollout uses the
  * same canaries.
+ *
+ * @param silent the servers that did not respond, which are never assigned
  */
 export function assignCanaryGroups(
   servers: readonly SurveyedServer[],
+  silent: readonly SurveyedServer[],
   steps: readonly CanaryStep[],
 ): Result<readonly (readonly SurveyedServer[])[], "usage"> {
   const sorted = servers.toSorted((a, b) => (formatServerName(a) < formatServerName(b) ? -1 : 1));
@@ -123,14 +128,10 @@ export function assignCanaryGroups(
     if (step.kind === "name") {
       const named = sorted.filter((server) => matchesName(server, step.name));
       if (named.length === 0)
-        return errorResult(
-          "usage",
-          `--canary: the cluster has no server named ${quoted(step.name)}: run \`ciruela status\` to list the servers`,
-        );
+        return errorResult("usage", `--canary: ${explainUnmatchedName(step.name, servers, silent)}`);
       group.push(...named.filter((server) => !assigned.has(server)));
     } else {
-      const targetCount =
-        step.kind === "count" ? step.servers : Math.ceil((servers.length * step.percent) / 100);
+      const targetCount = cumulativeSizeOf(step, servers.length);
       group.push(
         ...sorted
           .filter((server) => !assigned.has(server))
@@ -141,6 +142,41 @@ export function assignCanaryGroups(
     if (group.length > 0) groups.push(group);
   }
   return okResult(groups);
+}
+
+/** Returns how many of `total` servers have the version once a step has finished. */
+function cumulativeSizeOf(step: Exclude<CanaryStep, { kind: "name" }>, total: number): number {
+  return step.kind === "count" ? Math.min(step.servers, total) : Math.ceil((total * step.percent) / 100);
+}
+
+/** Returns a warning for each step that would cover more servers if all of them had responded. */
+export function describeReducedSteps(
+  responding: readonly SurveyedServer[],
+  silent: readonly SurveyedServer[],
+  steps: readonly CanaryStep[],
+): readonly string[] {
+  const names = createServerNames([...responding, ...silent]);
+  return steps.flatMap((step) => {
+    if (step.kind === "name") return [];
+    const actual = cumulativeSizeOf(step, responding.length);
+    const intended = cumulativeSizeOf(step, responding.length + silent.length);
+    if (actual === intended) return [];
+    const text = step.kind === "count" ? `${step.servers}` : `${step.percent}%`;
+    return `warning: the canary step "${text}" covers ${pluralise(actual, "server")} instead of ${intended}, because the client cannot reach ${names.list(silent)}`;
+  });
+}
+
+/** Explains why a name selects no canary. A server reports its own host name, so a silent one may have any name. */
+function explainUnmatchedName(
+  name: string,
+  responding: readonly SurveyedServer[],
+  silent: readonly SurveyedServer[],
+): string {
+  const names = createServerNames([...responding, ...silent]);
+  const advice = "run `ciruela status` to list the servers";
+  if (silent.length === 0)
+    return `the cluster has no server named ${quoted(name)}, only ${names.list(responding)}: ${advice}`;
+  return `no reachable server is named ${quoted(name)}, but the name may belong to an unreachable one (unreachable: ${names.list(silent)}; reachable: ${names.list(responding)}): choose a reachable server, or ${advice}`;
 }
 
 function matchesName({ hostname, addresses }: SurveyedServer, name: string): boolean {

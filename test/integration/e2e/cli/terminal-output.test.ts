@@ -221,6 +221,22 @@ test(
   `);
     expect(status).toBe(3);
     expect(raw).not.toContain("\u001b[31m");
+    const retry = (...more: readonly string[]): Promise<CommandOutput> =>
+      run("terminal", rig.signed("release", "retry", "-d", PATH, "--dry-run", ...more, rig.addressOf(1)));
+    // Wait until the table has a single row, because `release retry` fails while a server is still downloading.
+    const overview = async (): Promise<string> =>
+      (await run("terminal", ["status", "-d", PATH, rig.addressOf(1)])).text;
+    await until("every server has reverted", async () =>
+      /SERVERS\n.* fba37d84 .* 3 of 3\n\n/.test(await overview()),
+    );
+    expect((await overview()).split("\n").at(-2)).toBe(
+      "The last rollout to /site/current (23715ce9, started AGE) was reverted. Its after hook failed on n1.",
+    );
+    const [atOnce, inSteps] = await Promise.all([retry(), retry("--canary", "1,all")]);
+    expect(atOnce.text).toMatch(
+      /^Note: a retry deploys to all servers at once, without canary steps; .* --canary 1,all\nDry run: would redeploy 23715ce9 /,
+    );
+    expect(inSteps.text).toMatch(/^Dry run: would redeploy 23715ce9 /);
     for (const mode of SCRIPT_MODES) {
       const plain = await run(mode, syncArgs({ unhealthy: mode }, "--canary", "1,all"));
       expect(plain.status, plain.text).toBe(3);
@@ -250,13 +266,18 @@ test(
     "
   `);
     expect(await rollback("--dry-run")).toMatchInlineSnapshot(`
-    "Warning: /site/current was already rolled back from 2bb8d80b to b26a36c8, so this rollback restores 2bb8d80b; to go further back, use --to with an ID from \`ciruela history\`
+    "Warning: b26a36c8 was deployed to /site/current both before and after 2bb8d80b, so this rollback restores 2bb8d80b; to go further back, use --to with an ID from \`ciruela history\`
     content  /page  5 B -> 5 B
     Dry run: would roll back /site/current from b26a36c8 to 2bb8d80b (deployed AGE by key): 0 added, 1 changed, 0 removed, 5 B. Nothing was changed.
     "
   `);
     expect(await rollback("--to", older)).toBe(
       `${PATH}: ${older} is already the current version: nothing to do\n`,
+    );
+    // The same warning must be true when an upload, not a rollback, brought the version back.
+    await deploy("newer");
+    expect(await rollback("--dry-run")).toMatch(
+      /^Warning: 2bb8d80b was deployed to \/site\/current both before and after b26a36c8, so /,
     );
   },
   TIMEOUT_MS,
@@ -309,6 +330,32 @@ test(
   `);
     expect(table.text).toMatch(/\n\/site\/current is serving \w{8} on 2 of 3 servers\.\n$/);
     expect(lines.text).toMatch(/^[0-9a-f]{64} {2}present .* on 2 of 3 servers$/m);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "rollback names only the actual cause when the target version does not exist",
+  async () => {
+    const [path, host] = ["/site/single", rig.addressOf(1)];
+    const source = writeFileTree(rig.path("single"), { page: "only" });
+    expect(
+      (await run("pipe", rig.signed("sync", "--replace", `${source}:${path}`, "--confirm", "2", host)))
+        .status,
+    ).toBe(0);
+    const [previous, unknown, plain] = await Promise.all([
+      run("terminal", rig.signed("rollback", "-d", path, host)),
+      run("terminal", rig.signed("rollback", "-d", path, "--to", "0000", host)),
+      run("pipe", rig.signed("rollback", "-d", path, host)),
+    ]);
+    expect([previous.status, unknown.status, plain.status]).toEqual([3, 3, 3]);
+    expect(previous.text).toBe(
+      "Error: /site/single: no previous version was kept: deploy the version that you want with `ciruela sync`; servers keep earlier versions only if `keep-versions` is set in server.yaml\n",
+    );
+    expect(unknown.text).toBe(
+      'Error: /site/single: no server has version "0000": list the versions with `ciruela history`\n',
+    );
+    expect(plain.text).toContain("/site/single: no_such_version: ");
   },
   TIMEOUT_MS,
 );

@@ -199,7 +199,7 @@ test("reports only key_not_allowed to a client with an unknown key or no key", a
   expect(existsSync(join(rig.rootOf(1), "b"))).toBe(false);
 }, 30_000);
 
-test("prints a single error line in a terminal when the key is rejected", async () => {
+test("prints the cause once in a terminal when the key is rejected, and that nothing was deployed", async () => {
   const source = rig.path("source");
   const commands = [["sync", "--replace", `${source}:/site/b`], ["rollback", "-d", "/site/a"], ["status"]];
   const screens = commands.map(async (args) => {
@@ -208,8 +208,21 @@ test("prints a single error line in a terminal when the key is rejected", async 
     );
     return finalScreen(stdout).replace(/^Scanned .*\n/, "");
   });
-  for (const screen of await Promise.all(screens))
-    expect(screen).toMatch(/^Error: \S+: the cluster is closed and accepts none of your keys: .*\n$/);
+  const error = /^Error: \S+: the cluster is closed and accepts none of your keys: .*\n/;
+  expect((await Promise.all(screens)).map((screen) => screen.replace(error, "REJECTED\n"))).toEqual([
+    "REJECTED\nError: nothing was deployed to /site/b.\n",
+    "REJECTED\nError: nothing was deployed.\n",
+    "REJECTED\n",
+  ]);
+}, 60_000);
+
+test("reports a missing key once in a terminal, and that nothing was deployed", async () => {
+  const args = ["sync", "--replace", `${rig.path("source")}:/site/b`, entry];
+  const { status, stdout } = await collectOutput(rig.spawnAtTerminal(args, { TERM: "xterm" }));
+  expect(finalScreen(stdout)).toMatch(
+    /^Warning: no private key was found, .*\nScanned .*\nError: \S+: the cluster is closed and requires a key\nError: nothing was deployed to \/site\/b\.\n$/,
+  );
+  expect(status).toBe(3);
 }, 60_000);
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(

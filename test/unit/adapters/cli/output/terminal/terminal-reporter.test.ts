@@ -19,8 +19,15 @@ import {
   type TerminalReporterOptions,
 } from "../../../../../../adapters/cli/output/terminal/terminal-reporter.ts";
 import { shortId, displayWidthOf } from "../../../../../../adapters/cli/output/text-formatting.ts";
+import { recordAuthFailure } from "../../../../../../adapters/cli/output/notices/auth-failures.ts";
+import { formatTlsNotice } from "../../../../../../adapters/cli/output/notices/tls-notices.ts";
+import {
+  assignCanaryGroups,
+  describeReducedSteps,
+} from "../../../../../../adapters/cli/workflows/upload/canary.ts";
+import { parseCanarySteps } from "../../../../../../adapters/cli/args/canary-steps.ts";
 import type { Reporter } from "../../../../../../adapters/cli/output/reporter.ts";
-import type { ServerHolding } from "../../../../../../kernel/client/survey/survey.ts";
+import type { ListedVersion, ServerHolding } from "../../../../../../kernel/client/survey/survey.ts";
 import { EMPTY_HOOK_REPORT } from "../../../../../../kernel/core/model/hook-report.ts";
 import type { Address, ImageId, MachineId, VPath } from "../../../../../../kernel/core/model/ids.ts";
 import type {
@@ -304,6 +311,152 @@ test("status shows a rollout in progress, merges problems, and counts only the s
     Problem on web1 and web2: space in /srv: 2% free
     web2 is not serving the newest version of /site/current."
   `);
+});
+
+test("status reports a reverted rollout, and does not show the revert as a deployment", () => {
+  const signing = (timestamp: number) => ({
+    timestamp,
+    signatures: [],
+    payload: new Uint8Array(),
+    key: null,
+    comment: null,
+  });
+  const flags = { isPresent: false, isTakenBack: false, afterFailed: false, first: null };
+  const startedMs = NOW - 120_000;
+  const cancelled: ListedVersion = { ...flags, ...signing(startedMs), image: IMAGE, isTakenBack: true };
+  const render = (
+    signedMs: number,
+    canary: Partial<SurveyedServer>,
+    kept: readonly ListedVersion[] = [],
+  ): string => {
+    const live = {
+      ...flags,
+      ...signing(signedMs),
+      image: PREVIOUS,
+      isPresent: true,
+      first: signing(NOW - 3_600_000),
+    };
+    const servers = [
+      surveyedServer(1, [holding(PREVIOUS, 2)], { versions: [live, ...kept], ...canary }),
+      surveyedServer(2, [holding(PREVIOUS, 2)], { versions: [live] }),
+    ];
+    const view = {
+      servers,
+      path: REPORT_SUBJECT.path,
+      mode: null,
+      signers: new Map(),
+      configured: new Map(),
+      nowMs: NOW,
+    };
+    return renderStatus(view, 120).slice(3).join("\n");
+  };
+  const reverted =
+    "/site/current  cdcdcdcd  1 hour ago  2 of 2\n\nThe last rollout to /site/current (abababab, started 2 minutes ago) was reverted.";
+  expect(render(startedMs + 1, {}, [{ ...cancelled, afterFailed: true }])).toBe(
+    `${reverted} Its after hook failed on web1.`,
+  );
+  expect(render(startedMs + 1, { refused: cancelled })).toBe(`${reverted} Its check hook failed on web1.`);
+  expect(render(startedMs + 1, {}, [cancelled])).toBe(
+    `${reverted} Either a canary failed or it was stopped.`,
+  );
+  // The previous version was deployed again later, so the failed rollout is no longer the last one.
+  expect(render(startedMs + 500, {}, [cancelled])).toBe(
+    "/site/current  cdcdcdcd  2 minutes ago  2 of 2\n\nAll 2 servers are up to date.",
+  );
+});
+
+test("does not conclude from a forwarded receipt without hook results that no check hook ran", async () => {
+  const deploy = (forwarded: boolean, bytes: number): Promise<string> =>
+    screenAfter(0, (reporter) => {
+      const receipt = { type: "received", ...REPORT_SUBJECT, waitingFor: [] } as const;
+      const hooks = { ...EMPTY_HOOK_REPORT, check: "passed" } as const;
+      reporter.report({ ...receipt, ...server(1), host: "web1", forwarded: false, hooks });
+      reporter.report({ ...receipt, ...server(2), host: "web2", forwarded, hooks: null });
+      reporter.report(finishedReport({ holders: [server(1), server(2)], bytes }));
+    });
+  expect(await deploy(true, 0)).not.toContain("Note:");
+  expect(await deploy(true, 5)).toContain(
+    "Note: web2 ran no check hook, ran it before a restart, or the result was not forwarded.\n",
+  );
+  expect(await deploy(false, 0)).toContain("Note: web2 ran no check hook, or ran it before a restart.\n");
+});
+
+test("accounts for every server when a check hook rejects a version", async () => {
+  const hooks = { ...EMPTY_HOOK_REPORT, check: "refused", how: "exit code 1" } as const;
+  const refusal = "check_refused";
+  const survey = [1, 2, 4, 5, 6].map((number) => surveyedServer(number, [holding(PREVIOUS, 9)]));
+  const screen = await screenAfter(
+    3,
+    (reporter) => {
+      reporter.report({
+        type: "aborted",
+        ...REPORT_SUBJECT,
+        ...server(1),
+        host: "web1",
+        reason: refusal,
+        hooks,
+      });
+      // web2 is still checking, web4 sent no hook result, and the upload never discovered web5.
+      const outstanding = [
+        missing(1, { refusal }),
+        missing(2, { cause: "check" }),
+        DOWN,
+        missing(4, { refusal }),
+      ];
+      reporter.report(finishedReport({ why: "rejected", holders: [server(6)], missing: outstanding }));
+    },
+    { surveyAfter: () => Promise.resolve(survey) },
+  );
+  expect(screen).toMatch(
+    /^ {2}web3 {2}unreachable .*\nThe check hook failed on web1 .*\nRejected by web4 \(check_refused\).*\nweb2 and web5 had not reported a result when the client stopped waiting\.\nError: /,
+  );
+});
+
+test("explains how unreachable servers affect the canary steps", () => {
+  const up = [surveyedServer(1, [])];
+  const down = [2, 3].map((number) => surveyedServer(number, [], { answered: false, hostname: null }));
+  expect(assignCanaryGroups(up, down, parseCanarySteps("web3,all"))).toMatchObject({
+    code: "usage",
+    detail: expect.stringContaining(
+      'no reachable server is named "web3", but the name may belong to an unreachable one (unreachable: 10.0.0.2 and 10.0.0.3; reachable: web1)',
+    ),
+  });
+  expect(assignCanaryGroups(up, [], parseCanarySteps("web3,all"))).toMatchObject({
+    detail: expect.stringContaining('the cluster has no server named "web3", only web1'),
+  });
+  expect(assignCanaryGroups(up, down, parseCanarySteps("2,all"))).toEqual({ ok: true, value: [up] });
+  expect(describeReducedSteps(up, down, parseCanarySteps("1,2,100%,all"))).toEqual([
+    'warning: the canary step "2" covers 1 server instead of 2, because the client cannot reach 10.0.0.2 and 10.0.0.3',
+    'warning: the canary step "100%" covers 1 server instead of 3, because the client cannot reach 10.0.0.2 and 10.0.0.3',
+  ]);
+  expect(describeReducedSteps(up, [], parseCanarySteps("2,all"))).toEqual([]);
+});
+
+test("reports a missing key once on a closed cluster, and that nothing was deployed", async () => {
+  const host = "10.0.0.99:24783" as Address;
+  const notice = { kind: "key_not_allowed", host, keys: [] } as const;
+  recordAuthFailure(host, notice);
+  const { message } = formatTlsNotice(notice, null);
+  const deploy = (reports: readonly UploaderReport[]): Promise<string> =>
+    screenAfter(3, (reporter) => {
+      reporter.keys([], []);
+      reporter.error("key_not_allowed", message);
+      for (const report of reports) reporter.report(report);
+    });
+  const { cluster } = REPORT_SUBJECT;
+  expect(
+    await deploy([
+      { type: "unreachable", cluster, host, reason: "no connection" },
+      finishedReport({ why: "unreachable", accepted: [] }),
+    ]),
+  ).toMatch(
+    /^Warning: no private key was found, .*\nError: \S+: the cluster is closed and requires a key\nError: nothing was deployed to \/site\/current\.\n$/,
+  );
+  expect(await deploy([])).toMatch(/requires a key\nError: nothing was deployed\.\n$/);
+  // A command that only reads prints no warning, so its error keeps the advice.
+  expect(await screenAfter(77, (reporter) => reporter.error("key_not_allowed", message))).toBe(
+    `Error: ${message}\n`,
+  );
 });
 
 test("turns a table that does not fit into labelled lines", () => {

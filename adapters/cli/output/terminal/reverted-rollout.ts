@@ -1,0 +1,54 @@
+/**
+ * Detects, for `ciruela status`, that a path serves its version because the latest rollout was reverted. The servers
+ * then all agree, so nothing else in the status shows the failure. It needs the version history, which a survey
+ * includes only for a single path.
+ */
+import {
+  type ClusterVersion,
+  mergeReleaseHistories,
+  rollbackTimestampOf,
+} from "../../../../kernel/client/survey/release-history.ts";
+import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
+import { printable, shortId } from "../text-formatting.ts";
+import { relativeTime } from "./format.ts";
+import type { ServerNames } from "./server-names.ts";
+
+export type RevertedRollout = {
+  readonly path: VPath;
+  readonly cancelled: Pick<ClusterVersion, "image" | "timestamp">;
+  readonly restored: ClusterVersion;
+  /** The servers that report a failure of each hook for the cancelled version. */
+  readonly failures: Readonly<Record<"check" | "after", readonly SurveyedServer[]>>;
+};
+
+export function findRevertedRollout(path: VPath, servers: readonly SurveyedServer[]): RevertedRollout | null {
+  const { versions, refused, arriving } = mergeReleaseHistories(servers);
+  const restored = versions.find(({ isPresent }) => isPresent);
+  if (restored === undefined || (arriving !== null && arriving.timestamp > restored.timestamp)) return null;
+  const cancelled =
+    [...versions, refused].find(
+      (each) =>
+        each !== null && each.image !== restored.image && rollbackTimestampOf(each) === restored.timestamp,
+    ) ?? null;
+  if (cancelled === null) return null;
+  const check = servers.filter((server) => server.refused?.image === cancelled.image);
+  const after = servers.filter(
+    (server) =>
+      server.versions?.some(({ image, afterFailed }) => afterFailed && image === cancelled.image) === true,
+  );
+  return { path, cancelled, restored, failures: { check, after } };
+}
+
+export function describeRevertedRollout(
+  { path, cancelled, failures }: RevertedRollout,
+  names: ServerNames,
+  nowMs: number,
+): string {
+  const rollout = `${printable(path)} (${shortId(cancelled.image)}, started ${relativeTime(cancelled.timestamp, nowMs)})`;
+  const hooks = Object.entries(failures)
+    .filter(([, servers]) => servers.length > 0)
+    .map(([event, servers]) => ` Its ${event} hook failed on ${names.list(servers)}.`);
+  const cause = hooks.length === 0 ? " Either a canary failed or it was stopped." : hooks.join("");
+  return `The last rollout to ${rollout} was reverted.${cause}`;
+}
