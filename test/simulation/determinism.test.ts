@@ -61,9 +61,10 @@ test("the digest of a run does not depend on the time zone, the locale or the JI
 });
 
 const VIEW = "kernel/gossip/peer-table.ts";
-const CREATE_VIEW = "export function createView(self: MachineId, limits: Limits): View {\n  return {";
+const CREATE_VIEW =
+  "export function createPeerTable(self: MachineId, limits: Limits): PeerTable {\n  return {";
 const BUGS = {
-  clock: { file: VIEW, before: "  view.lastHeardAt = now;", after: "  view.lastHeardAt = Date.now();" },
+  clock: { file: VIEW, before: "  view.lastPacketAt = now;", after: "  view.lastPacketAt = Date.now();" },
   clockTaken: {
     file: VIEW,
     before: CREATE_VIEW,
@@ -71,8 +72,8 @@ const BUGS = {
   },
   addresses: {
     file: VIEW,
-    before: ".filter(isStranger)\n      .toSorted((a, b) => compareText(a.address, b.address));",
-    after: ".filter(isStranger);",
+    before: ".filter(isUnresponsive)\n      .toSorted((a, b) => compareText(a.address, b.address));",
+    after: ".filter(isUnresponsive);",
   },
   peers: { file: VIEW, before: "  return view.sorted;", after: "  return [...view.peers.values()];" },
   effectsLater: {

@@ -20,7 +20,7 @@ export type ReportedProblem = { readonly about: string; readonly what: string };
 export type SilentPeer = {
   /** The peer's address as `IP:PORT`, in the reporting server's notation. */
   readonly addr: string;
-  /** This peer's entry in `etc/peers.txt`, as the operator wrote it. */
+  /** This peer's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
   /** When the peer was last seen, in RFC 3339. Null if it has not been seen since the reporting server started. */
   readonly since: string | null;
@@ -36,7 +36,7 @@ export type DuplicateIdPeer = {
 
 /** Describes a server that does not respond to the client, or whose gossip does not reach other servers. */
 export type SilenceReport = {
-  /** The server's entry in `etc/peers.txt`, as the operator wrote it. */
+  /** The server's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
   /** When any peer last saw the server, in RFC 3339. Null if none has seen it since starting. */
   readonly since: string | null;
@@ -83,7 +83,7 @@ export type ServerStatus = {
   /** The number of peers that the server has seen, or null if its release does not report that. */
   readonly knownPeers: number | null;
   readonly copies: readonly DuplicateIdPeer[];
-  /** Whether every name in the server's `etc/peers.txt` has resolved, or null if its release does not report that. */
+  /** Whether every name in the server's `peers.txt` has resolved, or null if its release does not report that. */
   readonly isListResolved: boolean | null;
   readonly afterPending: readonly PendingHook[];
   /** The protocol extensions that the server supports, including any that this client does not recognise. */

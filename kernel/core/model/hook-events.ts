@@ -2,7 +2,7 @@
 
 /**
  * The hook events, in the order in which they occur for a version. An event's name is also its option in `server.yaml`,
- * its field in reports and the value of `CIRUELA_EVENT`, which all derive from this table. `docs/dev/architecture.md`
+ * its field in reports and the value of `CIRUELA_EVENT`, which all derive from this table. `CONTRIBUTING.md`
  * lists what else a new event needs.
  */
 const EVENTS = {

@@ -79,7 +79,7 @@ test.each([
   [
     "Servers",
     "Replaced versions that stay readable",
-    formatNumber(valueOf("OF_PATH_MAX", "kernel/server/maintenance/gc/deferred-deletion.ts")),
+    formatNumber(valueOf("OLD_TREES_PER_PATH_MAX", "kernel/server/maintenance/gc/deferred-deletion.ts")),
   ],
   ["Servers", "Scrub rate", formatNumber((DEFAULT_LIMITS.scrubBlocks * 32) / 1024, "MiB")],
   [
@@ -90,12 +90,12 @@ test.each([
   [
     "Configuration",
     "Addresses per name in `peers.txt`",
-    formatNumber(valueOf("ADDRESSES_OF_NAME_MAX", "kernel/gossip/peer-list.ts")),
+    formatNumber(valueOf("ADDRESSES_PER_NAME_MAX", "kernel/gossip/peer-list.ts")),
   ],
   [
     "Configuration",
     "`keep-versions`",
-    formatNumber(valueOf("KEPT_MAX", "adapters/daemon/config/image-settings.ts")),
+    formatNumber(valueOf("RETAINED_VERSIONS_MAX", "adapters/daemon/config/image-settings.ts")),
   ],
   [
     "Configuration",

@@ -103,7 +103,7 @@ test("bundles the kernel of another checkout in place of the local one", async (
   const other = await bundleToText(entry, null, options, { kernel: directory });
   expect(own).not.toContain("another kernel says:");
   expect(other).toContain("another kernel says:");
-  expect(other).toContain("castWith"); // The simulator itself still comes from this checkout.
+  expect(other).toContain("kernelProtocolWith"); // The simulator itself still comes from this checkout.
 });
 
 test("exports every metric of both compared variants as CSV or NDJSON", () => {

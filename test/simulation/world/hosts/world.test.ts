@@ -94,7 +94,7 @@ describe("determinism", () => {
     for (const { world } of [hashed, counted]) world.runUntil(5 * SECOND);
     expect(counted.received).toEqual(hashed.received);
     expect(counted.world.trace.steps()).toBe(hashed.world.trace.steps());
-    expect(() => counted.world.digest()).toThrow("only counted");
+    expect(() => counted.world.digest()).toThrow("a counting trace has no digest");
   });
 
   test("running the simulation in many small steps gives the same digest as a single step", () => {

@@ -100,7 +100,7 @@ test("ignores duplicate, stale and wrong-source events", () => {
     expect(() => markRequested(slots, slot, sourceId(3))).toThrow(/only a wanted block/);
   }
   expect(slots).toEqual(before);
-  for (const wrong of [-1, 0.5, SLOTS_MAX + 1]) expect(() => create(wrong)).toThrow(/slots/);
+  for (const wrong of [-1, 0.5, SLOTS_MAX + 1]) expect(() => create(wrong)).toThrow(/slot count/);
 });
 
 type SlotKind = ReturnType<typeof slotStateOf>;

@@ -77,7 +77,7 @@ const isJustBefore = (of: AdmissionCase) =>
 const DECISION_TABLE: readonly DecisionRow[] = [
   ["dir_is_append_only", isReplace, isAppendOnly],
   ["timestamp_in_future", isInFuture],
-  ["already_here promised", matchesPending],
+  ["already_here pending", matchesPending],
   ["already_here committed", hasNoPending, matchesCommitted],
   ["already_uploading_different_version", isAppend, hasPending],
   ["already_exists", isAppend, hasCommitted],
