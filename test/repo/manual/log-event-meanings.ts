@@ -15,7 +15,7 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   recorded: "SIGUSR2 wrote a recording of the last few minutes to this file.",
   not_recorded: "A recording could not be written. The server keeps running.",
   problem: "A [problem](#problems) has appeared, or its text has changed.",
-  problem_over: "A problem has been absent for 10 seconds.",
+  problem_over: "A problem has cleared, and has not returned for 10 seconds.",
   config_warning: "A configuration file has a suspicious line that does not prevent start-up.",
   configuration_kept:
     "A reload failed. The previous configuration stays active, and new keys and peers are not applied yet.",
@@ -66,5 +66,5 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   frame_refused: "A client or peer sent an invalid message.",
   page_failed: "An HTTP endpoint failed to build its response.",
   lines_held_back:
-    "The server suppressed `held` identical lines of the event `of`. This line also has the fields of the first one.",
+    "The server suppressed `held` identical lines of the event `of`. This line also has the fields of the first of those lines.",
 };
