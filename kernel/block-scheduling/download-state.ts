@@ -290,7 +290,7 @@ export type DownloadOutput =
   | { readonly kind: "progress"; readonly download: Download }
   | { readonly kind: "moved"; readonly amount: Partial<TransferCounters> }
   | LogLine
-  /** The tree is complete and ready for its check. It is committed when `letGo` is called. */
+  /** The tree is complete and ready for its check. It is committed when `commitHeldDownload` is called. */
   | { readonly kind: "check_due"; readonly download: Download }
   | { readonly kind: "done"; readonly download: Download }
   | { readonly kind: "aborted"; readonly download: Download; readonly reason: string };

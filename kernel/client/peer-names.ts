@@ -12,7 +12,7 @@ import { type Address, hostOf, type OpId } from "../core/model/ids.ts";
 /**
  * A reported peer name as `NAME:PORT`, where NAME may itself contain colons. A different port means a different server.
  */
-export type ReportedPeerName = Brand<string, "ToldName">;
+export type ReportedPeerName = Brand<string, "ReportedPeerName">;
 
 /**
  * Appends the sender's port to a peer name that it has reported.

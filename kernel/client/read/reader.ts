@@ -484,7 +484,7 @@ function handleSuppliedIndexChecked(
     const origin = { address: null, ...UNLISTED, signers: [], hosts };
     return beginBlockFetch(state, { index, text, hosts, origin }, now, out);
   }
-  const detail = result.ok ? "the server sent the index of a different version" : result.detail;
+  const detail = result.ok ? "the saved index belongs to a different version" : result.detail;
   endRead(state, { ok: false, code: "index_invalid", detail, text }, out);
 }
 

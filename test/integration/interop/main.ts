@@ -1,6 +1,6 @@
 /**
  * Entry point of `npm run interop`, which tests interoperability with other implementations. See `--help` for the
- * options and docs/compatibility.md for the purpose.
+ * options and docs/reference/compatibility.md for the purpose.
  */
 import { SIGNAL_EXIT_STATUS, isInHub, runInHub } from "../../support/rig/test-network.ts";
 import { HELP, type InteropOptions, parseOptions } from "./options.ts";

@@ -113,7 +113,7 @@ test.each([
   [
     "Configuration",
     "Size of `peers.txt`, a key file or a keep list",
-    formatNumber(valueOf("FILE_BYTES_MAX", "adapters/daemon/config/values/text-file.ts") / MIB, "MiB"),
+    formatNumber(valueOf("TEXT_FILE_BYTES_MAX", "adapters/daemon/config/values/text-file.ts") / MIB, "MiB"),
   ],
 ])('the %s table documents "%s" as %s', (heading, limit, value) => {
   const row = tableBelow(REFERENCE_DOC, heading).find(([name]) => name === limit);

@@ -271,6 +271,7 @@ describe("a reader with a cached index", () => {
       cachedImage: "cd".repeat(32) as ImageId,
     });
     expect(reading).toMatchObject({ ok: false, code: "index_invalid", text: INDEX_TEXT });
+    expect(reading).toMatchObject({ detail: "the saved index belongs to a different version" });
     expect(effectsBeforeReady).not.toContain("resolve");
   });
 });
