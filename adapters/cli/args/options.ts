@@ -301,7 +301,7 @@ export const OLD_IMAGE_OPTION = optional(
 );
 /** A `--help` paragraph for every command whose upload is conditional on the current version. */
 export const CONDITIONAL_REMARK =
-  "A server rejects the change if its current version is not the one that the change is based on. Each server checks only its own copy, so this is not a lock: a change made through a server that is behind or cut off can overwrite one that already succeeded. See docs/guarantees.md.";
+  "A server rejects your change if the version that you started from is no longer current on that server. There is no cluster-wide lock, so a change that you send to an outdated or isolated server can overwrite someone else's successful change. See docs/guarantees.md.";
 export const TRUSTED_BASE_OPTION = trustedKeysOption(
   "require the current version to be signed by a key in FILE (authorized_keys format)",
 );

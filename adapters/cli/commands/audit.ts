@@ -91,9 +91,11 @@ export default defineCommand({
     "ciruela audit -d /site/current --local ./build --trusted-keys deploy.pub web1",
   ],
   remarks: [
-    "The client downloads the index (the list of files and their hashes) from every server, verifies it and compares it with the expected index. By default it expects the most recently signed version. It does not read file contents from the servers.",
-    "Each server is reported in one of these states: ok, wrong_image (it has a different version), corrupt_index (its index does not match its hash), wrong_id (the entries match but the image ID does not), not_as_listed (it lists one version and sends another), not_signed, absent, stalled (it has no version and its download is not progressing; reported as absent with --json), not_configured (it does not serve the path, which does not count as a difference), arriving (it is downloading the version), refused (it rejected your keys, or has an unexpected cluster key) or silent (it is unreachable, or reachable only through a relay, which an audit does not trust).",
-    "If a server differs, each differing entry is listed below it as missing, extra, type, mode (the executable bit), content or target (of a symbolic link).",
+    "The client downloads the index (the list of files and their hashes) from every server, verifies it and compares it with the expected index. By default, the client expects every server to have the most recently signed version. An audit does not read file contents from the servers.",
+    "The audit reports one state for each server. A server is `ok` if it has the expected version, `arriving` if it is downloading that version, and `wrong_image` if it has a different version. A server with no version of the path is `absent`, or `stalled` if its download is not progressing (--json reports both as `absent`). A server that does not serve the path is `not_configured`, which does not fail the audit.",
+    "The state `corrupt_index` means that the server's index does not match its hash. The state `wrong_id` means that the index lists the expected files but does not match the image ID. The state `not_as_listed` means that the server claims one version but sent the index of another. The state `not_signed` means that no key in --trusted-keys signed the server's version.",
+    "The state `refused` means that the server rejected your keys or has an unexpected cluster key. The state `silent` means that the client could not reach the server directly. An audit does not trust responses that another server relays.",
+    "Under each server that differs, the audit lists the affected files and labels each difference: missing, extra, type (file, directory or link), mode (the executable bit), content or target (of a symbolic link).",
   ],
   statuses: {
     ...DEFAULT_STATUSES,

@@ -42,7 +42,7 @@ export default defineCommand({
     "ciruela diff -d /site/current --from 3f9c --to 81d2 web1",
   ],
   remarks: [
-    "By default, the current version is compared with the previous one. VERSION is an image ID from `ciruela history`, or a prefix of at least four digits.",
+    "By default, the current version is compared with the previous one. The value of --from or --to is an image ID from `ciruela history`, or at least the first four hexadecimal digits of one.",
   ],
   statuses: VERSION_STATUSES,
   parse: parseReadArguments,

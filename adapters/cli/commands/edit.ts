@@ -61,7 +61,7 @@ export default defineCommand({
     "EDITOR='code --wait' ciruela edit -d /site/current -f /flags.json --redo 3 web1",
   ],
   remarks: [
-    "The editor is taken from CIRUELA_EDITOR, VISUAL or EDITOR. If none is set, the client tries vim, vi, nano and editor. Only the file that you edit is downloaded.",
+    "The client runs the editor named in the environment variable CIRUELA_EDITOR, VISUAL or EDITOR. If no editor variable is set, the client tries the programs `vim`, `vi`, `nano` and `editor`. Only the file that you edit is downloaded.",
     CONDITIONAL_REMARK,
   ],
   statuses: {

@@ -34,7 +34,7 @@ export default defineCommand({
   common: ["--dir", "--json"],
   examples: ["ciruela history -d /site/current web1", "ciruela history -d /site/current --json web1"],
   remarks: [
-    "Versions are listed newest first. Each line shows when the version was signed and by which key, what changed since the previous version, and how many servers have it.",
+    "Versions are listed newest first. Each line of the output describes one version: when it was signed and by which key, what changed since the previous version, and how many servers have it.",
     "The `keep-versions` setting in server.yaml controls how many earlier versions a server keeps.",
   ],
   statuses: VERSION_STATUSES,

@@ -74,9 +74,9 @@ export default defineCommand({
     "ciruela mount end ./site",
   ],
   remarks: [
-    "The command returns as soon as the current version is visible in DIR. File contents are downloaded, verified and cached when a program reads them. To unmount, run `ciruela mount end DIR` or `umount DIR`.",
-    "With --write, your changes stay on this machine until you commit them. `ciruela mount status DIR` lists them, and `ciruela mount commit DIR` deploys them atomically. Unmounting also commits your changes, except during a system shutdown. `ciruela mount discard DIR` discards them and switches to the newest version.",
-    "If a commit finds that another change was deployed first, it fails and keeps your changes. Run `ciruela mount commit --redo DIR` to reapply them to the newer version, which works unless both changed the same file.",
+    "The mount command returns as soon as the current version is visible in the local directory DIR. File contents are downloaded, verified and cached when a program reads them. To unmount, run `ciruela mount end DIR` or `umount DIR`.",
+    "With --write, your changes stay on this machine until you commit (deploy) them. `ciruela mount status DIR` lists your uncommitted changes, and `ciruela mount commit DIR` deploys them atomically. Unmounting also deploys your uncommitted changes, except during a system shutdown. `ciruela mount discard DIR` discards your uncommitted changes and switches the mount to the newest version.",
+    "If someone else has deployed to the path since you started editing, the commit fails and your changes stay on this machine. To reapply your changes on top of the other deployment, run `ciruela mount commit --redo DIR`, which fails if you both changed the same file.",
     "`ciruela mount list` shows your mounts and any uncommitted changes.",
     CONDITIONAL_REMARK,
   ],

@@ -121,9 +121,9 @@ export default defineCommand({
     "ciruela patch -d /site/current --changes changes.txt --dry-run web1",
   ],
   remarks: [
-    "Changes are applied in the order given, and each server activates all of them or none. Only blocks that the servers are missing are uploaded.",
+    "The client applies your changes in the order given, and each server activates either all of the changes or none. Only blocks that the servers are missing are uploaded.",
     CONDITIONAL_REMARK,
-    "The --changes file has one change per line, such as `put ./app.js:/app.js` or `remove /old.js`. Comments start with # and must be on their own line. To catch mistakes, a new name that ends in a space or has a space before a # is rejected, unless its source has the same name.",
+    "The --changes file has one change per line, such as `put ./app.js:/app.js` or `remove /old.js`. In the --changes file, a comment starts with # and must be on its own line. To catch misplaced comments, the client rejects a new file name that ends in a space or has a space before a #, unless the source file has the same name.",
   ],
   statuses: {
     ...DEFAULT_STATUSES,

@@ -75,10 +75,10 @@ export default defineCommand({
     "ciruela release retry -d /site/current --canary 1,all web1",
   ],
   remarks: [
-    "`stop` cancels a version that is not yet live on every server, because it is still replicating, being checked by a hook or running on canaries. All servers keep or return to the previous version. `ciruela rollback` skips cancelled versions.",
-    "`retry` deploys a version again after it was rejected by a `check` hook or cancelled. You do not need the original files, but at least one server must still have the version, which requires `keep-versions` in server.yaml.",
-    "`retry` does not repeat the steps of a failed canary rollout: it deploys to all servers at once. To retry in steps, pass --canary again.",
-    "Both subcommands sign with your deploy key. Neither uploads any files.",
+    "`stop` cancels a version that is not yet live on every server, because it is still replicating, being checked by a hook or running on canaries. After `stop`, servers that had activated the cancelled version return to the previous version, and the other servers stay on the previous version. `ciruela rollback` skips cancelled versions.",
+    "`retry` deploys a version again after it was rejected by a `check` hook or cancelled. `retry` does not need your local files, but at least one server must still have the version. Servers keep a rejected or cancelled version only if `keep-versions` is set in server.yaml.",
+    "`retry` does not repeat the steps of a failed canary rollout: it deploys to all servers at once. To retry as a canary rollout, pass --canary to `retry`.",
+    "Both `stop` and `retry` need your deploy key. Neither `stop` nor `retry` uploads any files.",
   ],
   statuses: {
     ...LEGACY_STATUSES,
@@ -86,7 +86,7 @@ export default defineCommand({
       "enough servers have the previous version (`stop`) or the retried version (`retry`), by the same rules as `sync`; with `--dry-run`, the plan was printed",
     [EXIT.destination]: "the `--dir` path is invalid",
     [EXIT.upload]:
-      "there is nothing to stop or retry, no server has the target version, it is not signed by a key in `--trusted-keys`, a server rejected it, no server responded, or the deadline passed",
+      "there is nothing to stop or retry, no server has the version to deploy, that version is not signed by a key in `--trusted-keys`, a server rejected the version, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,

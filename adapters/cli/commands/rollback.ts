@@ -80,7 +80,7 @@ export default defineCommand({
   ],
   remarks: [
     "The client signs the earlier version again with your deploy key and uploads no files. Servers that no longer have that version fetch it from those that kept it.",
-    "A second rollback without --to undoes the first. To go further back, choose a version with --to.",
+    "A second rollback without --to undoes the first. To restore a version older than the previous one, pass its image ID to --to.",
   ],
   statuses: {
     ...LEGACY_STATUSES,
@@ -88,7 +88,7 @@ export default defineCommand({
       "enough servers have the earlier version, by the same rules as `sync`; with `--dry-run`, the differences were printed",
     [EXIT.destination]: "the `--dir` path is invalid",
     [EXIT.upload]:
-      "no server has the target version, it is not signed by a key in `--trusted-keys`, another version was deployed first, a server rejected it, no server responded, or the deadline passed",
+      "no server has the version to restore, that version is not signed by a key in `--trusted-keys`, another version was deployed first, a server rejected the rollback, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,

@@ -55,7 +55,7 @@ export default defineCommand({
     "ciruela status -d /site --json web1",
   ],
   remarks: [
-    "The client queries every server of the cluster, and reports the version that each one has, its state and when it was last signed. In a terminal, the output is a table with one row for each version. In a pipe or with --plain, it has one line for each server and path, with full image IDs.",
+    "The client queries every server of the cluster, and reports which version each server has, the state of that version and when the version was last signed. In a terminal, the output is a table with one row for each version. When piped or with --plain, the output has one line for each server and path, with full image IDs.",
   ],
   statuses: { ...DEFAULT_STATUSES, [SYSEXIT.ok]: "at least one server responded" },
   parse,

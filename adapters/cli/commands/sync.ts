@@ -61,8 +61,8 @@ export default defineCommand({
     "ciruela sync --append ./build:/site/v1.2.3 -m -- eu1 eu2 -- us1 us2",
   ],
   remarks: [
-    "One HOST is enough, because the servers replicate the version among themselves. Each HOST is treated as a separate cluster and gets its own upload. To list several servers of the same cluster, in case one is down, add -m.",
-    "OLD_ID is a full image ID, as printed by `ciruela status --plain`. It is not a lock. Each server compares it only with its own copy, so an upload through a server that is behind or cut off can overwrite a newer version. See docs/guarantees.md.",
+    "One HOST is enough, because the servers replicate the version among themselves. If you name several hosts without -m, the client treats each host as a separate cluster and uploads to each one. To name several servers of the same cluster, in case one is down, add -m.",
+    "The optional OLD_ID in --replace is the full image ID of the version that you expect to replace, as printed by `ciruela status --plain`. OLD_ID is not a cluster-wide lock. Each server compares OLD_ID only with its own current version, so an upload to an outdated or isolated server can overwrite a newer version. See docs/guarantees.md.",
   ],
   statuses: {
     ...LEGACY_STATUSES,
@@ -70,7 +70,7 @@ export default defineCommand({
     [EXIT.destination]:
       "a destination is invalid, or a source is unreadable, changed during the upload or is empty (see `--allow-empty`)",
     [EXIT.upload]:
-      "an upload failed because a server rejected it, no server responded, the deadline passed, or a canary's rollback target is not signed by a key in `--trusted-keys`; other uploads in the same command may have succeeded",
+      "an upload failed because a server rejected it, no server responded, the deadline passed, or the version that --canary would revert to is not signed by a key in `--trusted-keys`; other uploads in the same command may have succeeded",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,

@@ -44,7 +44,9 @@ export default defineCommand({
     "ciruela upload -d ./build web1:/site/v1 web2:/site/v1",
     "ciruela upload -d ./build --replace web1:/site/current",
   ],
-  remarks: ["This command exists for scripts written for 0.6.12. Use `ciruela sync` in new scripts."],
+  remarks: [
+    "This command exists only for compatibility with scripts written for ciruela 0.6.12. Use `ciruela sync` in new scripts.",
+  ],
   statuses: {
     ...LEGACY_STATUSES,
     [EXIT.ok]: "the upload succeeded",

@@ -65,9 +65,9 @@ export default defineCommand({
     "ciruela watch -d /site/current --json web1",
   ],
   remarks: [
-    "Without HOST, the client watches a local directory that a server on this machine manages, and makes no network connection. With HOST, it polls one server of the cluster every second.",
-    "COMMAND runs once at start-up if a version is deployed, and then once for each new version. If several versions arrive while it is running, it runs once more for the latest. If it fails, the client reports the failure and waits for the next version. Without COMMAND, the client prints a line for each version.",
-    "COMMAND runs without a shell. Any {} in an argument is replaced by PATH. For a local directory, the environment contains CIRUELA_DIR. With HOST, it contains CIRUELA_PATH, CIRUELA_IMAGE and CIRUELA_OLD_IMAGE (empty for the first version).",
+    "Without HOST, the client watches a local directory that a server on this machine manages, and makes no network connection. With HOST, the client polls one server of the cluster for a new version every second.",
+    "COMMAND runs once at start-up if a version is deployed, and then once for each new version. If several versions arrive while COMMAND is running, COMMAND runs once more afterwards, for the newest version only. If COMMAND fails, the client reports the failure and waits for the next version. Without COMMAND, the client prints a line for each version.",
+    "COMMAND runs without a shell. The client replaces {} in the arguments of COMMAND with the value of -d. When you watch a local directory, COMMAND receives that directory in the environment variable CIRUELA_DIR. When you watch a HOST, COMMAND receives the environment variables CIRUELA_PATH, CIRUELA_IMAGE and CIRUELA_OLD_IMAGE (empty for the first version).",
   ],
   statuses: {
     ...DEFAULT_STATUSES,

@@ -9,7 +9,7 @@ import type { Reporter } from "../../output/reporter.ts";
 import { type TrustPolicy, formatTrustedKeysWarning } from "../trust/trusted-keys.ts";
 
 export const VERIFICATION_REMARK =
-  "The client verifies the index and every block against their hashes. Use --trusted-keys to also require a signature from a key that you trust.";
+  "The client verifies the index and every block against their hashes. To also require that the version was signed by a key that you trust, pass a file of public keys to --trusted-keys.";
 export const READ_STATUSES = {
   ...DEFAULT_STATUSES,
   [SYSEXIT.ok]: "everything was read",
